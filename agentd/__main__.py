@@ -39,7 +39,7 @@ from flowctl.process.daemon_options import add_health_options, epilog
 from flowctl.process.hardening import hide
 from flowctl.services.access import secret_keys
 from flowctl.services.control import open_control
-from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.services.hosts.host_limits import usable_cores
 
 _log = logging.getLogger(__name__)
 # -P: the folder that agentd was started in must not shadow modules of a worker.
@@ -114,7 +114,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     labels = parse_labels(options.label)
     description = describe_agent(
         name,
-        cpus=_check_cpus(options.cpus),
+        slots=_check_slots(options.slots),
         labels=labels,
         port=options.port,
         version=flowctl.__version__,
@@ -128,7 +128,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         jitter=random.random,
         interval=options.interval,
         drain_timeout=options.drain_timeout or worker_timeouts.current().drain_timeout,
-        max_launching=2 * usable_cpus() + 2,
+        max_launching=2 * usable_cores() + 2,
     )
     log_server = LogServer(
         opener,
@@ -190,11 +190,11 @@ def _check_name(name: str) -> str:
     return name
 
 
-def _check_cpus(cpus: int) -> int:
-    usable = usable_cpus()
-    if cpus > usable:
-        _log.warning("offering %d slots, but this agent may use %d cores", cpus, usable)
-    return cpus or usable
+def _check_slots(slots: int) -> int:
+    usable = usable_cores()
+    if slots > usable:
+        _log.warning("offering %d slots, but this agent may use %d cores", slots, usable)
+    return slots or usable
 
 
 def command_line() -> argparse.ArgumentParser:
@@ -207,7 +207,7 @@ def command_line() -> argparse.ArgumentParser:
     )
     parser.add_argument("--name", default="", help="name of this agent [default: the host name]")
     parser.add_argument(
-        *option("slots"), dest="cpus", metavar="N", type=_positive,
+        *option("slots"), dest="slots", metavar="N", type=_positive,
         default=os.environ.get("FLOWCTL_SLOTS") or 0,
         help="calls that this host runs at the same time [default: one per core]",
     )  # fmt: skip

@@ -205,8 +205,8 @@ class Daemon:
             self._worker_processes.keep_spare(spare_interpreter(states))
 
     def _exit(self, command: Exit) -> None:
-        asked = f"; run `flowctl start agent {self._machine.agent}` to serve again"
-        stopped = asked if self._machine.requested in HALTED else ""
+        hint = f"; run `flowctl start agent {self._machine.agent}` to serve again"
+        stopped = hint if self._machine.requested in HALTED else ""
         _log.info(
             "%s",
             f"stopped{stopped}" if command.all_stopped else "exiting; the workers keep running",

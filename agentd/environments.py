@@ -174,15 +174,15 @@ def _build(
 ) -> BuiltEnvironment:
     lines, cache, allowed = check_requirements(spec), settings.paths.cache, settings.allowed_sources
     code = fetch_code(spec.source, cache=cache, log=log, clock=clock, allowed=allowed)
-    wanted = locate_packages(lines, code, cache, log)
+    requirements = locate_packages(lines, code, cache, log)
     python, venv = _base_python(), ""
     # Without local packages the keys equal those of earlier releases: existing builds stay valid.
     local = tuple(filter(None, map(package_digest, lines)))
-    made_of = (wanted, _platform(), *local)
-    if wanted or not _is_clean():
+    made_of = (requirements, _platform(), *local)
+    if requirements or not _is_clean():
         venv = _digest(msgspec.json.encode(made_of))
         git = git_settings(NO_REDIRECTS) if allowed else {}
-        python = _venv(cache / "venvs" / venv, wanted, log, clock, git)
+        python = _venv(cache / "venvs" / venv, requirements, log, clock, git)
     key = _digest(msgspec.json.encode((code.identity, *made_of)))
     _record(cache, key, _UsageRecord(venv, code.checkout, code.mirror))
     log.write(f"ready: {_describe(code, python)}")
@@ -202,16 +202,16 @@ def _build_container(
         login = secret_value(assignment, secret, str(settings.secret_keys))
         log.hide([login, login.partition(":")[2]])
     code = fetch_code(spec.source, cache=cache, log=log, clock=clock, allowed=allowed)
-    wanted = locate_packages(lines, code, cache, log)
+    requirements = locate_packages(lines, code, cache, log)
     is_program = spec.source.kind is SourceKind.COMMAND
     python = interpreter.prepare(cache, log, clock) if is_program else ""
     image = images.prepare(
         spec.container, login, cache=cache, log=log, clock=clock, is_strict=bool(allowed), python=python
     )  # fmt: skip
-    made_of = (image.id, wanted, *filter(None, map(package_digest, lines)))
-    packages = _digest(msgspec.json.encode(made_of)) if wanted else ""
-    if wanted:
-        install(cache / "venvs" / packages, wanted, image, spec.container, log, clock)
+    made_of = (image.id, requirements, *filter(None, map(package_digest, lines)))
+    packages = _digest(msgspec.json.encode(made_of)) if requirements else ""
+    if requirements:
+        install(cache / "venvs" / packages, requirements, image, spec.container, log, clock)
     key = _digest(msgspec.json.encode((code.identity, *made_of, *filter(None, [python]))))
     use = _UsageRecord(packages, code.checkout, code.mirror, image.id, Path(python).name)
     _record(cache, key, use)
@@ -222,7 +222,7 @@ def _build_container(
         commit=" ".join(filter(None, (code.commit, image.digest))),
         key=key,
         note="\n".join(filter(None, (code.note, image.note))),
-        packages=str(cache / "venvs" / packages) if wanted else "",
+        packages=str(cache / "venvs" / packages) if requirements else "",
         engine=image.engine,
         image=image.id,
         preload=image.preload,
@@ -234,7 +234,7 @@ def _describe(code: Code, python: str) -> str:
 
 
 def _venv(
-    folder: Path, wanted: tuple[str, ...], log: BuildLog, clock: Clock, env: Mapping[str, str]
+    folder: Path, requirements: tuple[str, ...], log: BuildLog, clock: Clock, env: Mapping[str, str]
 ) -> str:
     """Return the interpreter of the environment with these packages, building it if missing."""
     python = folder / "bin" / "python"
@@ -243,32 +243,32 @@ def _venv(
             if not python.exists():
                 shutil.rmtree(folder, ignore_errors=True)
                 with staging_folder(folder) as work:
-                    _install(work, wanted, log, env)
+                    _install(work, requirements, log, env)
                     _move(work, folder)
     os.utime(folder)
     return str(python)
 
 
-def _install(work: Path, wanted: tuple[str, ...], log: BuildLog, env: Mapping[str, str]) -> None:
+def _install(work: Path, packages: tuple[str, ...], log: BuildLog, env: Mapping[str, str]) -> None:
     uv, python = _find_uv(), str(work / "bin" / "python")
     if uv:
         make = [uv, "venv", "--allow-existing", "--no-project", "--no-python-downloads"]
         install = [uv, "pip", "install", "--compile-bytecode", "--no-progress", "--python", python]
         make += ["--python", _base_python()]
         # From its cache it would take the wheel of a local package as it was before an edit.
-        for local in filter(None, map(requirements.local_package, wanted)):
+        for local in filter(None, map(requirements.local_package, packages)):
             name = local.before.partition("@")[0].partition("[")[0].strip()
             install.append(f"--refresh-package={name}" if name else "--refresh")
         install = list(dict.fromkeys(install))
     else:
-        make = [_base_python(), "-I", "-m", "venv", *([] if wanted else ["--without-pip"])]
+        make = [_base_python(), "-I", "-m", "venv", *([] if packages else ["--without-pip"])]
         install = [python, "-I", "-m", "pip", "install", "--no-input", "--progress-bar=off"]
     run([*make, str(work)], "making the environment", log=log, timeout=INSTALL_SECONDS)
-    if not wanted:
+    if not packages:
         return
     listing = work / "requirements.txt"
-    listing.write_text("".join(f"{line}\n" for line in wanted))
-    hashed = ["--require-hashes"] if any("--hash=" in line for line in wanted) else []
+    listing.write_text("".join(f"{line}\n" for line in packages))
+    hashed = ["--require-hashes"] if any("--hash=" in line for line in packages) else []
     install += [*hashed, "-r", str(listing)]
     run(install, "installing the requirements", log=log, timeout=INSTALL_SECONDS, env=env)
 

@@ -32,7 +32,7 @@ class StatusSource(Protocol):
     view: DaemonStatus
 
 
-class Metrics:
+class MetricsCollector:
     """Collects the metrics whenever Prometheus reads them."""
 
     def __init__(self, shown: StatusSource, clock: Clock) -> None:
@@ -79,7 +79,7 @@ def serve(shown: StatusSource, host: str, port: int, clock: Clock) -> ThreadingH
         Misconfigured: the port cannot be opened.
     """
     registry = CollectorRegistry()
-    registry.register(Metrics(shown, clock))
+    registry.register(MetricsCollector(shown, clock))
 
     def health() -> Page:
         status, document = health_of(shown.view, clock.monotonic())

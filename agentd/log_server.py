@@ -141,5 +141,5 @@ class EditedCode:
         for loaded in codefiles.read_loaded(self._workers):
             present = codefiles.read(loaded.source)
             if loaded.network == self._network and present is not None:
-                changed = present.changed(loaded.code)
+                changed = present.changed_paths(loaded.code)
                 yield Code(processor=loaded.processor, edited=changed, digest=present.digest)

@@ -85,7 +85,7 @@ class StateSync(threading.Thread):
         self._folder = folder
         self._offer = offer
         self._set_requests = set_requests
-        self._meter = resources.Meter()
+        self._meter = resources.UsageMeter()
         self._measured: dict[str, tuple[float, int]] = {}
         self._updates: dict[tuple[object, ...], Update] = {}
         self._lock = threading.Lock()
@@ -119,7 +119,7 @@ class StateSync(threading.Thread):
         """Synchronise until `stop` is called."""
         with self._opener() as control, closing(control.store.listen(self._on_change)) as listener:
             while not self._stopping.is_set():
-                self._pace = REST if listener.hears else POLL
+                self._pace = REST if listener.is_listening else POLL
                 self._run_once(control)
                 self._wake.wait(RETRY_INTERVAL if self._outage else self._seconds_until_read())
                 self._wake.clear()
@@ -221,7 +221,7 @@ class StateSync(threading.Thread):
         if not self._outage and revision == self._revision and is_recent:
             return
         assignments = tuple(control.store.fleet.assignments(self._description.name))
-        self._requested = _requested(control, self._description.name)
+        self._requested = _requested_status(control, self._description.name)
         self._set_requests(control.store.requests.open(FOR_AGENTS, control.clock.now()))
         self._revision, self._listed_at, self._outage = revision, now, ""
         self._reread_after = REREAD_INTERVAL * max(1.0, len(assignments) / 100)
@@ -231,7 +231,7 @@ class StateSync(threading.Thread):
         self._read_after = (rested_at, max(ended, rested_at) + READ_PAUSE_FACTOR * (ended - now))
 
 
-def _requested(control: Control, name: str) -> Desired:
+def _requested_status(control: Control, name: str) -> Desired:
     try:
         agent: Agent = control.store.fleet.agent(name)
     except NotFound:
@@ -253,7 +253,7 @@ def _key(update: Update) -> tuple[object, ...]:
 
 
 def describe_agent(
-    name: str, *, cpus: int, labels: dict[str, str], port: int, version: str
+    name: str, *, slots: int, labels: dict[str, str], port: int, version: str
 ) -> AgentBeat:
     """Return the heartbeat of the agent `name` on this host, without what changes while it runs."""
     return AgentBeat(
@@ -262,7 +262,7 @@ def describe_agent(
         boot_id=processes.boot_id(),
         pid=os.getpid(),
         version=version,
-        cpus=cpus,
+        slots=slots,
         labels=labels,
         port=port,
         sentence="",

@@ -187,14 +187,14 @@ class OutcomeUnknown(StateUnavailable):
 class SchemaMismatch(FlowError):
     """The database schema is older or newer than this version of flowctl requires."""
 
-    def __init__(self, found: int, wanted: int) -> None:
-        older = found < wanted
+    def __init__(self, found: int, required: int) -> None:
+        older = found < required
         super().__init__(
-            f"the database has schema version {found}, this version of flowctl needs {wanted}",
+            f"the database has schema version {found}, this version of flowctl needs {required}",
             remedy="run `flowctl db migrate`" if older else "upgrade flowctl on this host",
         )
         self.found = found
-        self.wanted = wanted
+        self.required = required
 
 
 class PublishFailed(FlowError):

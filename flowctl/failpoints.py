@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import signal
 
-_WANTED = os.environ.get("FLOWCTL_FAILPOINT", "")
+_CONFIGURED = os.environ.get("FLOWCTL_FAILPOINT", "")
 _passes: dict[str, int] = {}
 
 POINTS = (
@@ -40,10 +40,10 @@ POINTS = (
 
 def reach(point: str) -> None:
     """Kill this process if the environment requests it for this point."""
-    if not _WANTED or not _WANTED.startswith(point + ":"):
+    if not _CONFIGURED or not _CONFIGURED.startswith(point + ":"):
         return
     _passes[point] = _passes.get(point, 0) + 1
-    _, action, nth, once, *_ = [*_WANTED.split(":", 3), "", ""]
+    _, action, nth, once, *_ = [*_CONFIGURED.split(":", 3), "", ""]
     if action == "kill" and _passes[point] == int(nth or 1) and _is_first(once):
         os.kill(os.getpid(), signal.SIGKILL)
 

@@ -22,7 +22,7 @@ from itertools import count
 from types import TracebackType
 from weakref import WeakValueDictionary
 
-PATIENCE = 5.0
+FORK_TIMEOUT = 5.0
 """Seconds that a fork waits for operations of other threads."""
 
 
@@ -89,7 +89,7 @@ class Lock(ProcessBound):
 
     def before_fork(self) -> None:
         """Acquire the lock."""
-        self._is_paused = self._lock.acquire(timeout=PATIENCE)
+        self._is_paused = self._lock.acquire(timeout=FORK_TIMEOUT)
 
     def after_fork(self) -> None:
         """Release the lock."""

@@ -37,7 +37,7 @@ from schedulerd.queues.queues import QueueSync
 from schedulerd.queues.unrun_calls import UnrunCalls
 from schedulerd.schedules.cron import Cron
 from schedulerd.snapshot import SnapshotReader
-from schedulerd.timer import RETRY_DELAY, Timer
+from schedulerd.timer import RETRY_DELAY, PeriodicJobs
 
 log = logging.getLogger(__name__)
 
@@ -102,7 +102,7 @@ class Daemon:
         self._last_run: PlannerRun | None = None
         self._next_run = 0.0
         self._troubles: dict[str, str] = {}
-        self._timer = Timer((PROMPT, SLOW, OLD, UNRUN))
+        self._timer = PeriodicJobs((PROMPT, SLOW, OLD, UNRUN))
         self._timer.alarm(self._renew_lease, thread=LEASE)
         self._sign = LeaderSign(control, self.leadership.term)
         if control.settings.shared:
@@ -129,7 +129,7 @@ class Daemon:
             with closing(self._control.store.listen(self._on_change)) as listener:
                 while not self._stopping:
                     self._publish_status(self.cycle())
-                    self._is_notified = listener.hears
+                    self._is_notified = listener.is_listening
                     self._rest(self._until_cycle() if self._is_notified else self._policy.tick)
         finally:
             self.shut_down()
@@ -172,7 +172,7 @@ class Daemon:
         tasks = self._current_tasks()
         if tasks is None:
             self._last_run = None
-            return self._waiting()
+            return self._standby_status()
         try:
             is_changed = self._is_changed(tasks)
             for follower in self._followers if is_changed else ():
@@ -181,7 +181,7 @@ class Daemon:
                 self._run_planner(tasks)
         except Conflict as error:
             self.leadership.step_down(error.message)
-            return self._waiting()
+            return self._standby_status()
         except StateUnavailable as error:
             return f"waiting: {error}"
         return self._last_run.sentence if self._last_run else ""
@@ -211,7 +211,7 @@ class Daemon:
                 self._tasks = LeaderTasks(self._control, self._policy, term, observe=self._observe)
             return self._tasks
 
-    def _waiting(self) -> str:
+    def _standby_status(self) -> str:
         seen = self.leadership.seen
         if seen is None:
             return "waiting: no leader yet"
@@ -237,7 +237,7 @@ class Daemon:
             try:
                 database.make_ready(self._control, allow_newer=True)
             except SchemaMismatch as error:
-                if error.found > error.wanted:
+                if error.found > error.required:
                     raise
                 self._log_wait(f"waiting: {error} ({error.remedy})")
             except StateUnavailable as error:

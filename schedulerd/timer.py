@@ -61,7 +61,7 @@ class WakeableThread(threading.Thread):
         self.join()
 
 
-class Timer:
+class PeriodicJobs:
     """Threads by name, with the functions that each calls periodically."""
 
     def __init__(self, threads: Sequence[str]) -> None:

@@ -142,7 +142,7 @@ def leaf(command: str) -> str:
     return next(name for name in (" ".join(words[:2]), words[0]) if name in LEAVES)
 
 
-def refused(commands: Iterable[str]) -> Iterator[str]:
+def refused_commands(commands: Iterable[str]) -> Iterator[str]:
     """Yield the commands of a line for an account that may use none of them.
 
     They change the object `kept`, which exists, where others change the one that they made.

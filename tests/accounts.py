@@ -108,5 +108,5 @@ class AccountCluster(Cluster):
         """Stop everything, and drop the login roles: other modules use the same server."""
         super().stop()
         with self.control() as control:
-            for account in control.store.accounts.listed():
+            for account in control.store.accounts.list_accounts():
                 control.store.accounts.delete(account.name)

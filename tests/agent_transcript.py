@@ -58,11 +58,11 @@ FIRST = Version(1, 0)
 SITE = BuiltEnvironment(python="/env/bin/python", paths=("/src",), commit="c0ffee", key="k1")
 
 
-def assigned(
+def make_assignment(
     name: str = "parse",
     number: int = 1,
     *,
-    cpus: int = 2,
+    concurrency: int = 2,
     requested: Desired = Desired.RUNNING,
     generation: int = 1,
     restarts: int = 0,
@@ -75,7 +75,7 @@ def assigned(
         processor(name, **spec), generation=generation, restarts=restarts
     )
     claim = msgspec.structs.replace(
-        deployment(logical.name, "h1", cpus),
+        deployment(logical.name, "h1", concurrency),
         name=f"{name}.deploy{number}",
         requested_status=requested,
         status=status,
@@ -101,33 +101,33 @@ class Playbook:
         self._reports: dict[str, WorkerReport] = {}
         self._names: dict[Key, str] = {}
 
-    def hears(self, event: Input) -> list[str]:
+    def receives(self, event: Input) -> list[str]:
         """Give one stimulus; return the commands as words."""
         words = [self._register_pid(command) for command in self.machine.handle(event, self.now)]
         return [word for word in words if word]
 
     def lists(self, *assignments: Assignment, agent: Desired = Desired.RUNNING) -> list[str]:
         """Tell what the database wants; it knows what was reported before."""
-        return self.hears(AssignmentsRead(tuple(map(self._with_status, assignments)), agent))
+        return self.receives(AssignmentsRead(tuple(map(self._with_status, assignments)), agent))
 
     def builds(self, name: str, environment: BuiltEnvironment = SITE) -> list[str]:
         """Answer an ordered build with success."""
         build = self.ordered[_key(name)]
-        return self.hears(Built(build.key, build.version, environment))
+        return self.receives(Built(build.key, build.version, environment))
 
     def breaks(self, name: str, reason: str = "build: no network") -> list[str]:
         """Answer an ordered build with failure."""
         build = self.ordered[_key(name)]
-        return self.hears(BuildFailure(build.key, build.version, reason))
+        return self.receives(BuildFailure(build.key, build.version, reason))
 
     def spawns(self, name: str) -> list[str]:
         """Answer an ordered start: the process is there."""
         self._pids += 1
-        return self.hears(Started(_key(name), self._pids))
+        return self.receives(Started(_key(name), self._pids))
 
     def refuses(self, name: str, reason: str = "no such file") -> list[str]:
         """Answer an ordered start: there is no process."""
-        return self.hears(StartFailed(_key(name), reason))
+        return self.receives(StartFailed(_key(name), reason))
 
     def writes(self, name: str, status: WorkerStatus, **fields: object) -> list[str]:
         """Have the worker write its status file, and tick."""
@@ -141,7 +141,7 @@ class Playbook:
     def ticks(self, seconds: float = 0.25) -> list[str]:
         """Let one tick come."""
         self.now += seconds
-        return self.hears(Tick(dict(self._reports)))
+        return self.receives(Tick(dict(self._reports)))
 
     def waits(self, seconds: float) -> list[str]:
         """Let time pass, tick by tick; return everything that was done."""
@@ -168,7 +168,7 @@ class Playbook:
         worker = self.machine.deployments[_key(name)].worker
         assert worker is not None
         self._reports.pop(worker.name, None)
-        return self.hears(Exited(_key(name), code, tail, was_idle))
+        return self.receives(Exited(_key(name), code, tail, was_idle))
 
     def adopts(self, name: str, version: Version = FIRST, *, known: bool = True) -> list[str]:
         """Find a worker of an earlier life."""
@@ -176,7 +176,7 @@ class Playbook:
         key = _key(name)
         processor, _, number = name.partition(".deploy")
         worker = f"h1.shop.{processor}.worker.{number}"
-        return self.hears(
+        return self.receives(
             Adopted(
                 key=key,
                 name=worker,
@@ -189,15 +189,15 @@ class Playbook:
     def misses(self, name: str) -> list[str]:
         """Find only the record of a worker of an earlier life."""
         processor, _, number = name.partition(".deploy")
-        return self.hears(WorkerGone(_key(name), f"h1.shop.{processor}.worker.{number}"))
+        return self.receives(WorkerGone(_key(name), f"h1.shop.{processor}.worker.{number}"))
 
     def loses_state(self, reason: str = "it does not answer") -> list[str]:
         """Lose the database."""
-        return self.hears(DatabaseUnavailable(reason))
+        return self.receives(DatabaseUnavailable(reason))
 
     def stops(self, *, workers: bool = True) -> list[str]:
         """Get a signal to end."""
-        return self.hears(StopRequested(workers))
+        return self.receives(StopRequested(workers))
 
     def runs(self, *assignments: Assignment) -> None:
         """Bring deployments to running, without looking at how."""
@@ -206,7 +206,7 @@ class Playbook:
             name = one.deployment.name
             self.builds(name)
             self.spawns(name)
-            self.writes(name, WorkerStatus.RUNNING, executors=one.deployment.cpus)
+            self.writes(name, WorkerStatus.RUNNING, executors=one.deployment.concurrency)
 
     def _with_status(self, one: Assignment) -> Assignment:
         name = one.deployment.name
@@ -229,8 +229,8 @@ class Playbook:
                 self.seen.append(command)
             case _:
                 pass
-        say = _WORDS.get(type(command))
-        return say(command) if say else ""
+        describe = _WORDS.get(type(command))
+        return describe(command) if describe else ""
 
 
 _WORDS: dict[type, Callable[[Any], str]] = {

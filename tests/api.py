@@ -9,7 +9,7 @@ from typing import Any
 
 import requests
 
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.command import ROOT
 
 _ADDRESS = re.compile(r"serving (http://127\.0\.0\.1:\d+)\n")
@@ -35,7 +35,7 @@ class Api:
         """Send a request."""
         given = {"Authorization": f"Bearer {token}"} if token else {}
         return requests.request(
-            method, self.address + path, headers=given | (headers or {}), timeout=PATIENCE, **more
+            method, self.address + path, headers=given | (headers or {}), timeout=TIMEOUT, **more
         )
 
     def kill(self) -> None:
@@ -46,4 +46,4 @@ class Api:
     def stop(self) -> None:
         """End it as systemd does."""
         self.process.terminate()
-        self.process.wait(PATIENCE)
+        self.process.wait(TIMEOUT)

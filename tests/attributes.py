@@ -21,11 +21,11 @@ SAMPLES: dict[object, Any] = {
 """A value of each type of field; any other field contains its name."""
 
 
-def filled(kind: type[Struct]) -> dict[str, Any]:
+def sample_fields(kind: type[Struct]) -> dict[str, Any]:
     """Return a sample for each field of a struct."""
     return {field.name: SAMPLES.get(field.type, field.name) for field in structs.fields(kind)}
 
 
-FULL_MESSAGE = Message(**filled(Message) | {"delayed_until": None})
+FULL_MESSAGE = Message(**sample_fields(Message) | {"delayed_until": None})
 """`delayed_until` is only set in listings."""
-FULL_OPTIONS = SendOptions(**filled(SendOptions))
+FULL_OPTIONS = SendOptions(**sample_fields(SendOptions))

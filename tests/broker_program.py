@@ -23,9 +23,9 @@ BATCH = 20
 def publish_for_ever(broker: Broker, queue: str) -> None:
     number = 0
     while True:
-        say(f"try {number}")
+        report(f"try {number}")
         broker.publish([outgoing(queue, str(number + i)) for i in range(BATCH)])
-        say(f"ok {number}")
+        report(f"ok {number}")
         number += BATCH
 
 
@@ -33,13 +33,13 @@ def hold(broker: Broker, queue: str, prefetch: int) -> None:
     def on_delivery(batch: Sequence[Delivery | Broken]) -> None:
         for one in batch:
             if isinstance(one, Delivery):
-                say(f"got {one.message.body.decode()}")
+                report(f"got {one.message.body.decode()}")
 
     broker.consume(
         [queue],
         prefetch=prefetch,
         on_delivery=on_delivery,
-        on_state=lambda connected, _: say(f"state {connected}"),
+        on_state=lambda connected, _: report(f"state {connected}"),
     )
     threading.Event().wait()
 
@@ -50,10 +50,10 @@ def work(broker: Broker, queue: str, prefetch: int) -> None:
 
     def on_delivery(batch: Sequence[Delivery | Broken]) -> None:
         os.write(log, "".join(f"{body}\n" for body in bodies(batch)).encode())
-        inbox.subscribed().ack([one.tag for one in batch])
+        inbox.subscription_when_ready().ack([one.tag for one in batch])
 
     inbox.attach(broker.consume([queue], prefetch=prefetch, on_delivery=on_delivery))
-    say("ready")
+    report("ready")
     threading.Event().wait()
 
 
@@ -61,7 +61,7 @@ def bodies(batch: Sequence[Delivery | Broken]) -> Iterator[str]:
     return (one.message.body.decode() for one in batch if isinstance(one, Delivery))
 
 
-def say(line: str) -> None:
+def report(line: str) -> None:
     print(line, flush=True)
 
 

@@ -18,7 +18,7 @@ import aiohttp
 from tests.inbox import until
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
-PATIENCE = 60.0
+TIMEOUT = 60.0
 FLAGS = (
     "--headless", "--no-sandbox", "--disable-gpu", "--disable-quic", "--no-first-run",
     "--disable-background-networking", "--disable-component-update", "--disable-sync",
@@ -37,28 +37,28 @@ class Page:
         self.refused: list[str] = []
         """Why the browser asked for nothing, or got nothing, where the page named an address."""
 
-    async def tell(self, method: str, **values: Any) -> dict[str, Any]:
+    async def send_command(self, method: str, **values: Any) -> dict[str, Any]:
         """Have something done, and return what came of it."""
         number = next(self._numbers)
         await self._line.send_json({"id": number, "method": method, "params": values})
         while True:
-            heard = await self._line.receive_json(timeout=PATIENCE)
-            if heard.get("method") == "Network.responseReceived":
-                self.answered.append(heard["params"]["response"]["url"])
-            if heard.get("method") == "Network.loadingFailed":
-                self.refused.append(heard["params"].get("blockedReason", "not by the browser"))
-            if heard.get("id") == number:
-                assert "error" not in heard, heard
-                return dict(heard["result"])
+            received = await self._line.receive_json(timeout=TIMEOUT)
+            if received.get("method") == "Network.responseReceived":
+                self.answered.append(received["params"]["response"]["url"])
+            if received.get("method") == "Network.loadingFailed":
+                self.refused.append(received["params"].get("blockedReason", "not by the browser"))
+            if received.get("id") == number:
+                assert "error" not in received, received
+                return dict(received["result"])
 
     async def evaluate(self, script: str) -> Any:
         """Return the value of an expression in the page; None while a page is being loaded."""
-        found = await self.tell("Runtime.evaluate", expression=script)
+        found = await self.send_command("Runtime.evaluate", expression=script)
         return found["result"].get("value")
 
     async def until(self, script: str) -> None:
         """Wait until an expression in the page is true."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         while not await self.evaluate(f"Boolean({script})"):
             assert time.monotonic() < deadline, f"{script}: never true"
             await asyncio.sleep(0.05)
@@ -70,9 +70,9 @@ class Page:
         )
         return str(await self.evaluate(rows)).replace("\xa0", " ")
 
-    async def until_says(self, *texts: str) -> str:
+    async def until_shows(self, *texts: str) -> str:
         """Wait until all of these stand in the terminal."""
-        deadline = time.monotonic() + PATIENCE
+        deadline = time.monotonic() + TIMEOUT
         shown = await self.text()
         while not all(text in shown for text in texts):
             assert time.monotonic() < deadline, f"{texts}: never\n{shown}"
@@ -82,51 +82,51 @@ class Page:
 
     async def press(self, key: str) -> None:
         """Press a key."""
-        await self.tell("Input.dispatchKeyEvent", type="keyDown", key=key, text=key)
-        await self.tell("Input.dispatchKeyEvent", type="keyUp", key=key)
+        await self.send_command("Input.dispatchKeyEvent", type="keyDown", key=key, text=key)
+        await self.send_command("Input.dispatchKeyEvent", type="keyUp", key=key)
 
     async def picture(self) -> bytes:
         """Return the page as a PNG."""
-        return b64decode((await self.tell("Page.captureScreenshot"))["data"])
+        return b64decode((await self.send_command("Page.captureScreenshot"))["data"])
 
 
 @contextlib.contextmanager
-def started(profile: Path) -> Iterator[str]:
+def start_browser(profile: Path) -> Iterator[str]:
     """Start a browser with a new, empty profile, and give the address of its line."""
     assert CHROMIUM is not None
-    told = profile / "DevToolsActivePort"
+    reported = profile / "DevToolsActivePort"
     with subprocess.Popen(
         [CHROMIUM, *FLAGS, f"--user-data-dir={profile}", "about:blank"],
         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
     ) as process:  # fmt: skip
         try:
-            until(lambda: told.exists() and len(told.read_text().split()) == 2, "a browser")
-            yield f"http://127.0.0.1:{told.read_text().split()[0]}"
+            until(lambda: reported.exists() and len(reported.read_text().split()) == 2, "a browser")
+            yield f"http://127.0.0.1:{reported.read_text().split()[0]}"
         finally:
             process.terminate()
-            process.wait(PATIENCE)
+            process.wait(TIMEOUT)
 
 
 async def _first_page(session: aiohttp.ClientSession, base: str) -> str:
     """Return the address of the page that a browser opens, a moment after it answers."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT
     while True:
         pages = await (await session.get(f"{base}/json")).json()
-        for each in pages:
-            if each["type"] == "page":
-                return str(each["webSocketDebuggerUrl"])
+        for page in pages:
+            if page["type"] == "page":
+                return str(page["webSocketDebuggerUrl"])
         assert time.monotonic() < deadline, pages
         await asyncio.sleep(0.05)
 
 
 @contextlib.asynccontextmanager
-async def opened(base: str, link: str) -> AsyncIterator[Page]:
+async def open_page(base: str, link: str) -> AsyncIterator[Page]:
     """Open a link in a browser."""
     async with aiohttp.ClientSession() as session:
         address = await _first_page(session, base)
         async with session.ws_connect(address, max_msg_size=0) as line:
             page = Page(line)
-            await page.tell("Network.enable")
-            await page.tell("Emulation.setFocusEmulationEnabled", enabled=True)
-            await page.tell("Page.navigate", url=link)
+            await page.send_command("Network.enable")
+            await page.send_command("Emulation.setFocusEmulationEnabled", enabled=True)
+            await page.send_command("Page.navigate", url=link)
             yield page

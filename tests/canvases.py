@@ -65,22 +65,22 @@ def segment(inner: Node, size: int) -> Segment:
     return Segment(step=inner, size=size)
 
 
-def expected(node: Node, value: Any) -> Any:
+def evaluate(node: Node, value: Any) -> Any:
     """What plain Python makes of a value on a tree."""
     if isinstance(node, Step):
         return FUNCTIONS[node.socket](value)
     if isinstance(node, Pipeline):
-        for each in node.steps:
-            value = expected(each, value)
+        for step in node.steps:
+            value = evaluate(step, value)
         return value
     if isinstance(node, Segment):
         cuts = range(0, len(value), node.size)
-        return [expected(node.step, value[cut : cut + node.size]) for cut in cuts]
-    found = [expected(branch, value) for branch in node.branches]
-    return expected(node.final, found) if isinstance(node, Funnel) else found
+        return [evaluate(node.step, value[cut : cut + node.size]) for cut in cuts]
+    found = [evaluate(branch, value) for branch in node.branches]
+    return evaluate(node.final, found) if isinstance(node, Funnel) else found
 
 
-def launched(program: Node, value: Any, id_: str = "root", **canvas: Any) -> Finished:
+def launch_commit(program: Node, value: Any, id_: str = "root", **canvas: Any) -> Finished:
     """What is committed where a canvas begins."""
     run_id = str(canvas.pop("run_id", "run"))
     made = Canvas(id=CallId(id_), run_id=run_id, network="shop", program=program, **canvas)
@@ -96,7 +96,7 @@ def launched(program: Node, value: Any, id_: str = "root", **canvas: Any) -> Fin
     return Finished(call=root, launch=Launch(canvas=made, input=Value(json.dumps(value).encode())))
 
 
-def done(outgoing: Outgoing, **fields: Any) -> Finished:
+def success_commit(outgoing: Outgoing, **fields: Any) -> Finished:
     """What is committed of a step that its function finished."""
     message = outgoing.message
     socket = outgoing.queue.partition(".")[2]
@@ -108,16 +108,16 @@ def done(outgoing: Outgoing, **fields: Any) -> Finished:
     return Finished(call=record, result=Value(result), pointer=message.canvas)
 
 
-def broken(outgoing: Outgoing, failure: Failure = BAD) -> Finished:
+def failure_commit(outgoing: Outgoing, failure: Failure = BAD) -> Finished:
     """What is committed of a step that failed."""
-    made = done(outgoing, status=CallStatus.FAILED, failure=failure)
+    made = success_commit(outgoing, status=CallStatus.FAILED, failure=failure)
     made.result = None
     return made
 
 
-def cancelled(outgoing: Outgoing) -> Finished:
+def cancel_commit(outgoing: Outgoing) -> Finished:
     """What is committed of a step that a person ended."""
-    made = broken(outgoing, Failure(type="cancelled", message="a person cancelled it"))
+    made = failure_commit(outgoing, Failure(type="cancelled", message="a person cancelled it"))
     made.call = structs.replace(made.call, status=CallStatus.CANCELLED)
     return made
 
@@ -130,23 +130,29 @@ def play(store: Store, start: Finished, *, seed: int = 0, most: int = 4) -> list
     while waiting:
         luck.shuffle(waiting)
         some, waiting = waiting[:most], waiting[most:]
-        batch = [done(each) for each in some]
+        batch = [success_commit(outgoing) for outgoing in some]
         follow = store.traffic.recorder.commit(batch).next_steps
-        assert set(follow) == {each.call.id for each in batch}
-        ran += [each.call.id for each in batch]
+        assert set(follow) == {finished.call.id for finished in batch}
+        ran += [finished.call.id for finished in batch]
         if luck.random() < 0.3:
             repeat_all(store, batch)
         store.traffic.outbox.mark_sent(some)
-        waiting += [each for more in follow.values() for each in more]
+        waiting += [outgoing for more in follow.values() for outgoing in more]
     return ran
 
 
 def repeat_all(store: Store, batch: Sequence[Finished]) -> None:
     """Commit the same outcomes again, as another worker would."""
-    for each in batch:
-        again = call(each.call.id, run_id=each.call.run_id, socket=each.call.socket, worker="late")
+    for finished in batch:
+        again = call(
+            finished.call.id,
+            run_id=finished.call.run_id,
+            socket=finished.call.socket,
+            worker="late",
+        )
         assert (
-            store.traffic.recorder.commit([Finished(call=again, pointer=each.pointer)]).won == set()
+            store.traffic.recorder.commit([Finished(call=again, pointer=finished.pointer)]).won
+            == set()
         )
 
 

@@ -28,12 +28,12 @@ from tests import warm_cli
 from tests.stores import migrate
 
 T = TypeVar("T")
-PATIENCE = 180.0
+TIMEOUT = 180.0
 """Seconds that anything may take on a loaded machine before a test calls it broken."""
 
 
 def until(
-    condition: Callable[[], T], what: str, *, timeout: float = PATIENCE, pause: float = 0.05
+    condition: Callable[[], T], what: str, *, timeout: float = TIMEOUT, pause: float = 0.05
 ) -> T:
     """Return the first true value of `condition`; fail with `what` when it never comes.
 
@@ -55,7 +55,7 @@ def until(
         pause = max(pause, min(pause * 1.1, 0.2))
 
 
-def hears(process: subprocess.Popen[bytes], number: signal.Signals) -> bool:
+def handles_signal(process: subprocess.Popen[bytes], number: signal.Signals) -> bool:
     """Tell whether a process lives and does something of its own at a signal."""
     try:
         status = Path(f"/proc/{process.pid}/status").read_text()
@@ -94,11 +94,11 @@ class Daemon:
         with self._one_at_a_time:
             self._stopping.set()
 
-    def stop(self, timeout: float = PATIENCE) -> None:
+    def stop(self, timeout: float = TIMEOUT) -> None:
         """End it the soft way, for good."""
         # One that has hardly begun dies of a SIGTERM, and leaves what it should have ended.
         with contextlib.suppress(AssertionError):
-            until(lambda: hears(self.process, signal.SIGTERM), "it hears a SIGTERM")
+            until(lambda: handles_signal(self.process, signal.SIGTERM), "it hears a SIGTERM")
         self.abandon()
         self.process.terminate()
         self._thread.join(timeout)
@@ -135,7 +135,7 @@ class Cluster:
         state: str = "",
         broker: str = "",
         agents: int = 1,
-        cpus: int = 4,
+        slots: int = 4,
         schedulers: int = 1,
         env: dict[str, str] | None = None,
     ) -> None:
@@ -153,7 +153,7 @@ class Cluster:
         self.settings: Settings = load(self.env)
         self.settings.paths.make()
         (home / "tmp").mkdir(exist_ok=True)
-        self._agents, self._cpus, self._schedulers = agents, cpus, schedulers
+        self._agents, self._slots, self._schedulers = agents, slots, schedulers
         self.daemons: dict[str, Daemon] = {}
 
     def start(self) -> Cluster:
@@ -178,7 +178,7 @@ class Cluster:
     def start_agent(self, name: str) -> None:
         """Start an agent that drains its workers when it is stopped."""
         self.start_daemon(
-            name, "agentd", "--name", name, "--cpus", str(self._cpus), "--stop-workers"
+            name, "agentd", "--name", name, "--cpus", str(self._slots), "--stop-workers"
         )
 
     def env_of(self, _module: str) -> dict[str, str]:
@@ -202,7 +202,7 @@ class Cluster:
         self, *arguments: str, stdin: str = "", env: dict[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
         """Run the command line, whatever comes of it."""
-        return warm_cli.run(arguments, env=env or self.env, stdin=stdin, timeout=PATIENCE * 2)
+        return warm_cli.run(arguments, env=env or self.env, stdin=stdin, timeout=TIMEOUT * 2)
 
     def flowctl(self, *arguments: str, stdin: str = "") -> str:
         """Run the command line; return its standard output."""
@@ -248,11 +248,11 @@ class Cluster:
         left = self.processes()
 
         def has_left() -> bool:
-            left[:] = [each for each in left if not has_ended(each)] or self.processes()
+            left[:] = [item for item in left if not has_ended(item)] or self.processes()
             return not left
 
         with contextlib.suppress(AssertionError):
-            until(has_left, "everything ends", timeout=PATIENCE / 3)
+            until(has_left, "everything ends", timeout=TIMEOUT / 3)
         for process in left:
             with contextlib.suppress(psutil.Error):
                 process.send_signal(signal.SIGKILL)

@@ -13,7 +13,7 @@ from typing import Any
 from tests import warm_cli
 
 ROOT = Path(__file__).parent.parent
-PATIENCE = 180.0
+TIMEOUT = 180.0
 _OURS = ("FLOWCTL_", "NO_COLOR", "FORCE_COLOR", "CLICOLOR_FORCE")
 
 
@@ -46,7 +46,7 @@ class Command:
         """Run the program to its end."""
         settings = self.environment | environment
         return Answer(
-            warm_cli.run(words, env=settings, stdin=stdin or "", cwd=ROOT, timeout=PATIENCE)
+            warm_cli.run(words, env=settings, stdin=stdin or "", cwd=ROOT, timeout=TIMEOUT)
         )
 
     def ok(self, *words: str, stdin: str | None = None) -> Answer:
@@ -75,11 +75,11 @@ class Command:
 
 def processes_in(home: Path) -> list[int]:
     """Return the processes that were told to live in this home."""
-    wanted = f"FLOWCTL_DATA={home}/data".encode()
+    marker = f"FLOWCTL_DATA={home}/data".encode()
     found = []
     for folder in Path("/proc").glob("[0-9]*"):
         try:
-            if wanted in (folder / "environ").read_bytes().split(b"\0"):
+            if marker in (folder / "environ").read_bytes().split(b"\0"):
                 found.append(int(folder.name))
         except OSError:
             continue
@@ -89,5 +89,5 @@ def processes_in(home: Path) -> list[int]:
 def interrupt(process: subprocess.Popen[str]) -> Answer:
     """Press Ctrl-C and wait for the end."""
     process.send_signal(signal.SIGINT)
-    out, err = process.communicate(timeout=PATIENCE)
+    out, err = process.communicate(timeout=TIMEOUT)
     return Answer(subprocess.CompletedProcess(process.args, process.returncode, out, err))

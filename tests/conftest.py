@@ -58,13 +58,15 @@ def _restore_logging() -> Iterator[None]:
     level = root.level
     yield
     root.setLevel(level)
-    root.handlers[:] = [each for each in root.handlers if type(each) is not logging.StreamHandler]
+    root.handlers[:] = [
+        handler for handler in root.handlers if type(handler) is not logging.StreamHandler
+    ]
 
 
 @pytest.fixture(scope="session")
 def shared_rabbit() -> Iterator[rabbitmq.RabbitServer]:
     """A RabbitMQ that all tests of this process share; those that stop it use `rabbit_server`."""
-    need(rabbitmq.installed(), "RabbitMQ")
+    need(rabbitmq.is_installed(), "RabbitMQ")
     server = rabbitmq.RabbitServer()
     try:
         server.start()
@@ -104,7 +106,7 @@ def quick_ears(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(scope="session")
 def shared_postgres() -> Iterator[postgres.PostgresServer]:
     """A Postgres that all tests of this process share; those that stop it use `postgres_server`."""
-    need(postgres.installed(), "Postgres")
+    need(postgres.is_installed(), "Postgres")
     server = postgres.PostgresServer()
     try:
         server.start()
@@ -147,7 +149,7 @@ def postgres_server(shared_postgres: postgres.PostgresServer) -> Iterator[postgr
 @pytest.fixture(scope="session")
 def engine() -> Iterator[podman.Podman]:
     """A podman that all tests of this process share, for root only."""
-    need(podman.installed(), "podman for root")
+    need(podman.is_installed(), "podman for root")
     private = podman.Podman()
     try:
         yield private

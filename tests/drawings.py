@@ -88,7 +88,7 @@ def overlay(of: Graph) -> Overlay:
             for n, edge in enumerate(of.edges)
         },
         processors={
-            vertex.name: ProcessorLive(wanted=4, running=3, utilisation=0.87, failures=2)
+            vertex.name: ProcessorLive(desired=4, running=3, utilisation=0.87, failures=2)
             for vertex in of.vertices
         },
     )
@@ -108,7 +108,7 @@ def read(drawing: Drawing, numbers: Overlay | None = None) -> None:
         assert all(row.isascii() for row in rows)
     lines = Reader(rows, drawing.picture, glyphs).read()
     wires = drawing.layout.wires
-    wanted = Counter(
+    expected = Counter(
         (
             edge.source,
             edge.target,
@@ -118,4 +118,4 @@ def read(drawing: Drawing, numbers: Overlay | None = None) -> None:
         for edge in drawing.graph.edges
     )
     seen = Counter((line.source, line.target, line.style or "plain", line.label) for line in lines)
-    assert seen == wanted
+    assert seen == expected

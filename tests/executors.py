@@ -11,7 +11,7 @@ from typing import Any
 
 from agentd.execution.frames import Frame, Kind, Reader, pack
 from agentd.execution.launch import Launched, kill_group, spawn
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 BASE = getattr(sys, "_base_executable", sys.executable)
 PYTHONS = [BASE, *filter(None, os.environ.get("FLOWCTL_TEST_PYTHONS", "").split(":"))]
@@ -22,7 +22,7 @@ class Bench:
 
     def __init__(self, python: str, folder: Path, env: dict[str, str] | None = None) -> None:
         self.launched: Launched = spawn(python, env=env or {}, cwd=folder)
-        self.launched.link.settimeout(PATIENCE)
+        self.launched.link.settimeout(TIMEOUT)
         self.reader = Reader()
         self.frames: list[Frame] = []
 
@@ -86,7 +86,7 @@ class Bench:
                 os.close(stream)
 
 
-def printed(frames: list[Frame], stream: str = "stdout") -> str:
+def printed_text(frames: list[Frame], stream: str = "stdout") -> str:
     mine = [f for f in frames if f.kind is Kind.OUTPUT and f.head["stream"] == stream]
     return "".join(frame.body.decode() for frame in mine)
 

@@ -41,12 +41,12 @@ def processor(name: str = "parse", *, age: int = 0, network: str = "shop", **spe
     )
 
 
-def agent(name: str = "h1", cpus: int = 4, **fields) -> Agent:
+def agent(name: str = "h1", slots: int = 4, **fields) -> Agent:
     return Agent(
         **{
             **_record(name),
             "node": f"{name}.node",
-            "cpus": cpus,
+            "slots": slots,
             "labels": {},
             "resources": Resources(),
             "heartbeat_at": START,
@@ -61,14 +61,14 @@ def agent(name: str = "h1", cpus: int = 4, **fields) -> Agent:
     )
 
 
-def deployment(name: str, agent: str = "h1", cpus: int = 1, **fields) -> Deployment:
+def deployment(name: str, agent: str = "h1", concurrency: int = 1, **fields) -> Deployment:
     return Deployment(
         **{
             **_record(name),
             "network": "shop",
             "processor": name.partition(".")[0],
             "agent": agent,
-            "cpus": cpus,
+            "concurrency": concurrency,
             "requested_status": Desired.RUNNING,
             "status": DeploymentStatus.RUNNING,
             **fields,
@@ -113,13 +113,15 @@ def fleet(
         agents=tuple(agents),
         deployments=tuple(deployments),
         workers=tuple(workers),
-        strategies={each.network: strategy for each in processors},
+        strategies={processor.network: strategy for processor in processors},
     )
 
 
-def taken(snapshot: Fleet, steps: Iterable[PlacementStep], *, finish: bool = False) -> Fleet:
+def apply_steps(snapshot: Fleet, steps: Iterable[PlacementStep], *, finish: bool = False) -> Fleet:
     """Return the fleet after the steps; with `finish` retired deployments are gone as well."""
-    claims = {(each.network, each.name): each for each in snapshot.deployments}
+    claims = {
+        (deployment.network, deployment.name): deployment for deployment in snapshot.deployments
+    }
     for step in steps:
         key = (step.network, step.deployment)
         match step:
@@ -127,12 +129,12 @@ def taken(snapshot: Fleet, steps: Iterable[PlacementStep], *, finish: bool = Fal
                 claims[key] = deployment(
                     step.deployment,
                     step.agent,
-                    step.cpus,
+                    step.concurrency,
                     network=step.network,
                     processor=step.processor,
                 )
             case Resize():
-                claims[key] = msgspec.structs.replace(claims[key], cpus=step.cpus)
+                claims[key] = msgspec.structs.replace(claims[key], concurrency=step.concurrency)
             case Retire():
                 claims[key] = msgspec.structs.replace(claims[key], requested_status=Desired.REMOVED)
     left = [

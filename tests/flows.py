@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from agentd.worker.call.active_call import ActiveCall, CallState, active_call_of
-from agentd.worker.call.routing import CallEnd, Route
+from agentd.worker.call.routing import CallEnd, CallRoute
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import JSON, Value
@@ -67,12 +67,12 @@ def message(call_id: str = "c1", body: bytes = b"1", **fields: Any) -> Message:
     return Message(id=CallId(call_id), run_id=RunId("r1"), body=body, **fields)
 
 
-def route(*outbound: Plug, inbound: Plug | None = None, **spec: Any) -> Route:
+def route(*outbound: Plug, inbound: Plug | None = None, **spec: Any) -> CallRoute:
     """Return the route of `parse.rows` (or of the inbound plug's target)."""
     name = inbound.spec.target if inbound else "parse.rows"
     join = spec.pop("join", None)
     entry = socket(name, **({"join": join} if join else {}))
-    return Route(
+    return CallRoute(
         network=NET, worker="h1.shop.parse.worker.1", agent="h1",
         processor=processor(name.partition(".")[0], **spec), socket=entry,
         queue=inbound.queue if inbound else entry.queue, outbound=outbound, inbound=inbound,
@@ -98,7 +98,7 @@ def delivery(number: int = 1, queue: str = "shop.parse.rows", **fields: Any) -> 
     )  # fmt: skip
 
 
-def item(through: Route, state: CallState = CallState.READY, **fields: Any) -> ActiveCall:
+def item(through: CallRoute, state: CallState = CallState.READY, **fields: Any) -> ActiveCall:
     """Return the call that a delivery on the queue of `through` becomes; by default an admitted one."""
     call = active_call_of(delivery(queue=through.queue, **fields), through, NOW)
     call.state = state

@@ -21,7 +21,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.state.db.database import Database
 from tests import stores
-from tests.screen import PATIENCE, Home, Screen
+from tests.screen import TIMEOUT, Home, Screen
 
 VIEWS = ("graph", "queues", "logs", "events", "pulse", "processors")
 NAMES = ("parse", "store", "mail")
@@ -46,7 +46,7 @@ class Afternoon:
             ("shop", name): Health(status=ProcessorStatus.RUNNING, deployed=2, running=running)
             for name in NAMES
         }
-        control.store.flows.settle(seen)
+        control.store.flows.record_health(seen)
         if number % 2:
             message = stores.outgoing(f"m{number}", "shop.parse.do", origin="")
             control.broker.publish([message])
@@ -79,10 +79,10 @@ def hire(screen: Screen, number: int) -> None:
     """Start this many threads, as the number that views need varies."""
     here = threading.Barrier(number)
     for _ in range(number):
-        screen.main_screen.threads.submit(lambda _control: here.wait(PATIENCE) and None)
+        screen.main_screen.threads.submit(lambda _control: here.wait(TIMEOUT) and None)
 
 
-def kept() -> Counter[str]:
+def count_objects() -> Counter[str]:
     """Count what is alive, by type, without what has a bound of its own and is filled little by little."""
     for get_object in gc.get_objects():
         _empty(get_object)
@@ -94,30 +94,30 @@ def kept() -> Counter[str]:
     )
 
 
-def _empty(each: object) -> None:
+def _empty(item: object) -> None:
     """Empty a cache that has a bound; one without is counted."""
-    if isinstance(each, functools._lru_cache_wrapper):
-        if each.cache_parameters()["maxsize"] is not None:
-            each.cache_clear()
-    elif isinstance(each, LRUCache | FIFOCache):
-        each.clear()
-    elif isinstance(each, Database):
+    if isinstance(item, functools._lru_cache_wrapper):
+        if item.cache_parameters()["maxsize"] is not None:
+            item.cache_clear()
+    elif isinstance(item, LRUCache | FIFOCache):
+        item.clear()
+    elif isinstance(item, Database):
         # SQL by the shape of the statement: a shape that is first used late adds some 20 tuples.
-        each.statements.clear()
+        item.statements.clear()
 
 
-def _is_bounded(each: object) -> bool:
+def _is_bounded(item: object) -> bool:
     """Return whether the number of such objects says nothing about a leak.
 
     Locks and their conditions hold built-in methods, which are counted with them. A connection of sqlite3
     keeps up to 128 statements, and 200 references to cursors that are gone.
     """
-    if isinstance(each, weakref.ReferenceType):
-        return each() is None
-    return isinstance(each, BuiltinMethodType) or type(each).__qualname__ == "Statement"
+    if isinstance(item, weakref.ReferenceType):
+        return item() is None
+    return isinstance(item, BuiltinMethodType) or type(item).__qualname__ == "Statement"
 
 
-def grown(before: Counter[str], after: Counter[str], slack: int) -> dict[str, int]:
+def growth_by_type(before: Counter[str], after: Counter[str], slack: int) -> dict[str, int]:
     """Return by how many objects each type grew, for types that grew by more than `slack`."""
     growth = {name: count - before[name] for name, count in after.items()}
     return {name: more for name, more in growth.items() if more > slack}

@@ -18,7 +18,7 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec, 
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
 from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
-from tests.cluster import PATIENCE, until
+from tests.cluster import TIMEOUT, until
 from tests.stores import migrate
 
 PROGRAM = str(Path(__file__).with_name("agent_program.py"))
@@ -27,7 +27,7 @@ SPEC = ProcessorSpec(
     name="parse",
     source=Source(kind=SourceKind.CODE, module="up", code="def up(x):\n    return x\n"),
     sockets=(SocketSpec(name="rows", task="up"),),
-    cpus=2,
+    concurrency=2,
 )
 
 
@@ -67,22 +67,26 @@ class Host:
 
     def ends(self, expected: int = 0) -> str:
         """Wait until the agent that was started last has ended; return what it said."""
-        assert self.agents[-1].wait(PATIENCE) == expected, self.log.read_text()
+        assert self.agents[-1].wait(TIMEOUT) == expected, self.log.read_text()
         return self.log.read_text()
 
     def kill(self) -> None:
         self.agents[-1].kill()
         self.agents[-1].wait()
 
-    def place(self, deployment: str = DEPLOYMENT, cpus: int = 2) -> None:
+    def place(self, deployment: str = DEPLOYMENT, concurrency: int = 2) -> None:
         self.until(lambda: self.store.fleet.agents() != [])
         step = Create(
-            network="shop", processor="parse", agent="h1", deployment=deployment, cpus=cpus
+            network="shop",
+            processor="parse",
+            agent="h1",
+            deployment=deployment,
+            concurrency=concurrency,
         )
         assert self.store.fleet.place([step], term=None) == []
 
-    def request(self, wanted: Desired) -> None:
-        self.store.flows.request("shop", "parse", wanted)
+    def request(self, desired: Desired) -> None:
+        self.store.flows.request("shop", "parse", desired)
 
     def until(self, item: Callable[[], Any]) -> Any:
         """Wait, looking often, until something has happened; return it."""
@@ -115,19 +119,21 @@ class Host:
         """Wait until the record says that this worker serves; it lags behind what lives."""
         self.until(lambda: self.runs() == pid)
 
-    def living(self) -> list[int]:
+    def live_pids(self) -> list[int]:
         return [pid for pid, _ in processes.scan(self.settings.paths.run / "agentd-h1")]
 
     def successors(self, dead: int) -> list[int]:
         """Wait until workers live and the dead one does not; return their pids, of one look."""
-        pids: list[int] = self.until(lambda: (seen := self.living()) and dead not in seen and seen)
+        pids: list[int] = self.until(
+            lambda: (seen := self.live_pids()) and dead not in seen and seen
+        )
         return pids
 
     def close(self) -> None:
         for agent in self.agents:
             agent.kill()
             agent.wait()
-        for pid in self.living():
+        for pid in self.live_pids():
             os.kill(pid, signal.SIGKILL)
-        self.until(lambda: not self.living())
+        self.until(lambda: not self.live_pids())
         self.store.close()

@@ -12,7 +12,7 @@ from flowctl.errors import Unavailable
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
 
-PATIENCE = 90.0
+TIMEOUT = 90.0
 """Seconds after which a test gives up; nothing should take a hundredth of it."""
 
 
@@ -33,9 +33,9 @@ def publish(broker: Broker, queue: str, count: int, start: int = 0) -> list[str]
     return bodies
 
 
-def until(holds: Callable[[], object], what: str = "", patience: float = PATIENCE) -> None:
+def until(holds: Callable[[], object], what: str = "", timeout: float = TIMEOUT) -> None:
     """Wait until `holds` is true; fail after a while. Who does not answer is asked again."""
-    deadline, pause = time.monotonic() + patience, threading.Event()
+    deadline, pause = time.monotonic() + timeout, threading.Event()
     while True:
         silence = ""
         try:
@@ -68,7 +68,7 @@ class Inbox:
 
     def on_delivery(self, batch: Sequence[Delivery | Broken]) -> None:
         if self._ack:
-            self.subscribed().ack([one.tag for one in batch])
+            self.subscription_when_ready().ack([one.tag for one in batch])
         with self._changed:
             self.all += [one for one in batch if isinstance(one, Delivery)]
             self.broken += [one for one in batch if isinstance(one, Broken)]
@@ -100,11 +100,11 @@ class Inbox:
 
     def wait_state(self, connected: bool, count: int = 1) -> str:
         """Wait until that state was told so often; return why, the last time."""
-        told = [why for state, why in self.states if state is connected]
-        if len(told) < count:
+        reported = [why for state, why in self.states if state is connected]
+        if len(reported) < count:
             self._wait(lambda: [s for s, _ in self.states].count(connected) >= count, "a state")
-            told = [why for state, why in self.states if state is connected]
-        return told[-1]
+            reported = [why for state, why in self.states if state is connected]
+        return reported[-1]
 
     def bodies(self) -> list[str]:
         return [one.message.body.decode() for one in self.all]
@@ -113,21 +113,21 @@ class Inbox:
         assert self.subscription is not None
         self.subscription.ack([one.tag for one in self.all])
 
-    def subscribed(self) -> Subscription:
+    def subscription_when_ready(self) -> Subscription:
         """Return the subscription; the first delivery may come before `consume` has returned."""
         with self._changed:
-            self._changed.wait_for(lambda: self.subscription, PATIENCE)
+            self._changed.wait_for(lambda: self.subscription, TIMEOUT)
         assert self.subscription
         return self.subscription
 
     def _wait(self, holds: Callable[[], object], what: str) -> None:
         with self._changed:
-            came = self._changed.wait_for(holds, PATIENCE)
+            came = self._changed.wait_for(holds, TIMEOUT)
             assert came, f"waited for {what}; there are {len(self.all)}, {self.states}"
 
 
 @contextmanager
-def consuming(
+def consume_into_inbox(
     broker: Broker, *queues: str, prefetch: int = 100, ack: bool = False
 ) -> Iterator[Inbox]:
     """Consume into an inbox."""

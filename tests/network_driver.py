@@ -15,7 +15,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.services.control import Control
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 
 STEPS = '''
 import os, pathlib, time
@@ -46,7 +46,7 @@ class Stage:
         self.cluster, self.control, self.name = cluster, control, name
         self.journal = cluster.home / f"{name}.journal"
 
-    def coded(self, code: str, *sockets: str, **spec: Any) -> dict[str, Any]:
+    def code_processor(self, code: str, *sockets: str, **spec: Any) -> dict[str, Any]:
         """Return a processor that runs `code`; each socket is the function of its name."""
         env = {"JOURNAL": str(self.journal), **spec.pop("env", {})}
         return {
@@ -63,9 +63,9 @@ class Stage:
     def apply(self, processors: Mapping[str, Any], plugs: Sequence[Any] = ()) -> None:
         """Apply, and wait until everything serves."""
         file = self.write(processors, plugs)
-        self.cluster.flowctl("apply", str(file), "-y", "--wait", "--timeout", f"{PATIENCE:.0f}s")
+        self.cluster.flowctl("apply", str(file), "-y", "--wait", "--timeout", f"{TIMEOUT:.0f}s")
 
-    def say(self, *words: str, stdin: str = "") -> str:
+    def command(self, *words: str, stdin: str = "") -> str:
         """Run a command about this network."""
         return self.cluster.flowctl("-n", self.name, *words, stdin=stdin)
 
@@ -74,10 +74,10 @@ class Stage:
         lines = "".join(json.dumps(value) + "\n" for value in values)
         return [
             CallId(i)
-            for i in self.say("send", socket, "-", "--each", *options, stdin=lines).split()
+            for i in self.command("send", socket, "-", "--each", *options, stdin=lines).split()
         ]
 
-    def ended(self, ids: Sequence[CallId]) -> dict[CallId, Call]:
+    def wait_for_end(self, ids: Sequence[CallId]) -> dict[CallId, Call]:
         """Return the calls once all of them have come to an end."""
 
         def look() -> dict[CallId, Call]:
@@ -93,7 +93,7 @@ class Stage:
 
     def values(self, ids: Sequence[CallId]) -> list[Any]:
         """Return the results of calls, in their order."""
-        ended = self.ended(ids)
+        ended = self.wait_for_end(ids)
         assert {call.status for call in ended.values()} == {CallStatus.FINISHED}, ended
         found = {call.id: result for call, result in self.control.store.traffic.calls.outcomes(ids)}
         return [json.loads(result.body) if (result := found[i]) else self.value(i) for i in ids]
@@ -104,12 +104,12 @@ class Stage:
 
     def calls(self, socket: str, *status: CallStatus) -> list[Call]:
         """Return the calls of a socket on record, oldest first."""
-        wanted = CallFilter(
+        call_filter = CallFilter(
             network=self.name, socket=socket, status=status, limit=5000, ascending=True
         )
-        return self.control.store.traffic.calls.page(wanted)[0]
+        return self.control.store.traffic.calls.page(call_filter)[0]
 
-    def settled(self, socket: str, count: int) -> list[Call]:
+    def wait_for_finished(self, socket: str, count: int) -> list[Call]:
         """Return the finished calls of a socket once there are `count`."""
         one = CallFilter(network=self.name, socket=socket, status=(CallStatus.FINISHED,), limit=1)
         until(

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 
 
-def patient(page: str) -> str:
+def with_long_timeouts(page: str) -> str:
     """Return a page whose examples wait for longer: the machine that tries them may be slow.
 
-    >>> patient("handle.result(timeout=30), handle.result(timeout=0)")
+    >>> with_long_timeouts("handle.result(timeout=30), handle.result(timeout=0)")
     'handle.result(timeout=300), handle.result(timeout=0)'
     """
     return re.sub(r"\btimeout=(30|60)\b", "timeout=300", page)

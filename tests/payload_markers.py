@@ -35,19 +35,22 @@ OF_CALLS = "show call {}; show run {}; trace {}; result {}; errors show {}"
 
 def plant_marker(vault: Stage) -> list[str]:
     """Put the marker into inputs, results, failures and emitted values; return the calls."""
-    work, idle = vault.coded(PRIVATE, "echo", "fail", "join"), vault.coded(PRIVATE, "echo", "fail")
+    work, idle = (
+        vault.code_processor(PRIVATE, "echo", "fail", "join"),
+        vault.code_processor(PRIVATE, "echo", "fail"),
+    )
     plugs = [{"from": f"{name}.echo", "to": "work.join", "argument": argument}
              for name, argument in (("work", "left"), ("idle", "right"))]  # fmt: skip
     vault.apply({"work": work, "idle": idle}, plugs)
-    vault.say("stop", "idle", "--wait")
+    vault.command("stop", "idle", "--wait")
     value = {"card": MARKER, "end": "\0"}
     ids = [*vault.send("work.echo", [value]), *vault.send("work.fail", [value, value])]
     settings = vault.cluster.settings
     with Flow("vault", state=settings.state, broker=settings.broker) as flow:
         ids.append(parallel(flow.work.fail, flow.idle.fail.s(extra=MARKER)).send(MARKER).id)
-    vault.ended(ids)
-    vault.say("errors", "retry", ids[1], "--input", json.dumps(MARKER))
-    vault.ended(ids)
+    vault.wait_for_end(ids)
+    vault.command("errors", "retry", ids[1], "--input", json.dumps(MARKER))
+    vault.wait_for_end(ids)
     return [
         *ids,
         *vault.send("idle.echo", [value]),

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from tests.cluster import PATIENCE
+from tests.cluster import TIMEOUT
 from tests.first_release import extract
 
 COMMIT = "af9a64abf388e7c5d019a0b6d869c058b1886941"
@@ -88,7 +88,7 @@ class PreviousRelease:
         """Run its command line, and return the standard output."""
         done = subprocess.run(
             [*self.python, "-m", "flowctl", *arguments],
-            env=self.env(env), capture_output=True, text=True, timeout=PATIENCE, check=False,
+            env=self.env(env), capture_output=True, text=True, timeout=TIMEOUT, check=False,
         )  # fmt: skip
         assert done.returncode == 0, done.stderr
         return done.stdout

@@ -10,7 +10,7 @@ import sys
 import time
 from pathlib import Path
 
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 ROOT = Path(__file__).parent.parent
 
@@ -27,26 +27,26 @@ class Program:
         )
         assert self._process.stdout
         self._out = self._process.stdout.fileno()
-        self._said = b""
+        self._output = b""
 
     @property
     def lines(self) -> list[str]:
         """The whole lines that were read so far."""
-        return self._said.decode().split("\n")[:-1]
+        return self._output.decode().split("\n")[:-1]
 
     def wait_lines(self, word: str, count: int) -> list[str]:
         """Read until so many lines begin with that word; return the rest of each."""
-        deadline = time.monotonic() + PATIENCE
-        while len(found := self.said(word)) < count:
+        deadline = time.monotonic() + TIMEOUT
+        while len(found := self.lines_after(word)) < count:
             left = deadline - time.monotonic()
             assert left > 0, f"waited for {count} x {word}; said {self.lines[-5:]}"
             if select.select([self._out], [], [], left)[0]:
                 more = os.read(self._out, 65536)
                 assert more, f"it ended; said {self.lines[-5:]}"
-                self._said += more
+                self._output += more
         return found
 
-    def said(self, word: str) -> list[str]:
+    def lines_after(self, word: str) -> list[str]:
         return [line.removeprefix(word).strip() for line in self.lines if line.startswith(word)]
 
     def signal(self, number: signal.Signals) -> None:
@@ -59,5 +59,5 @@ class Program:
         self._process.kill()
         self._process.wait()
         while more := os.read(self._out, 65536):
-            self._said += more
+            self._output += more
         self._process.stdout.close()

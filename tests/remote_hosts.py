@@ -16,7 +16,7 @@ import psycopg2
 
 from flowctl.model.states import WorkerStatus
 from flowctl.state.store import Store
-from tests.cluster import PATIENCE, has_ended, until
+from tests.cluster import TIMEOUT, has_ended, until
 from tests.needs import need
 from tests.servers import sshd
 from tests.servers.sshd import SshServer
@@ -66,7 +66,7 @@ class RemoteHosts:
     """The hosts `h1` and `h2`; `close` ends all that runs from their installations."""
 
     def __init__(self, folder: Path) -> None:
-        need(sshd.installed() and sshd.can_rename(), "sshd and unshare --uts")
+        need(sshd.is_installed() and sshd.can_rename(), "sshd and unshare --uts")
         self.folder, self._stack = folder, ExitStack()
         self.servers: dict[str, SshServer] = {}
         home = None
@@ -140,7 +140,7 @@ def flowctl(
     """Run the command line of a checkout, by default of this one."""
     return subprocess.run(
         [sys.executable, "-m", "flowctl", *words], cwd=checkout, env={**env, "PYTHONPATH": ""},
-        stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE * 3, check=False,
+        stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT * 3, check=False,
     )  # fmt: skip
 
 
@@ -168,7 +168,7 @@ class Load:
         self._accepted = hosts.folder / f"{name}.accepted"
 
     @contextmanager
-    def running(self, env: Mapping[str, str], checkout: Path | None = None) -> Iterator[Load]:
+    def send_load(self, env: Mapping[str, str], checkout: Path | None = None) -> Iterator[Load]:
         """Send calls during a `with` block, with the client of a checkout; none may be refused."""
         with self._accepted.open("w") as out, subprocess.Popen(
             [sys.executable, "-c", _SENDER, self._name], cwd=checkout, env={**env, "PYTHONPATH": ""},
@@ -181,7 +181,7 @@ class Load:
 
     def flows(self) -> None:
         """Wait until a call that is sent from now on has run on both hosts."""
-        text = f"{self._name}-{len(self.accepted()) + 1}+"
+        text = f"{self._name}-{len(self.accepted_inputs()) + 1}+"
 
         def has_run() -> bool:
             assert self._sender.poll() is None, "the client failed"
@@ -189,7 +189,7 @@ class Load:
 
         until(has_run, f"{text} runs")
 
-    def accepted(self) -> dict[str, str]:
+    def accepted_inputs(self) -> dict[str, str]:
         """Return the input of each accepted call by its ID."""
         lines = self._accepted.read_text().split("\n")[:-1]
         return dict(line.split() for line in lines)
@@ -201,7 +201,7 @@ class Load:
 
     def check(self, state: str) -> None:
         """Check that each accepted call ran once on each host, and has one result there."""
-        accepted = self.accepted()
+        accepted = self.accepted_inputs()
         expected = sorted(
             (call_id, host, "finished", f'"{text}{ending}"')
             for call_id, text in accepted.items()

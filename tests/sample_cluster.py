@@ -50,19 +50,24 @@ def fill(control: Control) -> None:
 
 
 def _flows(control: Control) -> None:
-    often = SocketSpec(name="two", task="two", schedule=Schedule(every=900.0, paused=True))
+    frequent = SocketSpec(name="two", task="two", schedule=Schedule(every=900.0, paused=True))
     nightly = Schedule(cron="30 2 * * *", timezone="Europe/Berlin", payload='{"days": 1}')
     tick = SocketSpec(name="tick", task="tick", schedule=nightly)
     shop = stores.shop(
-        processors=(_timed("parse", tick, "rows"), stores.processor("store", "save", cpus=2))
+        processors=(
+            _scheduled_processor("parse", tick, "rows"),
+            stores.processor("store", "save", concurrency=2),
+        )
     )
     orders = NetworkSpec(
         name="orders",
         processors=(
-            _timed("enrich", often, "one", cpus=4, description="adds prices"),
+            _scheduled_processor(
+                "enrich", frequent, "one", concurrency=4, description="adds prices"
+            ),
             stores.processor("mail", "send"),
-            stores.processor("parse", "rows", cpus=2),
-            stores.processor("store", "save", cpus=2),
+            stores.processor("parse", "rows", concurrency=2),
+            stores.processor("store", "save", concurrency=2),
         ),
         plugs=(
             PlugSpec(source="enrich.one", target="store.save"),
@@ -83,7 +88,7 @@ def _flows(control: Control) -> None:
         ("shop", "parse"): Health(status=status.RUNNING, deployed=1, running=1),
         ("shop", "store"): Health(status=status.STARTING, deployed=2, running=1),
     }
-    control.store.flows.settle(seen)
+    control.store.flows.record_health(seen)
     for processor, *names in (("enrich", "one", "two"), ("mail", "send"), ("parse", "rows")):
         control.store.flows.save_tasks(
             "orders", processor, [_task(processor, name) for name in names]
@@ -108,22 +113,22 @@ def _task(processor: str, name: str) -> Task:
     )
 
 
-def _timed(name: str, timed: SocketSpec, plain: str, **fields: Any) -> ProcessorSpec:
+def _scheduled_processor(name: str, timed: SocketSpec, plain: str, **fields: Any) -> ProcessorSpec:
     """Return a processor with a socket that is called by itself, beside a plain one."""
     return stores.processor(name, sockets=(SocketSpec(name=plain, task=plain), timed), **fields)
 
 
 def _hosts(control: Control) -> None:
     busy = Resources(
-        cpus=8, cpu_percent=71.0, load=5.2, memory_total=16 * GB, memory_available=4 * GB,
+        cores=8, cpu_percent=71.0, load=5.2, memory_total=16 * GB, memory_available=4 * GB,
         disk_total=200 * GB, disk_free=120 * GB,
     )  # fmt: skip
-    stores.beat(control.store, "h1", cpus=8, resources=busy, sentence="6 workers ready")
+    stores.beat(control.store, "h1", slots=8, resources=busy, sentence="6 workers ready")
     idle = Resources(
-        cpus=8, cpu_percent=3.0, load=0.1, memory_total=16 * GB, memory_available=15 * GB,
+        cores=8, cpu_percent=3.0, load=0.1, memory_total=16 * GB, memory_available=15 * GB,
         disk_total=200 * GB, disk_free=190 * GB,
     )  # fmt: skip
-    stores.beat(control.store, "h2", cpus=8, resources=idle, sentence="1 worker is starting")
+    stores.beat(control.store, "h2", slots=8, resources=idle, sentence="1 worker is starting")
     control.clock.pass_by(-15)
     stores.beat(control.store, "h3", status=AgentStatus.SUSPECT, sentence="idle")
     control.clock.pass_by(15)
@@ -137,12 +142,16 @@ def _workers(control: Control) -> None:
     )  # fmt: skip
     steps = [
         Create(
-            network=network, processor=name, agent=agent, deployment=f"{name}.deploy1", cpus=cpus
+            network=network,
+            processor=name,
+            agent=agent,
+            deployment=f"{name}.deploy1",
+            concurrency=concurrency,
         )
-        for network, name, agent, cpus in where
+        for network, name, agent, concurrency in where
     ]
     control.store.fleet.place(steps, term=None)
-    for number, (network, name, agent, cpus) in enumerate(where):
+    for number, (network, name, agent, slots) in enumerate(where):
         failed = name == "mail"
         status = DeploymentStatus.ERROR if failed else DeploymentStatus.RUNNING
         reason = "ImportError: no module smtp" if failed else ""
@@ -150,8 +159,8 @@ def _workers(control: Control) -> None:
         control.store.fleet.beat_worker(
             WorkerBeat(
                 name=f"{agent}.{network}.{name}.worker.1", deployment=f"{name}.deploy1",
-                agent=agent, network=network, processor=name, pid=4000 + number, executors=cpus,
-                busy=max(0, cpus - 1), restarts=5 * failed, cpu_percent=12.5 * cpus,
+                agent=agent, network=network, processor=name, pid=4000 + number, executors=slots,
+                busy=max(0, slots - 1), restarts=5 * failed, cpu_percent=12.5 * slots,
                 memory=120 * 2**20 + number * 2**22, commit="", reason=reason,
                 status=WorkerStatus.FAILED if failed else WorkerStatus.RUNNING,
             )
@@ -175,10 +184,10 @@ def _messages(control: Control) -> None:
     now = control.clock.now()
     for queue, count in held.items():
         reason = "TimeoutError: no answer from the mail server" if queue.endswith(".dead") else ""
-        told = {"origin": "", "reason": reason, "sent_at": now - timedelta(minutes=2)}
+        environ = {"origin": "", "reason": reason, "sent_at": now - timedelta(minutes=2)}
         control.broker.publish(
             [
-                stores.outgoing(id_of(queue, n), queue, run_id=id_of("run", 100 + n), **told)
+                stores.outgoing(id_of(queue, n), queue, run_id=id_of("run", 100 + n), **environ)
                 for n in range(count)
             ]
         )
@@ -202,7 +211,7 @@ def _calls(control: Control) -> None:
         at = now - timedelta(seconds=18 - number * 0.25)
         failed = number % 20 == 7
         batch.append(
-            stores.finished(
+            stores.finished_commit(
                 id_of("call", number), network="orders", run_id=id_of("run", number // 3),
                 socket="enrich.one" if number % 3 else "parse.rows",
                 plug="parse.rows-enrich.one" if number % 3 else "",
@@ -241,7 +250,7 @@ def _series(control: Control) -> None:
 def _logs(control: Control) -> None:
     """Let daemons and a worker say something of the last seconds."""
     now = control.clock.now()
-    said = (
+    entries = (
         ("agentd-h1", "info", "6 workers ready", {}),
         ("workers/h1.orders.parse.worker.1", "info", "order 17 parsed", {"socket": "parse.rows"}),
         ("workers/h1.orders.parse.worker.1", "info", 'got {"id": 18, "price": null}', {"socket": "parse.rows"}),
@@ -250,7 +259,7 @@ def _logs(control: Control) -> None:
         ("schedulerd", "info", "store waits: no agent has 2 free slots", {}),
     )  # fmt: skip
     for number in range(60):
-        name, level, text, more = said[number % len(said)]
+        name, level, text, more = entries[number % len(entries)]
         at = (now - timedelta(seconds=60 - number)).isoformat()
         record = {"at": at, "level": level, "logger": "flowctl", "message": text, **more}
         record |= {"stream": "stdout"} if more else {}
@@ -270,7 +279,7 @@ def _changes(control: Control) -> None:
     now = control.clock.now()
     for number, (action, command, object_, result) in enumerate(changes):
         entry = Entry(
-            at=now - timedelta(minutes=40 - 10 * number), who="ada@desk", face="cli",
+            at=now - timedelta(minutes=40 - 10 * number), who="ada@desk", interface="cli",
             command=command, action=action, network="orders", objects=(object_,), result=result,
         )  # fmt: skip
         control.store.journal.add(entry)

@@ -27,7 +27,7 @@ from flowctl.tui.main_screen import MainScreen
 from tests.stores import NOON, migrate
 
 T = TypeVar("T")
-PATIENCE = 120.0
+TIMEOUT = 120.0
 """Seconds that anything may take on a loaded machine before a test calls it broken."""
 
 
@@ -65,10 +65,10 @@ class Screen:
     async def press(self, *keys: str) -> None:
         """Press keys; a text of several characters that names no key is typed."""
         await self.pilot.press(*keys)
-        await self._handled()
+        await self._wait_until_handled()
         await self.pilot.pause()
 
-    async def _handled(self) -> None:
+    async def _wait_until_handled(self) -> None:
         """Wait until the screen has handled all keys and shows the result.
 
         The pilot waits until the process uses no CPU, which is also the case while it gets none.
@@ -98,14 +98,14 @@ class Screen:
     async def until(self, condition: Callable[[], T], what: str) -> T:
         """Return the first true value of a condition."""
         loop = asyncio.get_running_loop()
-        deadline, pause = loop.time() + PATIENCE, 0.01
+        deadline, pause = loop.time() + TIMEOUT, 0.01
         while not (value := condition()):
             assert loop.time() < deadline, f"{what}: never\n{self.text}"
             await self.pilot.pause(pause)
             pause = min(pause * 1.1, 0.1)  # looking takes time from what is waited for
         return value
 
-    async def until_says(self, text: str) -> None:
+    async def until_shows(self, text: str) -> None:
         """Wait until a text stands on the screen."""
         await self.until(lambda: text in self.text, f'"{text}" on the screen')
 
@@ -116,7 +116,7 @@ class Screen:
     async def ready(self) -> None:
         """Wait until the view has shown a reading; the first one can come before the view has a size."""
         await self.until(lambda: self.main_screen.view.reading.at, "a reading")
-        await self._handled()
+        await self._wait_until_handled()
         await self.pilot.pause()
 
     async def read_again(self) -> None:
@@ -128,12 +128,12 @@ class Screen:
         assert feed is not None
         before, read = view.reading, feed.read
 
-        def noted(control: Control) -> Any:
+        def record_read(control: Control) -> Any:
             begun.append(None)
             begun[0] = read(control)
             return begun[0]
 
-        feed.read = noted
+        feed.read = record_read
         feed.refresh()
         await self.until(
             lambda: begun and view.reading is not before and view.reading.value is begun[0],

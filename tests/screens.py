@@ -48,7 +48,7 @@ def _views() -> Iterator[str]:
         shots = [PICTURES / f"{view.word}-{size}-dark.svg" for size in ("80x24", "200x50")]
         if all(shot.exists() for shot in shots):
             yield f"## {view.word.capitalize()}\n\n{view.words}. {_way(view)}\n"
-            yield from map(_shown, shots)
+            yield from map(_text_of, shots)
 
 
 def _way(view: type[View]) -> str:
@@ -61,10 +61,10 @@ def _boxes() -> Iterator[str]:
     yield "## Keys, marks and questions\n"
     for name, words in BOXES.items():
         yield f"{words}\n"
-        yield _shown(PICTURES / f"{name}-80x24-dark.svg")
+        yield _text_of(PICTURES / f"{name}-80x24-dark.svg")
 
 
-def _shown(shot: Path) -> str:
+def _text_of(shot: Path) -> str:
     """Return the text of a picture."""
     lines = "\n".join(line.rstrip() for line in svg.read(shot.read_text()))
     return f"```text\n{_EMPTY.sub(chr(10) * 2, lines + chr(10)).rstrip()}\n```\n"

@@ -90,7 +90,10 @@ def shop(**fields: Any) -> NetworkSpec:
     """Two processors and a plug."""
     values: dict[str, Any] = {
         "name": "shop",
-        "processors": (processor("parse", "rows", "tick"), processor("store", "save", cpus=2)),
+        "processors": (
+            processor("parse", "rows", "tick"),
+            processor("store", "save", concurrency=2),
+        ),
         "plugs": (PlugSpec(source="parse.rows", target="store.save"),),
     }
     return NetworkSpec(**values | fields)
@@ -103,7 +106,7 @@ def apply(store: Store, spec: NetworkSpec) -> Network:
     return store.flows.apply(diff(old, spec), expect=None)
 
 
-def beat(store: Store, name: str, *, cpus: int = 4, **fields: Any) -> Agent:
+def beat(store: Store, name: str, *, slots: int = 4, **fields: Any) -> Agent:
     """One heartbeat of an agent."""
     values: dict[str, Any] = {
         "name": name,
@@ -111,11 +114,11 @@ def beat(store: Store, name: str, *, cpus: int = 4, **fields: Any) -> Agent:
         "boot_id": "boot",
         "pid": 7,
         "version": "0.1",
-        "cpus": cpus,
+        "slots": slots,
         "labels": {},
         "port": 0,
         "sentence": "idle",
-        "resources": Resources(cpus=cpus, load=0.5),
+        "resources": Resources(cores=slots, load=0.5),
         "status": AgentStatus.RUNNING,
     }
     return store.fleet.beat(AgentBeat(**values | fields))
@@ -157,7 +160,9 @@ def outgoing(
     return Outgoing(queue=queue, message=message(id_, **fields), delay=delay)
 
 
-def finished(id_: str, *out: Outgoing, result: bytes | None = b"1", **fields: Any) -> Finished:
+def finished_commit(
+    id_: str, *out: Outgoing, result: bytes | None = b"1", **fields: Any
+) -> Finished:
     """What a worker commits of a call."""
     value = None if result is None else Value(result)
     return Finished(call=call(id_, outputs=len(out), **fields), result=value, outgoing=tuple(out))
@@ -165,8 +170,8 @@ def finished(id_: str, *out: Outgoing, result: bytes | None = b"1", **fields: An
 
 def ids(calls: Iterable[Call]) -> list[str]:
     """The ids of calls, in order."""
-    return [each.id for each in calls]
+    return [call.id for call in calls]
 
 
-names = partial(map, lambda each: each.name)
+names = partial(map, lambda item: item.name)
 """The names of objects, in order."""

@@ -57,10 +57,10 @@ class Paint(NamedTuple):
     @property
     def rule(self) -> str:
         """What the class says."""
-        said = [f"fill:{self.fore}", *(_RULES[mark] for mark in self.marks if mark in _RULES)]
+        parts = [f"fill:{self.fore}", *(_RULES[mark] for mark in self.marks if mark in _RULES)]
         lines = [_LINES[mark] for mark in self.marks if mark in _LINES]
-        said += ["text-decoration:" + " ".join(lines)] * bool(lines)
-        return f".{self.name}{{{';'.join(said)}}}"
+        parts += ["text-decoration:" + " ".join(lines)] * bool(lines)
+        return f".{self.name}{{{';'.join(parts)}}}"
 
 
 class Run(NamedTuple):

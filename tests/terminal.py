@@ -25,9 +25,11 @@ class Tmux:
         """The number of keys pressed so far."""
         self.clicks = 0
         """The number of clicks so far."""
-        told = [f"{name}={value}" for name, value in env.items() if name.startswith("FLOWCTL_")]
-        told.append(f"EDITOR={editor}")
-        line = f"cd {shlex.quote(str(ROOT))} && env {' '.join(map(shlex.quote, told))} {command}"
+        reported = [f"{name}={value}" for name, value in env.items() if name.startswith("FLOWCTL_")]
+        reported.append(f"EDITOR={editor}")
+        line = (
+            f"cd {shlex.quote(str(ROOT))} && env {' '.join(map(shlex.quote, reported))} {command}"
+        )
         width, height = map(str, size)
         self._tmux("-f", "/dev/null", "new-session", "-d", "-x", width, "-y", height, line)
 
@@ -48,7 +50,7 @@ class Tmux:
         self.keys += len(text)
         self._tmux("send-keys", "-l", text)
 
-    def say(self, text: str) -> None:
+    def type_line(self, text: str) -> None:
         """Type a text and Enter."""
         self.write(text)
         self.type("Enter")

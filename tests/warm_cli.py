@@ -128,11 +128,11 @@ class Server:
     """Forks a process for each request, and reports how it ended."""
 
     def __init__(self, name: str) -> None:
-        self._door = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._door.bind(f"\0{name}")
-        self._door.listen(64)
+        self._listener = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._listener.bind(f"\0{name}")
+        self._listener.listen(64)
         self._selector = selectors.DefaultSelector()
-        self._selector.register(self._door, selectors.EVENT_READ, self._accept)
+        self._selector.register(self._listener, selectors.EVENT_READ, self._accept)
         self._selector.register(sys.stdin, selectors.EVENT_READ, lambda: os._exit(0))
         self._is_command = False
 
@@ -144,7 +144,7 @@ class Server:
             key.data()
 
     def _accept(self) -> None:
-        link, _ = self._door.accept()
+        link, _ = self._listener.accept()
         _, streams, _, _ = socket.recv_fds(link, 16, 4)
         if len(streams) < 4:  # the client was killed
             link.close()

@@ -23,7 +23,7 @@ class Request(NamedTuple):
 
 
 @contextmanager
-def running(server: S) -> Iterator[S]:
+def run_server(server: S) -> Iterator[S]:
     """Run a server, and wait for its handlers at the end."""
     with server:
         thread = threading.Thread(target=server.serve_forever, args=(0.005,))
@@ -63,7 +63,7 @@ class _Handler(StreamRequestHandler):
 def web_server(
     *replies: Reply, tls: ssl.SSLContext | None = None
 ) -> AbstractContextManager[WebServer]:
-    return running(WebServer(replies, tls))
+    return run_server(WebServer(replies, tls))
 
 
 def reply(status: int = 200, body: bytes = b"", *headers: str) -> bytes:

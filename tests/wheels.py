@@ -19,8 +19,8 @@ def wheel(folder: Path, name: str = "tinypkg") -> Path:
     files[f"{info}/RECORD"] = "".join(f"{file},,\n" for file in (*files, f"{info}/RECORD"))
     folder.mkdir(parents=True, exist_ok=True)
     with zipfile.ZipFile(path, "w") as archive:
-        for each, text in files.items():
-            archive.writestr(each, text)
+        for item, text in files.items():
+            archive.writestr(item, text)
     return path
 
 

@@ -44,7 +44,7 @@ class UnusedImages:
             )
             self._thread.start()
         elif self._found is not None:
-            answer = unused_images.Answer(
+            answer = unused_images.ImagesAnswer(
                 agent=self._agent, place=self._place, images=tuple(self._found)
             )
             daemon_requests.respond(control.store, self._request_id, answer)

@@ -66,7 +66,7 @@ class Image(NamedTuple):
     """The variable LD_PRELOAD of the image."""
 
 
-class _Record(Struct, frozen=True):
+class _ImageRecord(Struct, frozen=True):
     """An image that was checked; the modification time of the record is that of its last use."""
 
     engine: str
@@ -83,7 +83,7 @@ class _Config(Struct, frozen=True, rename="pascal"):
     env: tuple[str, ...] | None = ()
 
 
-class _Found(Struct, frozen=True, rename="pascal"):
+class _ImageInspection(Struct, frozen=True, rename="pascal"):
     """What the engine reports about an image."""
 
     id: str
@@ -138,7 +138,7 @@ def prepare(
         before = _inspect(engine, name, log)
         found, note = _pull(engine, container, login, before, log)
         path = cache / FOLDER / f"{_file_name(found.id)}.json"
-        record = _read(path) or _Record(engine, found.id)
+        record = _read(path) or _ImageRecord(engine, found.id)
         record = msgspec.structs.replace(
             record, was_pulled=record.was_pulled or before is None or before.id != found.id
         )
@@ -174,7 +174,7 @@ def remove_unused(
     return removed
 
 
-def _remove(record: _Record, log: BuildLog) -> bool:
+def _remove(record: _ImageRecord, log: BuildLog) -> bool:
     """Remove an image; return whether it is gone."""
     command = [record.engine, "image", "rm", record.id]
     try:
@@ -184,7 +184,7 @@ def _remove(record: _Record, log: BuildLog) -> bool:
     return True
 
 
-def _inspect(engine: str, name: str, log: BuildLog) -> _Found | None:
+def _inspect(engine: str, name: str, log: BuildLog) -> _ImageInspection | None:
     """Return an image of this host; None if it has none of this name.
 
     Raises:
@@ -201,12 +201,12 @@ def _inspect(engine: str, name: str, log: BuildLog) -> _Found | None:
             return None
         raise _explain(error, engine, log) from error
     # Warnings of the engine may precede the JSON.
-    return decoding.decode(text[text.index("[\n") :].encode(), list[_Found])[0]
+    return decoding.decode(text[text.index("[\n") :].encode(), list[_ImageInspection])[0]
 
 
 def _pull(
-    engine: str, container: Container, login: str, present: _Found | None, log: BuildLog
-) -> tuple[_Found, str]:
+    engine: str, container: Container, login: str, present: _ImageInspection | None, log: BuildLog
+) -> tuple[_ImageInspection, str]:
     """Return the image after pulling it if necessary, and a note."""
     name = container.image
     is_local = name.startswith("localhost/")  # built on this host: there is no such registry
@@ -253,7 +253,9 @@ def _login_options(engine: str, image: str, login: str) -> Iterator[tuple[list[s
         yield ([], [f"--authfile={file}"]) if is_podman else ([f"--config={folder}"], [])
 
 
-def _check(engine: str, found: _Found, container: Container, log: BuildLog, python: str) -> None:
+def _check(
+    engine: str, found: _ImageInspection, container: Container, log: BuildLog, python: str
+) -> None:
     """Start Python as executors do, and check its version."""
     command = interpreter.command() if python else [interpreter.IN_IMAGE, "-I", "-S"]
     command = run_command(
@@ -291,7 +293,7 @@ def _check(engine: str, found: _Found, container: Container, log: BuildLog, pyth
         )
 
 
-def _check_platform(found: _Found, container: Container, log: BuildLog) -> None:
+def _check_platform(found: _ImageInspection, container: Container, log: BuildLog) -> None:
     machine = _PLATFORMS.get(platform.machine(), platform.machine())
     if found.architecture not in ("", machine):
         raise log.fail(
@@ -338,7 +340,7 @@ def _file_name(image: str) -> str:
     return re.sub(r"[^\w.-]", "-", image.removeprefix("sha256:"))
 
 
-def _read(path: Path) -> _Record | None:
+def _read(path: Path) -> _ImageRecord | None:
     with suppress(OSError, msgspec.MsgspecError):
-        return decoding.decode(path.read_bytes(), _Record)
+        return decoding.decode(path.read_bytes(), _ImageRecord)
     return None

@@ -86,7 +86,7 @@ def launcher(
         return WaitingContainer(command, folder)
 
     def launch(permits: int) -> ContainedExecutor:
-        prepared = _prepared(identity.status)
+        prepared = _prepared_container(identity.status)
         container = prepared.take(kind) or start()
         try:
             return ContainedExecutor(
@@ -105,7 +105,7 @@ def launcher(
 
 
 @cache
-def _prepared(_worker: str) -> PreparedContainer:
+def _prepared_container(_worker: str) -> PreparedContainer:
     """Return the container that is ready for the next executor of a worker."""
     return PreparedContainer()
 

@@ -66,7 +66,7 @@ class Reader:
 
     def __init__(self) -> None:
         self._buffer = bytearray()
-        self._wanted = _FIXED.size
+        self._needed = _FIXED.size
         """Bytes that the next frame needs; decoding before that would only copy the buffer."""
 
     def feed(self, data: bytes | memoryview) -> list[Frame]:
@@ -76,17 +76,17 @@ class Reader:
             Malformed: the data are not frames.
         """
         self._buffer += data
-        if len(self._buffer) < self._wanted:
+        if len(self._buffer) < self._needed:
             return []
         frames: list[Frame] = []
-        view, start, self._wanted = bytes(self._buffer), 0, _FIXED.size
+        view, start, self._needed = bytes(self._buffer), 0, _FIXED.size
         while len(view) - start >= _FIXED.size:
             kind, head, body = _FIXED.unpack_from(view, start)
             if head + body > _LIMIT:
                 raise Malformed("an executor sent data that are not a frame")
             end = start + _FIXED.size + head + body
             if end > len(view):
-                self._wanted = end - start
+                self._needed = end - start
                 break
             try:
                 about = _decode(view[start + _FIXED.size : end - body])

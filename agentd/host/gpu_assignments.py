@@ -103,7 +103,7 @@ def offer(folder: Path, gpus: OfferedGpus) -> None:
     write_atomically(folder / _OFFERED, msgspec.json.encode(gpus), is_durable=False)
 
 
-def offered(folder: Path) -> OfferedGpus:
+def read_offer(folder: Path) -> OfferedGpus:
     """Return the GPUs that were offered last."""
     try:
         return decoding.decode((folder / _OFFERED).read_bytes(), OfferedGpus)
@@ -119,10 +119,10 @@ def assign(folder: Path, count: int, worker: str) -> AssignedGpus | None:
     """
     if not count:
         return AssignedGpus()
-    offer = offered(folder)
+    offer = read_offer(folder)
     if len(offer.gpus) < count:
         return None
-    with _locked(folder) as is_locked:
+    with _try_lock(folder) as is_locked:
         uses = [use.gpu for _, use in _in_use(folder)]
         free = tuple(gpu for gpu in offer.gpus if not any(map(gpu.is_same, uses)))[:count]
         if not is_locked or len(free) < count:
@@ -170,7 +170,7 @@ def _uses(folder: Path) -> Path:
 
 
 @contextmanager
-def _locked(folder: Path) -> Iterator[bool]:
+def _try_lock(folder: Path) -> Iterator[bool]:
     """Exclude other workers for a `with` block; false if one is in it, as a worker must not wait."""
     number = os.open(_uses(folder) / _LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:

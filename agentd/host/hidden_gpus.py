@@ -7,7 +7,7 @@ from pathlib import Path
 from msgspec import structs
 
 from agentd.execution.identity import Identity
-from agentd.host.gpu_assignments import offered
+from agentd.host.gpu_assignments import read_offer
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.reservations import NOTHING
 from flowctl.services.control import Control
@@ -34,7 +34,7 @@ def hide_gpus(assignment: Assignment, control: Control, identity: Identity) -> A
 
 def _are_reserved(control: Control, identity: Identity) -> bool:
     """Return whether a deployment on this agent reserves GPUs, even if these are not detected yet."""
-    offer = offered(Path(identity.status).parent)
+    offer = read_offer(Path(identity.status).parent)
     if not offer.gpus and not offer.is_detecting:
         return False
     fleet = control.store.fleet

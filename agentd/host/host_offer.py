@@ -28,7 +28,7 @@ class HostOffer:
         self._given = gpus
         if gpus is None:
             # Until nvidia-smi has answered, executors keep the GPUs that an earlier agent offered.
-            known = gpu_assignments.offered(folder)
+            known = gpu_assignments.read_offer(folder)
             gpus = known.gpus if known.boot_id == self._boot_id else ()
             self._set_gpus(gpus, is_detecting=not gpus)
         else:

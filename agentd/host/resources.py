@@ -14,7 +14,7 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.services.hosts.host_limits import memory_limit
 
-CPUS = psutil.cpu_count() or 1
+CORES = psutil.cpu_count() or 1
 
 
 def usable_memory() -> int:
@@ -29,7 +29,7 @@ def measure_host(folder: Path, offer: Offer = NO_OFFER) -> Resources:
     memory = psutil.virtual_memory()
     disk = psutil.disk_usage(str(folder))
     return Resources(
-        cpus=CPUS,
+        cores=CORES,
         cpu_percent=psutil.cpu_percent(),
         load=os.getloadavg()[0],
         memory_total=memory.total,
@@ -42,7 +42,7 @@ def measure_host(folder: Path, offer: Offer = NO_OFFER) -> Resources:
     )
 
 
-class Meter:
+class UsageMeter:
     """Measures groups of processes; CPU usage is the difference between two calls."""
 
     def __init__(self) -> None:

@@ -82,7 +82,7 @@ class ContainedCode:
         self._reason = reason
 
     def _wait_until_loaded(self) -> None:
-        while not self._manager.pool.serving():
+        while not self._manager.pool.serving_executors():
             self._manager.end_late(0.0)
             if self._reason:
                 raise Refused(

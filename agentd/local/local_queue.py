@@ -15,10 +15,10 @@ from math import inf
 from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
-from agentd.worker.call.routing import running
+from agentd.worker.call.routing import running_record
 from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
 from agentd.worker.intake.admission import Admission, Decisions
-from agentd.worker.intake.triage import unpublished
+from agentd.worker.intake.triage import local_delivery
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.naming import dead_queue
@@ -53,7 +53,7 @@ class LocalQueue:
         self._later: list[tuple[float, int, Outgoing]] = []
         self._numbers = count(1)
         self._now = self._admission_time = 0.0
-        self._buried = self._calls = 0
+        self._dead_letters = self._calls = 0
         self._order = order
         self._end = control.clock.monotonic() + order.seconds if order.seconds else inf
         for runner in self._runners.values():
@@ -81,7 +81,7 @@ class LocalQueue:
         """Return the result of the run."""
         stopped = self._limit() if self._waiting or self._later else ""
         is_late = stopped == self._late
-        return Ending(dead=self._buried, waited=self._now, stopped=stopped, is_late=is_late)
+        return Ending(dead=self._dead_letters, waited=self._now, stopped=stopped, is_late=is_late)
 
     def _limit(self) -> str:
         """Return which limit of the run was reached, or an empty text."""
@@ -94,10 +94,10 @@ class LocalQueue:
     def _deliver(self, outgoing: Outgoing) -> None:
         runner = self._runners.get(outgoing.queue)
         if runner is None:
-            self._buried += outgoing.queue in self._dead
+            self._dead_letters += outgoing.queue in self._dead
             return
         admission = self._admissions[runner.assignment.processor.name]
-        calls = list(runner.triage.sort([unpublished(outgoing)], {}).calls.values())
+        calls = list(runner.triage.sort([local_delivery(outgoing)], {}).calls.values())
         while calls or admission.waiting:
             self._admission_time += admission.delay(self._admission_time) + _MIN_SKIP
             calls = self._carry_out(admission.admit(calls, self._admission_time))
@@ -129,7 +129,9 @@ class LocalQueue:
         self._calls += 1
         if self._order.capture:  # the function may end this process
             now = self._control.clock.now()
-            record = running(call.route, call.message, received_at=call.received_at, started_at=now)
+            record = running_record(
+                call.route, call.message, received_at=call.received_at, started_at=now
+            )
             self._control.store.traffic.recorder.begin([record])
         outcome = self._runners[call.route.queue].run(call)
         self._ended.append(commit_of(call, outcome))

@@ -33,7 +33,7 @@ from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.executor import call_head
 from agentd.worker.executors.executor_setup import scratch_of, setup_of, tasks_of
 from agentd.worker.executors.interruption import Interruption
-from agentd.worker.executors.outcomes import handle_frame, take_output, timed_out
+from agentd.worker.executors.outcomes import from_timeout, handle_frame, take_output
 from agentd.worker.intake.triage import Triage
 from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Deployment
@@ -133,14 +133,14 @@ class ProcessorRunner:
         if self.post_mortem:
             source = DebuggedSource(source)
         interrupts.error = None
-        with _interrupting(limit, ear):
+        with _interrupt_after(limit, ear):
             main.answer(ear, self.screen, source, call_head(item), item.input.body)
         if isinstance(interrupts.error, CallCancelled):
             raise KeyboardInterrupt
         if self.screen.text:
             take_output(item, "stdout", self.screen.text)
         if interrupts.error is not None:
-            return self._timed_out(item, ear.frames, limit)
+            return self._timeout_outcome(item, ear.frames, limit)
         found = [
             outcome
             for frame in ear.frames
@@ -165,9 +165,9 @@ class ProcessorRunner:
             limit = min(limit, max(0.1, left))
         return 0.0 if limit == inf else limit
 
-    def _timed_out(self, item: ActiveCall, frames: list[Frame], limit: float) -> CallEnd:
+    def _timeout_outcome(self, item: ActiveCall, frames: list[Frame], limit: float) -> CallEnd:
         """Return the outcome of a call that took too long, with the place where it was interrupted."""
-        interruption = Interruption(partial(timed_out, item, limit, self.control.clock), inf)
+        interruption = Interruption(partial(from_timeout, item, limit, self.control.clock), inf)
         for frame in frames:
             if frame.kind is Kind.INTERRUPTED:
                 interruption.traceback = frame.head["traceback"]
@@ -227,7 +227,7 @@ def _deployment(control: Control, processor: Processor) -> Deployment:
         network=processor.network,
         processor=processor.name,
         agent=NAME,
-        cpus=1,
+        concurrency=1,
         requested_status=Desired.RUNNING,
         status=DeploymentStatus.RUNNING,
     )
@@ -308,9 +308,9 @@ def _load(
         described = source.describe(setup["tasks"])
     except (Exception, SystemExit) as error:
         sys.stderr.write(failures.failure_of(error)["traceback"])
-        said = failures.failure_of(error)
+        failure = failures.failure_of(error)
         raise Refused(
-            f"processor {assignment.processor.name} is in error: {said['type']}: {said['message']}",
+            f"processor {assignment.processor.name} is in error: {failure['type']}: {failure['message']}",
             remedy="its code cannot be loaded; see the output above",
         ) from error
     return source, tasks_of({"tasks": described}, assignment)
@@ -329,7 +329,7 @@ def _interrupt(wire: Wire, number: int, frame: types.FrameType | None) -> None:
 
 
 @contextmanager
-def _interrupting(seconds: float, wire: Wire) -> Iterator[None]:
+def _interrupt_after(seconds: float, wire: Wire) -> Iterator[None]:
     """Interrupt a call at SIGTERM, or after `seconds` (0: never)."""
     numbers = (signal.SIGTERM, signal.SIGALRM) if seconds else (signal.SIGTERM,)
     before = [signal.signal(number, partial(_interrupt, wire)) for number in numbers]

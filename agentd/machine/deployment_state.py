@@ -79,7 +79,7 @@ class DeploymentState:
     """The desired and observed state of a deployment."""
 
     key: Key
-    wanted: Assignment | None = None
+    assignment: Assignment | None = None
     """None until it was read from the database."""
     removed: bool = False
     """The database no longer assigns it to this agent."""
@@ -113,17 +113,17 @@ class DeploymentState:
     @property
     def work(self) -> tuple[int, ...]:
         """Values whose change is reported with the next heartbeat: counters of its worker."""
-        if self.idle and self.wanted:
-            return self.wanted.deployment.cpus, self.requested is Desired.PAUSED
+        if self.idle and self.assignment:
+            return self.assignment.deployment.concurrency, self.requested is Desired.PAUSED
         report = self.worker.report if self.worker else None
         return (report.busy, report.calls, report.failed) if report else ()
 
     @property
     def version(self) -> Version | None:
         """The desired version."""
-        if self.wanted is None:
+        if self.assignment is None:
             return None
-        return Version(self.wanted.processor.generation, self.wanted.processor.restarts)
+        return Version(self.assignment.processor.generation, self.assignment.processor.restarts)
 
     @property
     def running_version(self) -> Version | None:
@@ -138,14 +138,14 @@ class DeploymentState:
     @property
     def requested(self) -> Desired:
         """The requested status, combined from the deployment and its processor."""
-        if self.wanted is None:
+        if self.assignment is None:
             return Desired.RUNNING
-        processor = self.wanted.processor
-        if self.wanted.deployment.requested_status in HALTED:
-            return self.wanted.deployment.requested_status
+        processor = self.assignment.processor
+        if self.assignment.deployment.requested_status in HALTED:
+            return self.assignment.deployment.requested_status
         if processor.requested_status in HALTED or not processor.spec.enabled:
             return Desired.STOPPED
-        return self.wanted.deployment.requested_status
+        return self.assignment.deployment.requested_status
 
     @property
     def must_stop(self) -> bool:
@@ -158,12 +158,12 @@ class DeploymentState:
         return self.worker is not None and self.version not in (None, self.worker.version)
 
 
-def worker_name(agent: str, wanted: Assignment) -> str:
+def worker_name(agent: str, assignment: Assignment) -> str:
     """Return the name of the worker of a deployment, unique on this host."""
-    deployment, processor = wanted.deployment.name, wanted.processor.name
+    deployment, processor = assignment.deployment.name, assignment.processor.name
     number = deployment.removeprefix(f"{processor}.deploy")
     ending = number if number.isdecimal() else deployment
-    return f"{agent}.{wanted.deployment.network}.{processor}.worker.{ending}"
+    return f"{agent}.{assignment.deployment.network}.{processor}.worker.{ending}"
 
 
 def decide(
@@ -195,9 +195,9 @@ def decide(
 
 def _is_forced_by_user(state: DeploymentState, worker: WorkerProcess, ending: bool) -> bool:
     """Return whether a user wants to kill a worker that is to end anyway: its calls may clean up."""
-    if state.wanted is None or state.wanted.doomed != worker.pid:
+    if state.assignment is None or state.assignment.doomed != worker.pid:
         return False
-    is_restarted = worker.version.restarts != state.wanted.processor.restarts
+    is_restarted = worker.version.restarts != state.assignment.processor.restarts
     return worker.is_draining or state.must_stop or ending or is_restarted
 
 
@@ -207,12 +207,16 @@ def _start_missing(
     """Yield the commands for a deployment without a worker."""
     if state.must_stop or ending:
         yield from _clean_up(state)
-    elif state.wanted and state.version and not state.building and now >= state.retry_at:
+    elif state.assignment and state.version and not state.building and now >= state.retry_at:
         is_built = state.environment_version == state.version
-        if state.environment is None or not is_built or not _fits(state.environment, state.wanted):
-            yield _build(state, state.wanted, state.version)
+        if (
+            state.environment is None
+            or not is_built
+            or not _fits(state.environment, state.assignment)
+        ):
+            yield _build(state, state.assignment, state.version)
         elif may_start and not state.idle:
-            yield _start(state, agent, state.wanted, state.environment, now)
+            yield _start(state, agent, state.assignment, state.environment, now)
 
 
 def _clean_up(state: DeploymentState) -> Iterator[Command]:
@@ -224,19 +228,19 @@ def _clean_up(state: DeploymentState) -> Iterator[Command]:
         yield FinishDeployment(state.key)
 
 
-def _build(state: DeploymentState, wanted: Assignment, version: Version) -> Command:
+def _build(state: DeploymentState, assignment: Assignment, version: Version) -> Command:
     state.building = version
-    return BuildEnvironment(state.key, version, wanted)
+    return BuildEnvironment(state.key, version, assignment)
 
 
 def _start(
     state: DeploymentState,
     agent: str,
-    wanted: Assignment,
+    assignment: Assignment,
     environment: BuiltEnvironment,
     now: float,
 ) -> Command:
-    name, version = worker_name(agent, wanted), state.version
+    name, version = worker_name(agent, assignment), state.version
     assert version is not None
     state.worker = WorkerProcess(
         name, version, since=now, commit=environment.commit, environment=environment
@@ -247,7 +251,7 @@ def _start(
         name=name,
         version=version,
         environment=environment,
-        assignment=wanted,
+        assignment=assignment,
         restarts=state.restarts,
     )
 
@@ -257,7 +261,7 @@ def _supervise(
 ) -> Iterator[Command]:
     """Yield the commands for a deployment with a running worker."""
     timeouts = limits.silence if worker.report else limits.startup
-    if state.wanted and state.wanted.doomed == worker.pid:
+    if state.assignment and state.assignment.doomed == worker.pid:
         yield _kill(state, worker, KILLED_BY_USER)
     elif worker.silence >= timeouts:
         yield _kill(state, worker, f"did not update its status for {timeouts:.0f} s")
@@ -276,9 +280,9 @@ def _supervise(
     elif _is_built(state):
         pass  # the worker has not read the new version yet
     elif state.outdated and not state.building and now >= state.retry_at:
-        assert state.wanted is not None
+        assert state.assignment is not None
         assert state.version is not None
-        yield _build(state, state.wanted, state.version)
+        yield _build(state, state.assignment, state.version)
 
 
 def _is_built(state: DeploymentState) -> bool:
@@ -288,20 +292,22 @@ def _is_built(state: DeploymentState) -> bool:
 
 def _ignores_container(state: DeploymentState, worker: WorkerProcess) -> bool:
     """Return whether a worker of an earlier release would run the code outside of its container."""
-    is_contained = state.wanted is not None and bool(state.wanted.processor.spec.container.image)
+    is_contained = state.assignment is not None and bool(
+        state.assignment.processor.spec.container.image
+    )
     return is_contained and worker.report is not None and not worker.report.runs_containers
 
 
 def _lost_container(state: DeploymentState, worker: WorkerProcess) -> bool:
     """Return whether a client of an earlier release removed `container` without a new version."""
-    if state.wanted is None or state.outdated or worker.environment is None:
+    if state.assignment is None or state.outdated or worker.environment is None:
         return False
-    return not _fits(worker.environment, state.wanted)
+    return not _fits(worker.environment, state.assignment)
 
 
-def _fits(environment: BuiltEnvironment, wanted: Assignment) -> bool:
+def _fits(environment: BuiltEnvironment, assignment: Assignment) -> bool:
     """Return whether an environment has an image exactly if the processor has one."""
-    return bool(environment.image) == bool(wanted.processor.spec.container.image)
+    return bool(environment.image) == bool(assignment.processor.spec.container.image)
 
 
 def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
@@ -311,7 +317,11 @@ def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
         return False  # an older release, or too early to know
     if worker.environment is None or environment is None:
         return False
-    if state.wanted and state.wanted.processor.spec.resources.gpu and not report.assigns_gpus:
+    if (
+        state.assignment
+        and state.assignment.processor.spec.resources.gpu
+        and not report.assigns_gpus
+    ):
         return False
     is_restart = worker.version.restarts != version.restarts
     if is_restart or not worker.environment.is_same_for_worker(environment):
@@ -327,16 +337,16 @@ def _kill(state: DeploymentState, worker: WorkerProcess, why: str) -> Command:
     return KillWorker(state.key)
 
 
-def set_assignment(state: DeploymentState, wanted: Assignment) -> None:
+def set_assignment(state: DeploymentState, assignment: Assignment) -> None:
     """Record the desired state; a new version is tried at once, whatever failed before."""
-    before, old = state.version, state.wanted
-    if old and old.processor.id != wanted.processor.id:
+    before, old = state.version, state.assignment
+    if old and old.processor.id != assignment.processor.id:
         # A network was deleted and created again before this agent read that it was gone.
         state.environment = state.environment_version = None
         if state.worker:
             state.worker.is_foreign = True
-    state.wanted, state.removed, state.finished = wanted, False, False
-    recorded = wanted.deployment
+    state.assignment, state.removed, state.finished = assignment, False, False
+    recorded = assignment.deployment
     state.reported = (recorded.status, recorded.reason, recorded.failed_version)
     if before not in (None, state.version):
         reset_failures(state)
@@ -365,7 +375,7 @@ def update_worker(
     if report is None or report.is_idle or report.pid != worker.pid or report == before:
         return False
     worker.report, worker.silence = report, 0.0
-    if state.wanted and report.executors == state.wanted.deployment.cpus:
+    if state.assignment and report.executors == state.assignment.deployment.concurrency:
         state.reached_concurrency = report.executors
     if now - worker.since >= stable_after and not state.outdated:
         reset_failures(state)

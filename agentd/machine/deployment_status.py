@@ -26,9 +26,9 @@ def describe(state: DeploymentState, *, ending: bool) -> tuple[DeploymentStatus,
     if state.worker is None or state.worker.pid == 0:
         return _describe_without_worker(state, ending=ending)
     if state.must_stop or ending:
-        return DeploymentStatus.STOPPING, _waiting_for(state.worker)
+        return DeploymentStatus.STOPPING, _stop_delay_reason(state.worker)
     if state.worker.is_foreign:
-        return DeploymentStatus.STARTING, _waiting_for(state.worker)
+        return DeploymentStatus.STARTING, _stop_delay_reason(state.worker)
     if state.outdated:
         return _describe_outdated(state, state.worker)
     return _worker_beat(state, state.worker)
@@ -56,11 +56,11 @@ def _describe_outdated(
 ) -> tuple[DeploymentStatus, str]:
     if state.error:
         return DeploymentStatus.ERROR, truncate("the previous version keeps running", state.error)
-    reason = "its next version is being built" if state.building else _waiting_for(worker)
+    reason = "its next version is being built" if state.building else _stop_delay_reason(worker)
     return DeploymentStatus.UPDATING, reason
 
 
-def _waiting_for(worker: WorkerProcess) -> str:
+def _stop_delay_reason(worker: WorkerProcess) -> str:
     """Return what delays the end of a worker, or an empty text."""
     busy = worker.report.busy if worker.is_draining and worker.report else 0
     return f"waits for {plural(busy, 'running call')}" if busy else ""
@@ -83,7 +83,7 @@ def _worker_beat(state: DeploymentState, worker: WorkerProcess) -> tuple[Deploym
             return DeploymentStatus.ERROR, state.error
         case WorkerStatus.STARTING:
             return DeploymentStatus.STARTING, reason or state.note
-        case WorkerStatus.RUNNING if worker.report and _unsettled(state, worker.report):
+        case WorkerStatus.RUNNING if worker.report and _is_resizing(state, worker.report):
             return DeploymentStatus.UPDATING, reason
         case WorkerStatus.FAILED:
             return DeploymentStatus.ERROR, reason
@@ -101,10 +101,10 @@ _STATUS_OF = {
 }
 
 
-def _unsettled(state: DeploymentState, report: WorkerReport) -> bool:
+def _is_resizing(state: DeploymentState, report: WorkerReport) -> bool:
     """Return whether executors are being added or removed; replacing a crashed one does not count."""
-    cpus = state.wanted.deployment.cpus if state.wanted else report.executors
-    return cpus not in (report.executors, state.reached_concurrency)
+    concurrency = state.assignment.deployment.concurrency if state.assignment else report.executors
+    return concurrency not in (report.executors, state.reached_concurrency)
 
 
 def activities(

@@ -23,14 +23,14 @@ WAKING = 0.5
 """Seconds for which a worker that starts for a message is not reported: most run by then."""
 
 
-def served(wanted: Assignment) -> str:
+def fingerprint(assignment: Assignment) -> str:
     """Return what a worker of this assignment has loaded and declared, as text to compare.
 
     If it changes, a worker starts: only then do users learn whether the new code can be loaded.
     """
-    processor = wanted.processor
-    sockets = sorted((socket.queue, *socket.spec.functions()) for socket in wanted.sockets)
-    plugs = sorted({plug.queue for plug in (*wanted.inbound, *wanted.outbound)})
+    processor = assignment.processor
+    sockets = sorted((socket.queue, *socket.spec.functions()) for socket in assignment.sockets)
+    plugs = sorted({plug.queue for plug in (*assignment.inbound, *assignment.outbound)})
     parts = processor.id, processor.generation, processor.restarts, sockets, plugs
     return msgspec.json.encode(parts).decode()
 
@@ -39,8 +39,8 @@ def end_idle(state: DeploymentState) -> None:
     """Record that the worker ended because it had no calls."""
     worker, state.worker, state.reached_concurrency = state.worker, None, 0
     reset_failures(state)
-    if state.wanted and worker and worker.version == state.version:
-        state.idle = served(state.wanted)
+    if state.assignment and worker and worker.version == state.version:
+        state.idle = fingerprint(state.assignment)
 
 
 def follow_idle(state: DeploymentState) -> Iterator[Command]:
@@ -50,7 +50,7 @@ def follow_idle(state: DeploymentState) -> Iterator[Command]:
     if state.idle != state.recorded_idle and state.recorded_worker:
         state.recorded_idle = state.idle
         yield RecordIdle(state.key, state.recorded_worker, state.idle)
-    queues = _queues(state.wanted) if state.idle and state.wanted else frozenset[str]()
+    queues = _queues(state.assignment) if state.idle and state.assignment else frozenset[str]()
     if queues != state.watched:
         state.watched = queues
         yield WatchQueues(state.key, queues)
@@ -89,7 +89,7 @@ def spare_interpreter(states: Iterable[DeploymentState]) -> str | None:
     usable = Counter(
         state.environment.python
         for state in watched
-        if state.environment and state.wanted and allows_spare(state.wanted.processor.spec)
+        if state.environment and state.assignment and allows_spare(state.assignment.processor.spec)
     )
     return max(usable, key=usable.__getitem__, default="") if watched else None
 
@@ -97,28 +97,30 @@ def spare_interpreter(states: Iterable[DeploymentState]) -> str | None:
 def _may_be_idle(state: DeploymentState) -> bool:
     if state.must_stop:
         return False
-    if state.wanted is None:
+    if state.assignment is None:
         return True  # not known before the first read of the assignments
-    return state.wanted.processor.spec.idle_after > 0 and state.idle == served(state.wanted)
+    return state.assignment.processor.spec.idle_after > 0 and state.idle == fingerprint(
+        state.assignment
+    )
 
 
-def _queues(wanted: Assignment) -> frozenset[str]:
+def _queues(assignment: Assignment) -> frozenset[str]:
     """Return the queues whose messages need a worker now."""
-    if wanted.processor.closed or wanted.deployment.requested_status is not Desired.RUNNING:
+    if assignment.processor.closed or assignment.deployment.requested_status is not Desired.RUNNING:
         return frozenset()
-    names = {socket.name for socket in wanted.sockets}
-    plugs = {plug.queue for plug in wanted.inbound if plug.spec.target in names}
-    return frozenset({socket.queue for socket in wanted.sockets} | plugs)
+    names = {socket.name for socket in assignment.sockets}
+    plugs = {plug.queue for plug in assignment.inbound if plug.spec.target in names}
+    return frozenset({socket.queue for socket in assignment.sockets} | plugs)
 
 
 def as_idle(beat: WorkerBeat, state: DeploymentState) -> WorkerBeat:
     """Return the heartbeat of an idle deployment: it accepts as many calls as with its worker."""
-    if state.wanted is None or state.version is None or state.error:
+    if state.assignment is None or state.version is None or state.error:
         return beat
     is_paused = state.requested is Desired.PAUSED
     return msgspec.structs.replace(
         beat,
-        executors=state.wanted.deployment.cpus,
+        executors=state.assignment.deployment.concurrency,
         commit=state.environment.commit if state.environment else "",
         reason="" if is_paused else IDLE,
         status=WorkerStatus.PAUSED if is_paused else WorkerStatus.RUNNING,

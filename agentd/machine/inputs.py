@@ -192,7 +192,7 @@ class IdleRecovered(Struct, frozen=True):
     worker: str
     """The name of its last worker."""
     served: str
-    """What that worker served, as in `idle_deployments.served`."""
+    """What that worker served, as in `idle_deployments.fingerprint`."""
 
 
 class MessageArrived(Struct, frozen=True):

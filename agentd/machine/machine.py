@@ -135,7 +135,7 @@ class Machine:
         self._described = [
             (state, describe(state, ending=self.ending))
             for state in self._active()
-            if state.wanted or state.worker
+            if state.assignment or state.worker
         ]
         commands += self._report(now)
         self._resting |= {
@@ -178,7 +178,7 @@ class Machine:
         self.database_error = event.reason
 
     @_handle.register
-    def _built(self, event: Built, now: float) -> None:
+    def _on_built(self, event: Built, now: float) -> None:
         if state := self.deployments.get(event.key):
             state.building = None
             state.environment, state.environment_version = event.environment, event.version
@@ -200,7 +200,7 @@ class Machine:
             state.failures, state.retry_at = 0, 0.0
 
     @_handle.register
-    def _started(self, event: Started, now: float) -> None:
+    def _on_started(self, event: Started, now: float) -> None:
         state = self.deployments[event.key]
         assert state.worker is not None
         state.worker.pid, state.worker.since = event.pid, now
@@ -215,7 +215,7 @@ class Machine:
         delay_retry(state, now, self._timeouts, self._jitter)
 
     @_handle.register
-    def _adopted(self, event: Adopted, now: float) -> None:
+    def _on_adopted(self, event: Adopted, now: float) -> None:
         state = self._deployment(event.key)
         state.worker = WorkerProcess(event.name, event.version, since=now, pid=event.pid)
         state.recorded_worker, state.restarts = event.name, event.restarts
@@ -229,7 +229,7 @@ class Machine:
         self._deployment(event.key).recorded_worker = event.name
 
     @_handle.register
-    def _exited(self, event: Exited, now: float) -> None:
+    def _on_exited(self, event: Exited, now: float) -> None:
         state = self.deployments[event.key]
         if event.was_idle:
             end_idle(state)
@@ -264,10 +264,10 @@ class Machine:
 
     def _report(self, now: float) -> Iterator[Command]:
         for state, seen in self._described:
-            if state.wanted is None or state.removed or state.finished:
+            if state.assignment is None or state.removed or state.finished:
                 continue
             is_failed = seen[0] is DeploymentStatus.ERROR
-            report = (*seen, state.wanted.processor.version if is_failed else -1)
+            report = (*seen, state.assignment.processor.version if is_failed else -1)
             if report != state.reported and not is_waking(state, now):
                 state.reported = report
                 yield ReportDeployment(state.key, *report)
@@ -290,7 +290,7 @@ class Machine:
 
     def _has_news(self, state: DeploymentState, now: float) -> bool:
         """Return whether its worker ran calls since the last heartbeat, or the interval passed."""
-        if state.idle and state.wanted is None:
+        if state.idle and state.assignment is None:
             return False  # recovered, and not known yet
         interval = ABSENT_INTERVAL if state.idle else IDLE_INTERVAL
         return now - state.beat_at >= interval or state.work != state.reported_work
@@ -313,7 +313,7 @@ class Machine:
 
     def _worker_beat(self, state: DeploymentState, report: WorkerReport | None) -> WorkerBeat:
         worker = state.worker
-        processor = state.wanted.processor.name if state.wanted else ""
+        processor = state.assignment.processor.name if state.assignment else ""
         version = state.running_version or UNKNOWN_VERSION
         beat = WorkerBeat(
             name=state.recorded_worker,

@@ -48,7 +48,7 @@ class SourceRefused(BuildFailed):
     """The administrator of this host does not allow a source."""
 
 
-class _Place(NamedTuple):
+class _SourceAddress(NamedTuple):
     """An address in the form in which it is compared."""
 
     scheme: str
@@ -152,8 +152,8 @@ def _matches(source: str, pattern: str) -> bool:
         return True
     kind, colon, name = source.partition(":")
     if source == "code" or (colon and kind in _NAMED):
-        wanted, _, names = pattern.partition(":")
-        return kind == wanted and fnmatchcase(_normal(kind, name), _normal(kind, names))
+        allowed_scheme, _, names = pattern.partition(":")
+        return kind == allowed_scheme and fnmatchcase(_normal(kind, name), _normal(kind, names))
     place = _place_of(source, is_pattern=False)
     allowed = _place_of(f"{pattern}*" if pattern.endswith("/") else pattern)
     return (
@@ -170,17 +170,17 @@ def _normal(kind: str, name: str) -> str:
     return re.sub(r"[-_.]+", "-", name).lower() if kind == "pypi" else name
 
 
-def _place_of(address: str, *, is_pattern: bool = True) -> _Place | None:
+def _place_of(address: str, *, is_pattern: bool = True) -> _SourceAddress | None:
     """Return an address or a pattern of addresses as it is compared; None if it is unclear."""
     if address.startswith("/"):
-        return _Place("file", "", "", _folder(address))
+        return _SourceAddress("file", "", "", _folder(address))
     try:
         return _read_url(address, is_pattern=is_pattern)
     except ValueError:
         return None
 
 
-def _read_url(address: str, *, is_pattern: bool) -> _Place:
+def _read_url(address: str, *, is_pattern: bool) -> _SourceAddress:
     """Return a URL as it is compared.
 
     Raises:
@@ -198,10 +198,10 @@ def _read_url(address: str, *, is_pattern: bool) -> _Place:
     if parts.scheme not in _SCHEMES or not is_clear or ".." in path.split("/"):
         raise ValueError(address)
     if is_local:
-        return _Place("file", "", "", _folder(unquote(path)))
+        return _SourceAddress("file", "", "", _folder(unquote(path)))
     if parts.scheme == "file" or not host or not (is_pattern or _HOST.fullmatch(host)):
         raise ValueError(address)
-    return _Place(
+    return _SourceAddress(
         scheme=parts.scheme,
         user=(parts.username or "") if parts.scheme == "ssh" else "",
         host=host if parts.port in (None, _SCHEMES[parts.scheme]) else f"{host}:{parts.port}",

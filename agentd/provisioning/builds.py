@@ -119,7 +119,7 @@ def run(
         absent = isinstance(error, FileNotFoundError)
         why = "it is not installed on this host" if absent else error.strerror
         raise log.fail(f"{what}: {command[0]} cannot be run: {why}") from error
-    _bound(process.pid, max_file_size)
+    _limit_file_size(process.pid, max_file_size)
     return _follow(process, what, log, timeout, is_logged=is_logged)
 
 
@@ -201,7 +201,7 @@ def _follow(
     timer = Timer(timeout, _stop, (process, late))
     timer.start()
     lines: list[str] = []
-    said = 0
+    log_size = 0
     try:
         assert process.stdout is not None
         with process.stdout as stream, log.writer() as write:
@@ -209,8 +209,8 @@ def _follow(
                 lines.append(line)
                 if is_logged:
                     write("  " + line)
-                said += len(line)
-                if said > MAX_OUTPUT:
+                log_size += len(line)
+                if log_size > MAX_OUTPUT:
                     raise log.fail(f"{what} printed more than {MAX_OUTPUT >> 20} MiB")
         status = process.wait()
     except BaseException:
@@ -234,7 +234,7 @@ def _explain(lines: list[str], log: BuildLog) -> str:
     return reason if end in ("", reason) else f"{reason}\n{end}"
 
 
-def _bound(pid: int, size: int) -> None:
+def _limit_file_size(pid: int, size: int) -> None:
     hard = resource.getrlimit(resource.RLIMIT_FSIZE)[1]
     most = size if hard == resource.RLIM_INFINITY else min(size, hard)
     with suppress(ProcessLookupError):  # it has ended already

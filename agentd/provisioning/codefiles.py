@@ -37,7 +37,7 @@ MAX_FOLDERS = 2_000
 MAX_HASHED_SIZE = 64 << 20
 """Larger files are compared by size and modification time only."""
 _CACHED = 50_000
-_SETTLED = 1.0
+_STABLE_AGE = 1.0
 """Seconds after the last change from which the modification time identifies the content."""
 
 _digests: dict[tuple[int, ...], str] = {}
@@ -49,7 +49,7 @@ class CodeFiles(Struct, frozen=True):
 
     files: dict[str, str]
 
-    def changed(self, before: CodeFiles) -> tuple[str, ...]:
+    def changed_paths(self, before: CodeFiles) -> tuple[str, ...]:
         """Return the paths that were added, removed or edited since `before`."""
         names = self.files.keys() | before.files.keys()
         return tuple(sorted(n for n in names if self.files.get(n) != before.files.get(n)))
@@ -83,7 +83,7 @@ def read(source: Source) -> CodeFiles | None:
     if source.kind is SourceKind.PATH:
         return CodeFiles(_digests_of(_in_folder(source.path)))
     if source.kind is SourceKind.COMMAND:
-        named = _named(source.command, source.path)
+        named = _command_files(source.command, source.path)
         inside = _in_folder(source.path) if source.path else {}
         return CodeFiles(_digests_of({**inside, **named}))
     return None
@@ -109,7 +109,7 @@ def build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:
     return Path(spec.source.path).is_dir(), *map(package_digest, packages(spec.requirements))
 
 
-def _named(command: tuple[str, ...], folder: str) -> dict[str, os.stat_result]:
+def _command_files(command: tuple[str, ...], folder: str) -> dict[str, os.stat_result]:
     """Return the files that a command names, except programs found through PATH."""
     found = {}
     for word in command:
@@ -171,7 +171,7 @@ def _digest(path: str, status: os.stat_result) -> str:
     except OSError as error:
         return f"unreadable: {error.strerror}"
     # Two edits within one tick of the kernel's clock leave the same times.
-    if SystemClock().now().timestamp() - status.st_ctime > _SETTLED:
+    if SystemClock().now().timestamp() - status.st_ctime > _STABLE_AGE:
         if len(_digests) >= _CACHED:
             _digests.clear()
         _digests[key] = digest

@@ -27,7 +27,7 @@ def check_url(url: str) -> str:
     plain = _USER.sub(r"\1@", found, count=1).replace("file://localhost/", "file:///", 1)
     if problem := git_url_problem(plain if found.isprintable() and "::" not in found else found):
         raise BuildFailed(
-            f'git source: invalid address "{_shown(url)}": {problem}',
+            f'git source: invalid address "{_redact_text(url)}": {problem}',
             remedy="use an address that begins with https://, ssh:// or file://",
         )
     return found
@@ -40,7 +40,7 @@ def check_ref(ref: str) -> str:
         BuildFailed: it could be read as an option, a range or a path.
     """
     if ref and (problem := git_ref_problem(ref)):
-        raise BuildFailed(f'git source: invalid ref "{_shown(ref)}"', remedy=problem)
+        raise BuildFailed(f'git source: invalid ref "{_redact_text(ref)}"', remedy=problem)
     return ref
 
 
@@ -71,11 +71,13 @@ def submodule_url(url: str, parent: str) -> str:
     if url.startswith(("./", "../")) and place:
         path = posixpath.normpath(f"{place[2]}/{url}")
         if path.startswith(".."):
-            raise BuildFailed(f'"{_shown(url)}" is outside of {_shown(parent)}')
+            raise BuildFailed(f'"{_redact_text(url)}" is outside of {_redact_text(parent)}')
         return check_url(place[1] + path)
     found = check_url(url)
     if found.startswith("file:") and not parent.startswith("file:"):
-        raise BuildFailed(f'a remote repository refers to "{_shown(url)}", a folder of this host')
+        raise BuildFailed(
+            f'a remote repository refers to "{_redact_text(url)}", a folder of this host'
+        )
     ours, theirs = urlsplit(parent), urlsplit(found)
     is_same = (ours.scheme, ours.hostname, ours.port) == (
         theirs.scheme,
@@ -95,7 +97,7 @@ def split_secret(url: str) -> tuple[str, str]:
     return parts._replace(netloc=parts.netloc.rpartition("@")[2]).geturl(), url
 
 
-def _shown(text: str) -> str:
+def _redact_text(text: str) -> str:
     for secret in passwords(text):
         text = text.replace(secret, "***")
     return ascii(redact(text)[:200])[1:-1]

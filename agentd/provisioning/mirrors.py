@@ -78,7 +78,7 @@ class Mirror:
         try:
             listed = self._list()
         except BuildFailed:
-            known = self._known(ref)
+            known = self._last_commit(ref)
             if not known:
                 raise
             note = (
@@ -99,8 +99,8 @@ class Mirror:
         try:
             self._local(["read-tree", commit], env)
             tree = self._local(["write-tree"], env).strip()
-            wanted = self._local(["rev-parse", "--verify", f"{commit}^{{tree}}"]).strip()
-            if tree != wanted:
+            expected_tree = self._local(["rev-parse", "--verify", f"{commit}^{{tree}}"]).strip()
+            if tree != expected_tree:
                 raise self._log.fail(f"commit {commit} does not match its checksum")
             self._local(["checkout-index", "--all"], env)
         finally:
@@ -172,7 +172,7 @@ class Mirror:
             self._remote([*options, *shallow, "--", self._url, *everything], FETCH_SECONDS)
         return self._commit(ref)
 
-    def _known(self, ref: str) -> str:
+    def _last_commit(self, ref: str) -> str:
         """Return the commit that `ref` named at its last fetch."""
         names = [f"refs/tags/{ref}", f"refs/heads/{ref}"] if ref else ["HEAD"]
         places = [*map(_saved_ref, names), *([ref] if is_commit(ref) else [])]

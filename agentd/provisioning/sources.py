@@ -17,7 +17,7 @@ from agentd.provisioning.submodules import check_out
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
-from flowctl.recipe.syntax.requirements import relative_path, starting_in
+from flowctl.recipe.syntax.requirements import relative_path, resolve_relative
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ def locate_packages(
     for path in filter(None, map(relative_path, lines)):
         if not _inside(checkout, path, log).exists():
             raise log.fail(f'requirements: the repository has no "{path}"')
-    return tuple(starting_in(str(checkout), line) for line in lines)
+    return tuple(resolve_relative(str(checkout), line) for line in lines)
 
 
 def _from_git(

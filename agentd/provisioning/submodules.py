@@ -35,12 +35,12 @@ def check_out(
     # Submodules are only checked when they are fetched.
     limits = f"-{sha256(repr(allowed).encode()).hexdigest()[:8]}" if allowed else ""
     folder = cache / "checkouts" / f"{commit}-submodules{limits}"
-    writer = _Writer(cache, log, clock, allowed)
+    writer = _SubmoduleWriter(cache, log, clock, allowed)
     build_once(folder, lambda work: writer.write(url, commit, work), clock=clock)
     return folder
 
 
-class _Writer:
+class _SubmoduleWriter:
     def __init__(self, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str]) -> None:
         self._cache, self._log, self._clock, self._allowed = cache, log, clock, allowed
         self._count = 0

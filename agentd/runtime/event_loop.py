@@ -64,9 +64,9 @@ class EventLoop:
             self._loop.call_soon_threadsafe(self._main.cancel)
         if running is not None:
             return None
-        others = [task for task in self._started() if task is not self._main]
+        others = [task for task in self._new_tasks() if task is not self._main]
         tasks = [self._main, *others[:_MOST_SHOWN]]
-        return format_frames(frame for task in tasks for frame in _awaiting(task))
+        return format_frames(frame for task in tasks for frame in _suspended_frames(task))
 
     def end_call(self, *, has_failed: bool) -> bool:
         """Cancel what a failed call left; return False if some of it does not end."""
@@ -88,12 +88,12 @@ class EventLoop:
         self._parents[task] = asyncio.current_task(loop)
         return task
 
-    def _started(self) -> set[Any]:
+    def _new_tasks(self) -> set[Any]:
         return asyncio.all_tasks(self._loop) - self._earlier
 
     def _leftovers(self) -> set[Any]:
         """Return the unfinished tasks of the call, without background tasks and what these started."""
-        tasks = {task for task in self._started() if not self._descends(task, self._earlier)}
+        tasks = {task for task in self._new_tasks() if not self._descends(task, self._earlier)}
         if tasks <= {self._main}:
             return tasks
         kept = _background_tasks([self._owner, sys.modules]) - {self._main}
@@ -157,7 +157,7 @@ def _futures(roots: list[Any]) -> Iterator[Any]:
         level = gc.get_referents(*following)
 
 
-def _awaiting(task: Any) -> Iterable[types.FrameType]:
+def _suspended_frames(task: Any) -> Iterable[types.FrameType]:
     """Yield the frames of a suspended task, outermost first."""
     step = task.get_coro()
     while step is not None:

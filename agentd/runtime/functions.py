@@ -125,7 +125,9 @@ class Python:
     def _instantiate(self) -> Any:
         maker = getattr(self._module, self._class, None)
         if not callable(maker):
-            raise Fault("task", _missing(self._class, self._module, f"module {self._name}"))
+            raise Fault(
+                "task", _describe_missing(self._class, self._module, f"module {self._name}")
+            )
         return maker()
 
     def _find(self, name: str) -> Task:
@@ -133,7 +135,7 @@ class Python:
         function = self._override(name) if name in self._overrides else own
         if not callable(function):
             where = f"class {self._class}" if self._class else f"module {self._name}"
-            raise Fault("task", _missing(name, self._owner, where))
+            raise Fault("task", _describe_missing(name, self._owner, where))
         return self._tasks.setdefault(name, Task(function))
 
     def _override(self, name: str) -> Any:
@@ -141,8 +143,8 @@ class Python:
         try:
             self._execute(self._overrides[name], f"<override of {name}>", self._module)
         except Exception as error:
-            told = f'the override of "{name}": {type(error).__name__}: {explain(error)}'
-            raise Fault("override", told) from error
+            message = f'the override of "{name}": {type(error).__name__}: {explain(error)}'
+            raise Fault("override", message) from error
         function = vars(self._module).get(name)
         if function is before or not callable(function):
             raise Fault("override", f'the override of "{name}" does not define it')
@@ -178,7 +180,7 @@ async def _await(awaitable: Any) -> Any:
     return await awaitable
 
 
-def _missing(name: str, owner: Any, where: str) -> str:
+def _describe_missing(name: str, owner: Any, where: str) -> str:
     import difflib
 
     near = difflib.get_close_matches(name, [word for word in dir(owner) if word[0] != "_"], 1)

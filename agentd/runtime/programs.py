@@ -71,10 +71,10 @@ class Command:
             raise Fault("malformed", "a command takes JSON or text, not bytes")
         try:
             if self._ids is None:
-                return Outcome(JSON, self._ask(_line(value), self._read_answer))
+                return Outcome(JSON, self._request(_line(value), self._read_answer))
             name = f"{call['id']}.{next(self._ids)}"
             question = _line({"id": name, "input": value})
-            answer = self._ask(question, lambda program: self._find_answer(program, name))
+            answer = self._request(question, lambda program: self._find_answer(program, name))
         except BaseException as error:
             if error is interrupts.error and self._program is not None:
                 self._program.terminate()
@@ -96,14 +96,14 @@ class Command:
         if program is not None:
             program.kill()
 
-    def _ask(self, question: bytes, read: Callable[[Program], _Answer]) -> _Answer:
+    def _request(self, question: bytes, read: Callable[[Program], _Answer]) -> _Answer:
         program = self._ready()
         program.send(question)
         try:
             answer = read(program)
         except _Unread:  # it ended after its last answer, and nothing was done for this call
             self._kill()
-            return self._ask(question, read)
+            return self._request(question, read)
         self._served += 1
         if self._is_single:
             self._finish(program)
@@ -139,8 +139,8 @@ class Command:
         try:
             parse(line.decode())
         except (ValueError, RecursionError) as error:
-            told = f"its answer is not a line of JSON ({error}): {_show(line)}"
-            raise Fault("command", told) from error
+            reason = f"its answer is not a line of JSON ({error}): {_show(line)}"
+            raise Fault("command", reason) from error
         return line.strip()
 
     def _find_answer(self, program: Program, name: str) -> dict[str, Any]:

@@ -47,13 +47,13 @@ def note_changes() -> None:
     if os.chdir is chdir:
         for module, names in _NOTED:
             for name in names:
-                setattr(module, name, _noting(module.__name__, getattr(module, name)))
+                setattr(module, name, _track_calls(module.__name__, getattr(module, name)))
         os.supports_fd.add(os.chdir)
         if "locale" in sys.modules:  # it has its own reference
             vars(sys.modules["locale"])["_setlocale"] = _locale.setlocale
 
 
-def _noting(module: str, function: Callable[..., Any]) -> Callable[..., Any]:
+def _track_calls(module: str, function: Callable[..., Any]) -> Callable[..., Any]:
     @wraps(function)
     def call(*arguments: Any, **named: Any) -> Any:
         State.present = None

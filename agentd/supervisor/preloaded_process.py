@@ -93,7 +93,7 @@ class PreloadedProcess:
                 # Without its other end the worker exits: this agent does not know it.
                 opened.enter_context(ours)
                 with theirs:
-                    pid = self._ask(self._connection, request, theirs)
+                    pid = self._request_fork(self._connection, request, theirs)
             except BlockingIOError:
                 return None  # it still imports the modules
             except OSError as error:
@@ -105,7 +105,9 @@ class PreloadedProcess:
             opened.pop_all()
         return SpareWorker(pid, request.token, python, ours)
 
-    def _ask(self, connection: socket.socket, request: ForkRequest, line: socket.socket) -> int:
+    def _request_fork(
+        self, connection: socket.socket, request: ForkRequest, line: socket.socket
+    ) -> int:
         """Return the process ID of the new worker; 0 if the process has ended."""
         if not self._is_ready:
             connection.settimeout(0.0)

@@ -146,17 +146,17 @@ class WorkerProcesses:
     def _recover_unregistered(self, path: Path, pid: int) -> RegistryEntry | None:
         """Return an entry for a running worker of ours that has no registry entry."""
         try:
-            said = read_identity(str(path))
+            registered = read_identity(str(path))
         except Misconfigured:
             return None
-        identity = _identify(pid, said.token)
+        identity = _identify(pid, registered.token)
         if identity is None:
             return None
-        key = Key(said.network, said.deployment)
+        key = Key(registered.network, registered.deployment)
         return RegistryEntry(
-            name=said.worker,
+            name=registered.worker,
             key=key,
-            token=said.token,
+            token=registered.token,
             version=UNKNOWN_VERSION,
             environment=None,
             identity=identity,

@@ -59,7 +59,7 @@ class AssignmentWatcher:
         identity: Identity,
         assign: Callable[[Assignment | None], None],
         drop: Callable[[Sequence[str], int, bool], None],
-        trouble: Callable[[str], None],
+        on_error: Callable[[str], None],
         *,
         is_notified: bool = False,
         prepare: Callable[[Assignment], None] | None = None,
@@ -77,7 +77,7 @@ class AssignmentWatcher:
         )  # fmt: skip
         self._confirmed: tuple[int, float] | None = None
         """The position that was confirmed last, and when."""
-        self._trouble = trouble
+        self._on_error = on_error
         self._backups = BackupReporter(control, identity)
         self._revision = -1
         self._listed = 0.0
@@ -135,7 +135,7 @@ class AssignmentWatcher:
     def _report(self, why: str) -> None:
         if why != self._reported:
             self._reported = why
-            self._trouble(why)
+            self._on_error(why)
 
     def _is_orphan(self) -> bool:
         """Return whether no agent would restart or stop this worker any more.
@@ -243,7 +243,7 @@ class AssignmentWatcher:
         """Read the new cancellations, and sometimes all of them, because old ones are deleted."""
         traffic, now = self._control.store.traffic, self._control.clock.monotonic()
         is_all = now - self._recalled >= RECALL_INTERVAL
-        position, ended = traffic.cancels.dropped(
+        position, ended = traffic.cancels.cancelled_after(
             0 if is_all else self._dropped, self._identity.network
         )
         ended += map(alone, traffic.cancels.cancels(self._identity.worker))

@@ -50,7 +50,7 @@ class BackupReporter:
         report = HeldReport(
             agent=self._identity.agent,
             process=process_name(self._identity.worker, os.getpid()),
-            queues=_consumed(assignment),
+            queues=_consumed_queues(assignment),
             returned=held.returned,
             is_complete=held.is_complete and self._is_complete,
         )
@@ -61,7 +61,7 @@ class BackupReporter:
             self._answered, self._is_complete, self.is_pending = request, True, False
 
 
-def _consumed(assignment: Assignment | None) -> tuple[str, ...]:
+def _consumed_queues(assignment: Assignment | None) -> tuple[str, ...]:
     if assignment is None:
         return ()
     sockets, plugs = assignment.sockets, assignment.inbound

@@ -36,7 +36,7 @@ class Inbox:
         self._posted.append(work)
         self._wake()
 
-    def posting(self, work: Callable[P, None]) -> Callable[P, None]:
+    def callback_for(self, work: Callable[P, None]) -> Callable[P, None]:
         """Return a callback for other threads, which posts `work` with its arguments."""
         return lambda *args, **kwargs: self.post(partial(work, *args, **kwargs))
 

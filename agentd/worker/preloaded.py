@@ -72,7 +72,7 @@ def _do_first_uses() -> None:
             getattr(control.store, repository)
         control.store.traffic.preload()
         control.store.prepare_decoders()
-        spare.rehearse(control)
+        spare.warm_up(control)
     for thread in set(threading.enumerate()) - {threading.current_thread()}:
         thread.join()  # it watched the connection
     kind = "embedded" if settings.broker.startswith("embedded:") else "rabbit"

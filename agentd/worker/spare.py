@@ -10,7 +10,7 @@ from flowctl.errors import FlowError
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
 
-PATIENCE = 2.0
+DATABASE_TIMEOUT = 2.0
 """Seconds that it waits for servers: meanwhile it cannot notice its deployment."""
 
 
@@ -24,19 +24,19 @@ def connect(control: Control, is_waiting: Callable[[], bool]) -> None:
         control.store.revision,
         lambda: control.broker.check(),
         lambda: control.broker.consume([], prefetch=0, on_delivery=lambda _batch: None).close(),
-        lambda: rehearse(control),
+        lambda: warm_up(control),
     )
-    with suppress(FlowError), within(PATIENCE):
+    with suppress(FlowError), within(DATABASE_TIMEOUT):
         for step in steps:
             if is_waiting():
                 step()
 
 
-def rehearse(control: Control) -> None:
+def warm_up(control: Control) -> None:
     """Make the reads of a new worker once: Python and a new session of Postgres are slow at first."""
-    with suppress(FlowError), within(PATIENCE):
+    with suppress(FlowError), within(DATABASE_TIMEOUT):
         store = control.store
         store.fleet.any_assignment()
         store.requests.open([RequestKind.HELD_MESSAGES], control.clock.now())
-        store.traffic.cancels.dropped(store.traffic.cancels.last_cancellation())
+        store.traffic.cancels.cancelled_after(store.traffic.cancels.last_cancellation())
         store.traffic.cancels.cancels("")

@@ -46,8 +46,8 @@ def snapshot(
 ) -> WorkerSnapshot:
     """Return the present state of a worker with these executors and this assignment."""
     return WorkerSnapshot(
-        serving=len(pool.serving()),
-        busy=len(pool.working()),
+        serving=len(pool.serving_executors()),
+        busy=len(pool.busy_executors()),
         pids=tuple(executor.process.pid for executor in pool),
         is_draining=is_draining,
         is_paused=is_paused(assignment),
@@ -69,14 +69,14 @@ class StatusReporter:
 
     def __init__(self, path: str) -> None:
         self._path = path
-        self._said: WorkerReport | None = None
+        self._last_report: WorkerReport | None = None
         self._at = 0.0
         self._calls = 0
         self._failed = 0
         self.reason = ""
         """Why the executors cannot start; empty if they can."""
         self.executor_generation = 0
-        self.trouble = ""
+        self.outage = ""
         """Why state or broker are unavailable; empty if they are available."""
         self._troubles: dict[str, str] = {}
         self._full = ""
@@ -91,24 +91,24 @@ class StatusReporter:
         self._calls += calls
         self._failed += failed
 
-    def blame(self, reason: str, *, serves: bool = False) -> None:
+    def set_start_error(self, reason: str, *, serves: bool = False) -> None:
         """Set why executors cannot start, empty if they can; `serves`: whether others still run."""
         self.reason = "" if serves else reason
         self._warning = f"cannot start a new executor: {reason}" if serves and reason else ""
 
-    def trouble_of(self, source: str, why: str) -> bool:
-        """Set why `source` is unavailable, empty if it is not; return whether `trouble` changed."""
+    def set_outage(self, source: str, why: str) -> bool:
+        """Set why `source` is unavailable, empty if it is not; return whether `outage` changed."""
         self._troubles[source] = why
-        before, self.trouble = self.trouble, next(filter(None, self._troubles.values()), "")
-        if self.trouble != before:
-            log.warning("%s", self.trouble or "state and broker are available again")
-        return self.trouble != before
+        before, self.outage = self.outage, next(filter(None, self._troubles.values()), "")
+        if self.outage != before:
+            log.warning("%s", self.outage or "state and broker are available again")
+        return self.outage != before
 
     def wait_for(self, queue: str) -> None:
         """Set the full queue that outputs wait for; empty if there is none."""
         if queue != self._full:
             self._full = queue
-            log.info("%s", self._waiting() or "all queues accept messages again")
+            log.info("%s", self._wait_reason() or "all queues accept messages again")
 
     def write(self, view: WorkerSnapshot) -> None:
         """Write the file."""
@@ -118,7 +118,7 @@ class StatusReporter:
                 status=self._state(view),
                 executors=view.serving,
                 busy=view.busy,
-                reason=self.reason or self.trouble or self._warning or self._waiting(view),
+                reason=self.reason or self.outage or self._warning or self._wait_reason(view),
                 generation=view.generation,
                 restarts=view.restarts,
                 executor_generation=self.executor_generation,
@@ -145,11 +145,11 @@ class StatusReporter:
         )
 
     def _put(self, status: WorkerReport) -> None:
-        said = msgspec.structs.replace(status, at=0.0)
-        if said == self._said and status.at - self._at < REPEAT:
+        comparable = msgspec.structs.replace(status, at=0.0)
+        if comparable == self._last_report and status.at - self._at < REPEAT:
             return
-        is_news = self._said is None or said.is_news_after(self._said)
-        self._said, self._at = said, status.at
+        is_news = self._last_report is None or comparable.is_news_after(self._last_report)
+        self._last_report, self._at = comparable, status.at
         try:
             write_atomically(Path(self._path), msgspec.json.encode(status), is_durable=False)
             if is_news:
@@ -158,7 +158,7 @@ class StatusReporter:
             # A full disk must not abort running calls.
             log.warning("%s cannot be written: %s", self._path, error.strerror)
 
-    def _waiting(self, view: WorkerSnapshot | None = None) -> str:
+    def _wait_reason(self, view: WorkerSnapshot | None = None) -> str:
         if self._full:
             return f"queue {self._full} is full: calls wait for it"
         return WAITS_FOR_GPUS if view and view.waits_for_gpus else ""
@@ -168,7 +168,7 @@ class StatusReporter:
             return WorkerStatus.DRAINING
         if self.reason:
             return WorkerStatus.FAILED
-        if self.trouble:
+        if self.outage:
             return WorkerStatus.UNREACHABLE
         if view.is_paused:
             return WorkerStatus.PAUSED

@@ -15,11 +15,11 @@ class Wakeup:
     """A `Waker` for threads of this process and a named pipe for the agent."""
 
     def __init__(
-        self, selector: selectors.BaseSelector, pipe: str, rung: Callable[[], None]
+        self, selector: selectors.BaseSelector, pipe: str, on_wakeup: Callable[[], None]
     ) -> None:
         self._waker = Waker()
         selector.register(self._waker, selectors.EVENT_READ, None)
-        self._rung = rung
+        self._on_wakeup = on_wakeup
         self._pipe = wakeup.try_open_pipe(Path(pipe)) if pipe else -1
         if self.is_connected:
             selector.register(self._pipe, selectors.EVENT_READ, None)
@@ -37,7 +37,7 @@ class Wakeup:
         """Read pending wake-ups from one of the two."""
         if number == self._pipe:
             wakeup.drain(number)
-            self._rung()
+            self._on_wakeup()
         else:
             self._waker.drain()
 

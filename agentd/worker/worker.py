@@ -90,17 +90,17 @@ class Worker:
             self._identity.worker,
             self._clock,
             receive=lambda batch: run(partial(self._receive, batch, now())),
-            on_state=self._inbox.posting(self._set_broker_state),
+            on_state=self._inbox.callback_for(self._set_broker_state),
         )
 
     def _make_watcher(self, control: Control) -> AssignmentWatcher:
-        posting = self._inbox.posting
+        posting = self._inbox.callback_for
         return AssignmentWatcher(
             control,
             self._identity,
             assign=posting(self._assign),
             drop=posting(self._drop),
-            trouble=posting(partial(self._set_error, "watcher")),
+            on_error=posting(partial(self._set_error, "watcher")),
             is_notified=self._wakeup.is_connected,
             prepare=posting(self._set_up_executors),
         )
@@ -108,11 +108,11 @@ class Worker:
     def _make_committer(self, control: Control) -> Committer:
         inbox = self._inbox
         callbacks = CommitterCallbacks(
-            run=inbox.posting(self._admit),
+            run=inbox.callback_for(self._admit),
             run_step=lambda *step: inbox.attempt(partial(self._run_step, *step)),
             release=lambda calls: inbox.run(partial(self._release, calls)),
-            trouble=inbox.posting(partial(self._set_error, "committer")),
-            full=inbox.posting(self._reporter.wait_for),
+            on_error=inbox.callback_for(partial(self._set_error, "committer")),
+            full=inbox.callback_for(self._reporter.wait_for),
             tick=self._watcher.tick,
             pace=lambda: self._watcher.pace,
         )
@@ -195,9 +195,9 @@ class Worker:
         if before is None or needs_new_executors(before, assignment, self._identity):
             self._reporter.executor_generation = assignment.processor.generation
             # Or the error of the former code would count as that of the new.
-            self._reporter.blame("")
+            self._reporter.set_start_error("")
             self._executors.pool.replace_all()
-        self._executors.pool.size = assignment.deployment.cpus
+        self._executors.pool.size = assignment.deployment.concurrency
         self._tick()
 
     def _drop(self, ended: Sequence[str], position: int, is_all: bool) -> None:
@@ -210,13 +210,13 @@ class Worker:
         cancellations = self._admission.cancellations
         self._executors.cancel(cancellations.covers)
         self._carry_out(self._admission.withdraw_cancelled())
-        if position := cancellations.confirmed(self._in_flight):
+        if position := cancellations.position_to_confirm(self._in_flight):
             self._watcher.confirm(position)
             self._committer.wake()
 
     def _make_executor(self, number: int) -> Executor | None:
         assert self._setup is not None  # the pool starts none before the first assignment
-        self._code.starting(number, self._setup)
+        self._code.record_start(number, self._setup)
         return make_executor(self._setup, self._identity, self._callbacks, self._clock, number)
 
     def _timeout(self) -> float:
@@ -316,7 +316,7 @@ class Worker:
         self._admission.put_back(items)
 
     def _on_ready(self, head: dict[str, Any]) -> None:
-        self._reporter.blame("")
+        self._reporter.set_start_error("")
         self._code.ready()
         if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
             self._admission.tasks = tasks
@@ -326,7 +326,9 @@ class Worker:
 
     def _on_broken(self, reason: str) -> None:
         """Accept no calls while the code cannot be loaded; serving executors continue."""
-        self._reporter.blame(reason, serves=bool(self._executors.pool.serving()))
+        self._reporter.set_start_error(
+            reason, serves=bool(self._executors.pool.serving_executors())
+        )
         self._tick()
 
     # Time
@@ -347,7 +349,7 @@ class Worker:
             self._end_if_idle(now)
 
     def _record_running(self, now: float) -> None:
-        running = self._executors.running()
+        running = self._executors.running_calls()
         begun, claims = self._long_calls.due(running, now)
         # Events that the committer cannot write yet stay with their call, which holds a limited number.
         shown = [] if self._committer.is_behind else [call for call in running if call.is_recorded]
@@ -358,7 +360,7 @@ class Worker:
     def _end_if_idle(self, now: float) -> None:
         # The next worker could run a call at once, so this one must be allowed to do so.
         is_busy = self._in_flight or not self._executors.pool.is_idle or self._admission.delay(now)
-        if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.trouble)):
+        if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.outage)):
             self._reporter.is_idle = True
             self.shutdown.begin()
 
@@ -367,7 +369,7 @@ class Worker:
         closed = mine is None or mine.processor.closed or is_paused(mine)
         is_ending = self.shutdown.has_begun
         idle = self._handover.check() or closed or is_ending or bool(self._reporter.reason)
-        stuck, running = self._executors.is_stuck(), self._executors.running()
+        stuck, running = self._executors.is_stuck(), self._executors.running_calls()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
         claimed = sum(call.state is CallState.CLAIMED for call in running)
         held = max(0, self._executors.window() - claimed)
@@ -393,7 +395,7 @@ class Worker:
         self._reporter.write(snapshot(pool, self._assignment, now, is_draining=is_draining))
 
     def _set_error(self, source: str, why: str) -> None:
-        if self._reporter.trouble_of(source, why):
+        if self._reporter.set_outage(source, why):
             self._report()
 
     def _set_broker_state(self, up: bool, why: str) -> None:

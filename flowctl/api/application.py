@@ -18,12 +18,12 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from flowctl.api import openapi
 from flowctl.api.access import Limits, SlowRequest, Unauthorized, token_of
-from flowctl.api.calls import Calls
+from flowctl.api.calls import CallHandlers
 from flowctl.api.documents import json_response
 from flowctl.api.fixed_operations import Schema
-from flowctl.api.metrics import Metrics
+from flowctl.api.metrics import MetricsHandler
 from flowctl.api.problems import problem, response_of
-from flowctl.api.reading import Reading
+from flowctl.api.reading import ReadHandlers
 from flowctl.api.streams import Streams
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
@@ -36,7 +36,7 @@ _log = logging.getLogger(__name__)
 _PAGE = Path(__file__).parent / "page" / "index.html"
 _STREAM = "/v1/events/stream"
 _HEALTH = "/health"
-_HEALTH_PATIENCE = 5.0
+_HEALTH_TIMEOUT = 5.0
 _HEADERS = {
     # A result may have any type: a browser must neither guess it nor run it as a page.
     b"x-content-type-options": b"nosniff",
@@ -52,12 +52,16 @@ Handler = Callable[[Request], Awaitable[Response]]
 
 def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Streams]:
     """Return the application, and its streams, which must be ended before the server."""
-    calls, reading, streams = Calls(session, limits), Reading(session), Streams(session, limits)
+    calls, reading, streams = (
+        CallHandlers(session, limits),
+        ReadHandlers(session),
+        Streams(session, limits),
+    )
 
     async def description(request: Request) -> Response:
         def read() -> Schema:
             token = token_of(session, request)
-            found = sockets.listed(session.control)
+            found = sockets.list_sockets(session.control)
             return openapi.document(
                 socket for socket in found if not token.networks or socket.network in token.networks
             )
@@ -73,7 +77,7 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
     routes = [
         Route("/", page),
         Route(_HEALTH, Health(session).answer),
-        Route("/metrics", Metrics(session).answer),
+        Route("/metrics", MetricsHandler(session).answer),
         Route("/openapi.json", description),
         Route("/v1/networks/{network}/sockets/{socket}", calls.call, methods=["POST"]),
         Route("/v1/calls/{name}/result", calls.result),
@@ -86,13 +90,17 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
     ]
     app = Starlette(
         routes=routes,
-        exception_handlers={FlowError: _refused, HTTPException: _not_found, Exception: _broken},
+        exception_handlers={
+            FlowError: _handle_flow_error,
+            HTTPException: _not_found,
+            Exception: _handle_internal_error,
+        },
     )
     app.add_middleware(_Guard, limits=limits)
     return app, streams
 
 
-async def _refused(_request: Request, error: Exception) -> Response:
+async def _handle_flow_error(_request: Request, error: Exception) -> Response:
     assert isinstance(error, FlowError)
     if isinstance(error, SlowRequest):
         return problem(408, error.message, headers={"Connection": "close"}, code=TIMEOUT)
@@ -112,7 +120,7 @@ async def _not_found(request: Request, error: Exception) -> Response:
     )
 
 
-async def _broken(_request: Request, _error: Exception) -> Response:
+async def _handle_internal_error(_request: Request, _error: Exception) -> Response:
     return problem(500, "internal error, see the log of flowctl serve")
 
 
@@ -134,7 +142,7 @@ class Health:
         return json_response({"status": "ok"})
 
     def _look(self) -> None:
-        with within(_HEALTH_PATIENCE):
+        with within(_HEALTH_TIMEOUT):
             check_servers(self._session.control)
 
 

@@ -42,7 +42,7 @@ _FOLLOWED = 10_000
 """Calls without a record that are followed from one request for their result to the next."""
 
 
-class Calls:
+class CallHandlers:
     """Handlers for calls."""
 
     def __init__(self, session: ClientSession, limits: Limits) -> None:
@@ -60,18 +60,18 @@ class Calls:
         is_async = bool(_ASYNC.search(preference))
         traceparent = request.headers.get("traceparent", "")[:_TRACEPARENT]
 
-        def permitted() -> Token:
+        def authorize() -> Token:
             token = token_of(self._session, request)
             check(token, Right.SEND, network)
             return token
 
         if int(request.headers.get("content-length") or _SMALL + 1) > _SMALL:
-            await asyncio.to_thread(permitted)  # before anything large is read
+            await asyncio.to_thread(authorize)  # before anything large is read
         body = await body_of(request, self._limits)
 
         def begin() -> PendingCall:
             # All in one thread: each change of threads costs as much as a query.
-            token = permitted()
+            token = authorize()
             # With the token, as programs do not know the keys of others.
             key = f"{token.name} {given}" if given else ""
             options = SendOptions(key=key, traceparent=traceparent)
@@ -85,7 +85,7 @@ class Calls:
         with within(seconds):
             pending = await asyncio.to_thread(begin)
             if is_async:
-                return _accepted(pending.ids[-1])
+                return _accepted_response(pending.ids[-1])
             return await self._answer(pending, seconds)
 
     def _checked_input(
@@ -94,7 +94,7 @@ class Calls:
         """Return the socket of a request and the input of its call; raise what makes the input invalid."""
         kind, named = request.headers.get("content-type", ""), request.query_params.get("named")
         encoding = request.headers.get("content-encoding", "")
-        body = inputs.decompressed(body, encoding, self._limits.body)
+        body = inputs.decompress(body, encoding, self._limits.body)
         payloads = inputs.payloads_of(body, kind, is_named=named in ("", "1", "true"))
         address = f"{request.path_params['network']}/{request.path_params['socket']}"
         find = partial(self._session.socket, address, is_awaited=is_awaited)
@@ -115,7 +115,7 @@ class Calls:
             inputs.refuse_unknown_arguments(socket, payloads)
         except RejectedInput:
             # Without workers, the known function may be that of earlier code.
-            if not health.unserved(self._session.control, socket.network, socket.processor):
+            if not health.unserved_reason(self._session.control, socket.network, socket.processor):
                 raise
 
     def _wait_limit(self, preference: str) -> float:
@@ -126,7 +126,7 @@ class Calls:
         """Return the result; an error of the wait has the address at which it can be read later."""
         call_id = pending.ids[-1]
         try:
-            answer = await pending.awaited(self._session.control, seconds)
+            answer = await pending.wait_async(self._session.control, seconds)
         except TimedOut as error:
             remedy = f"the call continues: GET {result_address(call_id)}"
             return response_of(TimedOut(f"no result {error.message}", remedy=remedy), call_id)
@@ -146,7 +146,7 @@ class Calls:
             except NotFound:
                 # It is still queued, or never existed: nothing shows its network.
                 missing = self._missing(call_id)
-                answer = missing.cancelled(control.limited(token), at_once=True)
+                answer = missing.cancelled_outcome(control.limit_to(token), at_once=True)
                 if answer is None:
                     missing.outcome(control)  # only for its error: the token may not see the call
                 return answer
@@ -154,7 +154,7 @@ class Calls:
             return RecordedCall(call.id).poll(control)
 
         answer = await asyncio.to_thread(look)
-        return _result(answer) if answer else _accepted(call_id)
+        return _result(answer) if answer else _accepted_response(call_id)
 
     async def cancel(self, request: Request) -> Response:
         """Cancel a call: 204, or 202 if a worker that does not respond may still run it."""
@@ -163,19 +163,19 @@ class Calls:
         def act() -> CancelledCall:
             token, control = token_of(self._session, request), self._session.control
             try:
-                network = queued.find(control.limited(token), call_id).call.network
+                network = queued.find(control.limit_to(token), call_id).call.network
             except NotFound:
                 if token.networks:
                     raise
                 network = ""
             check(token, Right.SEND, network)
-            return cancellations.cancel(control.limited(token).acting("api"), call_id)
+            return cancellations.cancel(control.limit_to(token).for_user("api"), call_id)
 
         gone = await asyncio.to_thread(act)
-        return _accepted(call_id) if gone.unconfirmed else Response(status_code=204)
+        return _accepted_response(call_id) if gone.unconfirmed else Response(status_code=204)
 
 
-def _accepted(call_id: CallId) -> Response:
+def _accepted_response(call_id: CallId) -> Response:
     place = result_address(call_id)
     headers = {"Location": place, "Flowctl-Call": call_id, "Retry-After": "1"}
     return json_response({"call": call_id, "result": place}, status=202, headers=headers)

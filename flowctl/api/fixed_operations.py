@@ -15,13 +15,13 @@ _ANY_JSON: Schema = {"application/json": {"schema": {}}}
 
 def fixed_operations() -> dict[str, Schema]:
     """Return the operations that every installation has."""
-    health = _reading(
+    health = _read_operation(
         "health", "Check the server, the database and the broker", {"200": _json("They answer")}
     )
     text: Schema = {"description": "Prometheus text format", "content": {"text/plain": {}}}
     return {
         "/health": {"get": health | {"security": []}},
-        "/metrics": {"get": _reading("metrics", "Metrics of the cluster", {"200": text})},
+        "/metrics": {"get": _read_operation("metrics", "Metrics of the cluster", {"200": text})},
         **_of_calls(),
         **_of_streams(),
         **_of_objects(),
@@ -30,20 +30,22 @@ def fixed_operations() -> dict[str, Schema]:
 
 def _of_calls() -> dict[str, Schema]:
     call = _path("id", "ID of a call", {"type": "string", "pattern": "^[0-9a-f]{32}$"})
-    results = {"200": _json("The result"), "202": accepted("There is no result yet")}
+    results = {"200": _json("The result"), "202": accepted_response("There is no result yet")}
     cancelled = {
         "204": {"description": "The call is cancelled: no worker will start it"},
-        "202": accepted("A worker did not confirm the cancellation and may still run the call"),
+        "202": accepted_response(
+            "A worker did not confirm the cancellation and may still run the call"
+        ),
     }
     return {
         "/v1/calls/{id}": {
             "parameters": [call],
-            "get": _reading("show_call", "Show a call", {"200": _json("The call")}),
-            "delete": _reading("cancel_call", "Cancel a call", cancelled),
+            "get": _read_operation("show_call", "Show a call", {"200": _json("The call")}),
+            "delete": _read_operation("cancel_call", "Cancel a call", cancelled),
         },
         "/v1/calls/{id}/result": {
             "parameters": [call],
-            "get": _reading("get_result", "Get the result of a call", results),
+            "get": _read_operation("get_result", "Get the result of a call", results),
         },
     }
 
@@ -53,7 +55,7 @@ def _of_streams() -> dict[str, Schema]:
     stream: Schema = {"text/event-stream": {}}
     return {
         "/v1/logs": {
-            "get": _reading(
+            "get": _read_operation(
                 "show_logs",
                 "Show the logs of all hosts",
                 {"200": _LISTING},
@@ -70,7 +72,7 @@ def _of_streams() -> dict[str, Schema]:
             )
         },
         "/v1/events/stream": {
-            "get": _reading(
+            "get": _read_operation(
                 "follow_events",
                 "Follow events (server-sent events)",
                 {
@@ -99,7 +101,7 @@ def _of_objects() -> dict[str, Schema]:
     return {
         "/v1/queues/{name}/messages": {
             "parameters": [name],
-            "get": _reading(
+            "get": _read_operation(
                 "peek_queue",
                 "Show the oldest messages of a queue",
                 {"200": _LISTING},
@@ -109,7 +111,7 @@ def _of_objects() -> dict[str, Schema]:
         },
         "/v1/{kind}": {
             "parameters": [kind],
-            "get": _reading(
+            "get": _read_operation(
                 "list_objects",
                 "List objects",
                 {"200": _LISTING},
@@ -124,7 +126,7 @@ def _of_objects() -> dict[str, Schema]:
         },
         "/v1/{kind}/{name}": {
             "parameters": [kind, name],
-            "get": _reading(
+            "get": _read_operation(
                 "show_object",
                 "Show an object",
                 {"200": _json("The object, as `flowctl show -o json` prints it")},
@@ -134,7 +136,7 @@ def _of_objects() -> dict[str, Schema]:
     }
 
 
-def _reading(name: str, summary: str, responses: Schema, *parameters: Schema) -> Schema:
+def _read_operation(name: str, summary: str, responses: Schema, *parameters: Schema) -> Schema:
     return {
         "operationId": name,
         "summary": summary,
@@ -153,7 +155,7 @@ def problem(description: str) -> Schema:
     return {"description": description, "content": {"application/problem+json": {"schema": schema}}}
 
 
-def accepted(description: str) -> Schema:
+def accepted_response(description: str) -> Schema:
     """Return the response that names the address of a later result."""
     return {
         "description": description,

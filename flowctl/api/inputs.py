@@ -25,7 +25,7 @@ _MAX_NAME = 250
 """Characters of the name of an argument: it travels in a header."""
 
 
-def decompressed(body: bytes, encoding: str, limit: int) -> bytes:
+def decompress(body: bytes, encoding: str, limit: int) -> bytes:
     """Return a body without its `Content-Encoding`.
 
     Raises:

@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from flowctl.api.access import token_of
-from flowctl.api.reading import scoped
+from flowctl.api.reading import scope_control
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.services.monitoring.cluster_metrics import ClusterMetrics
@@ -19,11 +19,11 @@ from flowctl.services.monitoring.cluster_metrics import ClusterMetrics
 _FORMAT = "text/plain; version=0.0.4; charset=utf-8"
 _MAX_AGE = 2.0
 """Seconds for which a reading answers further requests, such as those of a second Prometheus."""
-_PATIENCE = 8.0
+_READ_TIMEOUT = 8.0
 """Seconds to wait for the database and the broker; Prometheus waits for ten by default."""
 
 
-class Metrics:
+class MetricsHandler:
     """Answers requests. One reads at a time, so that scrapes never load the database more than once."""
 
     def __init__(self, session: ClientSession) -> None:
@@ -38,10 +38,10 @@ class Metrics:
 
     def _text(self, request: Request) -> bytes:
         token = token_of(self._session, request)
-        control = scoped(self._session.control, token, "")
+        control = scope_control(self._session.control, token, "")
         control = replace(control, settings=replace(control.settings, network=""))
         now = control.clock.monotonic
-        with within(_PATIENCE), self._lock:
+        with within(_READ_TIMEOUT), self._lock:
             known = {
                 networks: (at, text)
                 for networks, (at, text) in self._known.items()

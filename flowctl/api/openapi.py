@@ -12,7 +12,7 @@ from flowctl import __version__
 from flowctl.api.fixed_operations import (
     PROBLEM,
     Schema,
-    accepted,
+    accepted_response,
     fixed_operations,
     header,
     problem,
@@ -149,7 +149,7 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
                 "description": "The result of the function",
                 "content": _content(_schemas(socket)[1]),
             },
-            "202": accepted("The call was accepted"),
+            "202": accepted_response("The call was accepted"),
             "422": problem(
                 "The input does not match the schema or the arguments; no call was made"
             ),
@@ -213,7 +213,7 @@ def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Sc
     assert socket.task is not None
     arguments, annotations = socket.task.arguments, _annotations(socket.task.source)[0]
     declared = {
-        key: as_components(_declared(text), f"{name}.{key}" if key else name, components)
+        key: as_components(_parse_schema(text), f"{name}.{key}" if key else name, components)
         for key, text in socket.spec.schemas.items()
     }
     names = [argument.name for argument in arguments if not argument.kind.startswith("VAR_")]
@@ -255,10 +255,10 @@ def _input(socket: Socket, arguments: list[Argument], annotations: Mapping[str, 
     """Return the schema of the body: that of the recipe, else from the annotation of the first argument."""
     first = arguments[0].name if arguments else ""
     declared = socket.spec.schemas.get("") or socket.spec.schemas.get(first)
-    return _declared(declared) if declared else dict(annotations.get(first, {}))
+    return _parse_schema(declared) if declared else dict(annotations.get(first, {}))
 
 
-def _declared(text: str) -> Schema:
+def _parse_schema(text: str) -> Schema:
     schema = json.loads(text)
     if isinstance(schema, bool):  # any value, or none
         return {} if schema else {"not": {}}

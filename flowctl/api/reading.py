@@ -28,11 +28,11 @@ from flowctl.services.queues import queues
 
 MAX_ROWS = 1000
 ROWS = 100
-_LOGS_PATIENCE = 3.0
+_LOGS_TIMEOUT = 3.0
 """Seconds to wait for the logs of other hosts."""
 
 
-class Reading:
+class ReadHandlers:
     """Handlers that only read."""
 
     def __init__(self, session: ClientSession) -> None:
@@ -59,7 +59,9 @@ class Reading:
     ) -> Response:
         def act() -> Document:
             token = token_of(self._session, request)
-            control = scoped(self._session.control, token, request.query_params.get("network", ""))
+            control = scope_control(
+                self._session.control, token, request.query_params.get("network", "")
+            )
             return read(request, control)
 
         return json_response(await asyncio.to_thread(act))
@@ -69,7 +71,7 @@ class Reading:
         given = request.query_params
         rows = _number(request, "rows", ROWS, MAX_ROWS)
         page = _number(request, "page", 1, 1_000_000)
-        wanted = CallFilter(
+        call_filter = CallFilter(
             socket=given.get("socket", ""),
             processor=given.get("processor", ""),
             run_id=given.get("run", ""),
@@ -82,7 +84,7 @@ class Reading:
             kind,
             Selection(
                 network=control.settings.network, processor=given.get("processor", ""),
-                agent=given.get("agent", ""), calls=wanted, page=page, rows=rows, results=True,
+                agent=given.get("agent", ""), calls=call_filter, page=page, rows=rows, results=True,
             ),
         )  # fmt: skip
         return listing(table) | ({"total": table.total} if kind == "call" else {})
@@ -105,25 +107,25 @@ class Reading:
 
     def _logs(self, request: Request, control: Control) -> Document:
         given, now = request.query_params, control.clock.now()
-        wanted = logs.Filter(
+        log_filter = logs.Filter(
             names=tuple(given.getlist("name")),
             since=moment(given.get("since", ""), now),
             until=moment(given.get("until", ""), now, is_end=True),
             grep=given.get("grep", ""),
             network=control.settings.network,
         )
-        wanted = logs.permitted(control, wanted)
-        hosts = remote_logs.ask(control, wanted)
+        log_filter = logs.restrict_filter(control, log_filter)
+        hosts = remote_logs.request_logs(control, log_filter)
         try:
-            others, silent = hosts.gather(control, _LOGS_PATIENCE)
+            others, silent = hosts.gather(control, _LOGS_TIMEOUT)
         finally:
             hosts.end()
         limit = _number(request, "limit", 200, 10_000)
-        found = logs.visible(control, logs.read(control, wanted, others=others))[-limit:]
+        found = logs.visible(control, logs.read(control, log_filter, others=others))[-limit:]
         return {"version": VERSION, "kind": "logs", "items": builtin(found), "silent": list(silent)}
 
 
-def scoped(control: Control, token: Token, network: str) -> Control:
+def scope_control(control: Control, token: Token, network: str) -> Control:
     """Return a control for one network, or for all that a token permits.
 
     Raises:
@@ -131,7 +133,7 @@ def scoped(control: Control, token: Token, network: str) -> Control:
         NotFound: it is limited to other networks.
     """
     check(token, Right.READ, network or next(iter(token.networks), ""))
-    control = control.limited(token)
+    control = control.limit_to(token)
     network = network or control.settings.network
     return replace(control, settings=replace(control.settings, network=network))
 

@@ -27,19 +27,19 @@ def as_components(schema: Schema, name: str, components: dict[str, Schema]) -> S
             own = f"{name}.{re.sub('[^A-Za-z0-9_-]', '_', word)}"
             places[f"#/{key}/{word.replace('~', '~0').replace('/', '~1')}"] = own
             parts[own] = part
-    components.update((own, _moved(part, places)) for own, part in parts.items())
+    components.update((own, _relocate(part, places)) for own, part in parts.items())
     return {"$ref": _COMPONENTS + name}
 
 
-def _moved(node: Any, places: dict[str, str]) -> Any:
+def _relocate(node: Any, places: dict[str, str]) -> Any:
     if isinstance(node, list):
-        return [_moved(item, places) for item in node]
+        return [_relocate(item, places) for item in node]
     if not isinstance(node, dict):
         return node
     return {
         key: _place(value, places)
         if key == "$ref" and isinstance(value, str)
-        else _moved(value, places)
+        else _relocate(value, places)
         for key, value in node.items()
     }
 

@@ -27,7 +27,7 @@ _SHUTDOWN = 30
 
 
 @dataclass(frozen=True, slots=True)
-class Options:
+class ServerOptions:
     """Where and how to serve."""
 
     host: str
@@ -65,7 +65,7 @@ class _Server(uvicorn.Server):
         await super().shutdown(sockets)
 
 
-def serve(settings: Settings, options: Options, on_ready: Callable[[str], None]) -> None:
+def serve(settings: Settings, options: ServerOptions, on_ready: Callable[[str], None]) -> None:
     """Serve until a signal; `on_ready` gets the address once requests are accepted.
 
     Raises:

@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
 
 from flowctl.api.access import Limits, token_of
-from flowctl.api.reading import scoped
+from flowctl.api.reading import scope_control
 from flowctl.client.session import ClientSession
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.calls.call_events import Mark, parse_mark
@@ -43,51 +43,51 @@ class Streams:
             raise Unavailable(f"{self._open} event streams are open", remedy="try again later")
         last = request.headers.get("last-event-id", "")
         given = request.query_params
-        wanted = stream.EventFilter(
+        event_filter = stream.EventFilter(
             channels=tuple(given.getlist("channel")), processor=given.get("processor", ""),
             run=given.get("run", ""), kind=given.get("kind", ""),
         )  # fmt: skip
 
         def begin() -> tuple[Control, Mark]:
             token = token_of(self._session, request)
-            control = scoped(self._session.control, token, given.get("network", ""))
+            control = scope_control(self._session.control, token, given.get("network", ""))
             return control, parse_mark(last) if last else stream.begin(control, None)
 
         control, after = await asyncio.to_thread(begin)
-        body = self._events(request, control, after, wanted)
+        body = self._events(request, control, after, event_filter)
         return StreamingResponse(
             body, media_type="text/event-stream", headers={"Cache-Control": "no-store"}
         )
 
     async def _events(
-        self, request: Request, control: Control, after: Mark, wanted: stream.EventFilter
+        self, request: Request, control: Control, after: Mark, event_filter: stream.EventFilter
     ) -> AsyncIterator[bytes]:
         """Yield events until the token ends or the server does."""
         clock = control.clock
-        said = clock.monotonic()
+        last_sent_at = clock.monotonic()
         self._open += 1
         try:
             yield b": connected\n\n"
-            async for found in self._pages(request, control, after, wanted):
+            async for found in self._pages(request, control, after, event_filter):
                 for mark, document in found:
                     body = msgspec.json.encode(document)
                     yield b"id: %s\ndata: %s\n\n" % (str(mark).encode(), body)
                 if found:
-                    said = clock.monotonic()
-                elif clock.monotonic() - said > _SIGN:
-                    said = clock.monotonic()
+                    last_sent_at = clock.monotonic()
+                elif clock.monotonic() - last_sent_at > _SIGN:
+                    last_sent_at = clock.monotonic()
                     yield b": no events\n\n"
         finally:
             self._open -= 1
 
     async def _pages(
-        self, request: Request, control: Control, after: Mark, wanted: stream.EventFilter
+        self, request: Request, control: Control, after: Mark, event_filter: stream.EventFilter
     ) -> AsyncIterator[Sequence[tuple[Mark, EventDocument]]]:
         """Yield new events; an empty page if there are none."""
 
         def read() -> tuple[Sequence[tuple[Mark, EventDocument]], Mark]:
             token_of(self._session, request)  # it may have been deleted
-            return stream.read(control, after, wanted)
+            return stream.read(control, after, event_filter)
 
         while not self._is_ending.is_set():
             try:

@@ -52,7 +52,7 @@ def network(target: Any = "", **options: Any) -> Any:
     Raises:
         InvalidInput: the decorated object is not a class.
     """
-    return _marked(NETWORK, "network", target, options, is_class=True)
+    return _mark(NETWORK, "network", target, options, is_class=True)
 
 
 @overload
@@ -69,7 +69,7 @@ def processor(target: Any = "", **options: Any) -> Any:
     Raises:
         InvalidInput: the decorated object is not a class.
     """
-    return _marked(PROCESSOR, "processor", target, options, is_class=True)
+    return _mark(PROCESSOR, "processor", target, options, is_class=True)
 
 
 @overload
@@ -86,7 +86,7 @@ def socket(target: Any = "", **options: Any) -> Any:
     Raises:
         InvalidInput: the decorated object is not a function.
     """
-    return _marked(SOCKET, "socket", target, options, is_class=False)
+    return _mark(SOCKET, "socket", target, options, is_class=False)
 
 
 def plug(target: object, **options: Unpack[PlugOptions]) -> Callable[[Function], Function]:
@@ -108,7 +108,7 @@ def plug(target: object, **options: Unpack[PlugOptions]) -> Callable[[Function],
     return mark
 
 
-def _marked(key: str, word: str, target: Any, options: Mapping[str, Any], *, is_class: bool) -> Any:
+def _mark(key: str, word: str, target: Any, options: Mapping[str, Any], *, is_class: bool) -> Any:
     name = target if isinstance(target, str) else ""
 
     def mark(decorated: Any) -> Any:

@@ -175,25 +175,29 @@ def _processor(member: Member, members: list[Member]) -> Values:
     is_canvas, is_network = options.get("type") in CANVASES, "network" in options
     for key in options.keys() & {"steps", "final"}:
         options[key] = _step(f"{member.name}.{key}", options[key], members)
-    said = options.pop("source", None)
+    declared_source = options.pop("source", None)
     # A canvas has no code, and its sockets are implicit; so are those of a network.
     sockets = {
         entry.name: {**({} if is_canvas else {"task": entry.task}), **entry.options}
         for entry in member.entries
     }
     return {
-        **({} if is_canvas or is_network else {"source": _source(member.cls, said)}),
+        **({} if is_canvas or is_network else {"source": _source(member.cls, declared_source)}),
         **options,
         **({"description": description} if description else {}),
         **({} if is_network else {"sockets": sockets}),
     }
 
 
-def _step(where: str, said: object, members: list[Member]) -> object:
+def _step(where: str, declaration: object, members: list[Member]) -> object:
     """Return a step, or a list of steps, as in a recipe."""
-    if isinstance(said, list | tuple):
-        return [_step(where, part, members) for part in said]
-    return said if isinstance(said, str) else _address(f"{where} has a step", said, members)
+    if isinstance(declaration, list | tuple):
+        return [_step(where, part, members) for part in declaration]
+    return (
+        declaration
+        if isinstance(declaration, str)
+        else _address(f"{where} has a step", declaration, members)
+    )
 
 
 def _first_line(cls: type) -> str:
@@ -201,15 +205,15 @@ def _first_line(cls: type) -> str:
     return lines[0].strip() if lines else ""
 
 
-def _source(cls: type, said: Mapping[str, Any] | None) -> Values:
-    if said is None:
+def _source(cls: type, declaration: Mapping[str, Any] | None) -> Values:
+    if declaration is None:
         folder, module = place_of(cls)
         return {"path": folder, "module": module}
-    if "module" in said or "command" in said:
-        return dict(said)
-    if "code" in said:
-        return {"module": f"{snake(cls.__name__)}:{cls.__name__}", **said}
-    return {**said, "module": place_of(cls)[1]}
+    if "module" in declaration or "command" in declaration:
+        return dict(declaration)
+    if "code" in declaration:
+        return {"module": f"{snake(cls.__name__)}:{cls.__name__}", **declaration}
+    return {**declaration, "module": place_of(cls)[1]}
 
 
 def _edges(members: list[Member]) -> Iterator[tuple[str, Edge]]:

@@ -146,7 +146,7 @@ class Broker(Protocol):
         """
         ...
 
-    def blocked(self) -> str:
+    def block_reason(self) -> str:
         """Return why the broker refuses messages now, such as low memory; empty if it accepts them."""
         ...
 
@@ -186,10 +186,10 @@ class Broker(Protocol):
         ...
 
     def prepare_replies(self) -> None:
-        """Start to connect for `tell`, which otherwise does so at its first use."""
+        """Start to connect for `send_replies`, which otherwise does so at its first use."""
         ...
 
-    def tell(self, answers: Sequence[Outgoing]) -> None:
+    def send_replies(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to their addresses without waiting; undeliverable ones are dropped."""
         ...
 

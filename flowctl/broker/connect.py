@@ -9,26 +9,30 @@ from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
 from flowctl.errors import Misconfigured
 
-PATIENCE = 15.0
+CONNECT_TIMEOUT = 15.0
 """Default seconds that a request waits for a connection."""
 
 
 def open_broker(
-    url: str, *, name: str = "", patience: float = PATIENCE, passwords: Candidates = tuple
+    url: str,
+    *,
+    name: str = "",
+    connect_timeout: float = CONNECT_TIMEOUT,
+    passwords: Candidates = tuple,
 ) -> Broker:
     """Return the broker at `url`; it connects at its first use.
 
     `name` identifies this connection to administrators of the broker. A request fails after
-    `patience` seconds if the broker is unreachable or its file is locked.
+    `connect_timeout` seconds if the broker is unreachable or its file is locked.
 
     Raises:
         Misconfigured: the URL is not supported, or the SQLite library is too old.
     """
     scheme = url.partition(":")[0]
     if scheme in {"amqp", "amqps"}:
-        return _open_rabbit(url, name, patience, passwords)
+        return _open_rabbit(url, name, connect_timeout, passwords)
     if scheme == "embedded":
-        return _open_embedded(url, name, patience)
+        return _open_embedded(url, name, connect_timeout)
     raise Misconfigured(
         f'unsupported broker URL "{redact(url)}"',
         remedy="use a URL that begins with embedded://, amqp:// or amqps://",
@@ -53,15 +57,15 @@ def embedded_path(url: str) -> Path:
     return Path("/" + path.strip("/"))
 
 
-def _open_embedded(url: str, name: str, patience: float) -> Broker:
+def _open_embedded(url: str, name: str, connect_timeout: float) -> Broker:
     from flowctl.broker.embedded.broker import EmbeddedBroker
     from flowctl.process.write_lock import check_sqlite
 
     check_sqlite()
-    return EmbeddedBroker(embedded_path(url), name=name, patience=patience)
+    return EmbeddedBroker(embedded_path(url), name=name, connect_timeout=connect_timeout)
 
 
-def _open_rabbit(url: str, name: str, patience: float, passwords: Candidates) -> Broker:
+def _open_rabbit(url: str, name: str, connect_timeout: float, passwords: Candidates) -> Broker:
     from flowctl.broker.rabbit.broker import RabbitBroker
 
-    return RabbitBroker(url, name=name, patience=patience, passwords=passwords)
+    return RabbitBroker(url, name=name, connect_timeout=connect_timeout, passwords=passwords)

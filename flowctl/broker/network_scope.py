@@ -37,38 +37,40 @@ class ScopedBroker:
 
     def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
         """Return ready messages, oldest first."""
-        return self._broker.peek(self._found(queue), limit=limit, offset=offset)
+        return self._broker.peek(self._require_visible(queue), limit=limit, offset=offset)
 
     def browse(self, queue: str) -> Iterator[list[Message]]:
         """Yield all ready messages, oldest first."""
-        return self._broker.browse(self._found(queue))
+        return self._broker.browse(self._require_visible(queue))
 
     def purge(self, queue: str) -> int:
         """Remove all ready messages and return their number."""
-        return self._broker.purge(self._found(queue))
+        return self._broker.purge(self._require_visible(queue))
 
     def remove(self, queue: str, message_id: str) -> bool:
         """Remove one ready message by id."""
-        return self._broker.remove(self._found(queue), message_id)
+        return self._broker.remove(self._require_visible(queue), message_id)
 
     def move(
         self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
     ) -> int:
         """Move ready messages and return how many."""
-        return self._broker.move(self._found(source), self._found(target), ids=ids, limit=limit)
+        return self._broker.move(
+            self._require_visible(source), self._require_visible(target), ids=ids, limit=limit
+        )
 
     def delete(self, queue: str, *, if_empty: bool = True) -> bool:
         """Delete a queue."""
-        return self._broker.delete(self._found(queue), if_empty=if_empty)
+        return self._broker.delete(self._require_visible(queue), if_empty=if_empty)
 
     def delete_all(self, queues: Iterable[str]) -> int:
         """Delete these queues with their messages; return how many there were."""
-        return self._broker.delete_all([self._found(queue) for queue in queues])
+        return self._broker.delete_all([self._require_visible(queue) for queue in queues])
 
     def _visible(self, queues: Iterable[str]) -> list[str]:
         return [name for name in queues if name.partition(".")[0] in self._networks]
 
-    def _found(self, queue: str) -> str:
+    def _require_visible(self, queue: str) -> str:
         if not self._visible([queue]):
             raise NotFound("queue", queue, remedy="flowctl ls queues")
         return queue

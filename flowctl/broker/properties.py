@@ -150,7 +150,7 @@ def encode_all(
     return encoded, refused
 
 
-def republished(headers: Mapping[Any, Any]) -> dict[Any, Any]:
+def republish_headers(headers: Mapping[Any, Any]) -> dict[Any, Any]:
     """Return the headers of a delivered message for publishing it to another queue.
 
     Headers of the broker are removed, since they describe the old queue, such as its count of
@@ -189,7 +189,7 @@ def _check_headers(headers: Mapping[str, Any]) -> None:
         check_short("header name", name)
         if name in _STORED:
             _check_name(name, value, _STORED[name])
-    size = sum(len(_encoded("a header", f"{k}{v}")) for k, v in headers.items())
+    size = sum(len(_encode_text("a header", f"{k}{v}")) for k, v in headers.items())
     if size > MAX_HEADERS:
         raise TooLarge(f"headers of {size:,} bytes are over the limit of {MAX_HEADERS:,}")
 
@@ -200,12 +200,12 @@ def check_short(what: str, text: str, most: int = MAX_SHORT) -> None:
     Raises:
         Malformed: it has more than `most` bytes.
     """
-    size = len(text) if text.isascii() else len(_encoded(what, text))
+    size = len(text) if text.isascii() else len(_encode_text(what, text))
     if size > most:
         raise Malformed(f'{what} "{text[:40]}..." is longer than {most} bytes')
 
 
-def _encoded(what: str, text: str) -> bytes:
+def _encode_text(what: str, text: str) -> bytes:
     try:
         return text.encode()
     except UnicodeEncodeError as error:

@@ -26,15 +26,15 @@ _FAILURE = decoding.json_decoder(Failure)
 _TIMES = decoding.json_decoder(WorkerTimes)
 
 
-def reply_message(asked: Message, answer: Answer) -> Outgoing:
-    """Return the reply with `answer` for the sender of `asked`."""
+def reply_message(request: Message, answer: Answer) -> Outgoing:
+    """Return the reply with `answer` for the sender of `request`."""
     value = answer.result if answer.failure is None else Value(msgspec.json.encode(answer.failure))
     extra = {STATUS: str(answer.status), SOCKET: answer.socket}
     if answer.times is not None:
         extra[TIMES] = msgspec.json.encode(answer.times).decode()
     if value is None or len(value.body) > MAX_REPLIED:
         value, extra[LEFT_OUT] = Value(b"", value.content_type if value else JSON), "yes"
-    return Outgoing(queue=asked.reply_to, message=asked.reply(value, extra))
+    return Outgoing(queue=request.reply_to, message=request.reply(value, extra))
 
 
 def is_reply(message: Message) -> bool:

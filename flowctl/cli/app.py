@@ -11,7 +11,7 @@ from typing import Annotated, Any, NoReturn
 import typer
 
 from flowctl import exit_codes
-from flowctl.cli.frame.flags import Color, Flags, OutputFormat, asked_for_help, hoist
+from flowctl.cli.frame.flags import Color, Flags, OutputFormat, hoist, rewrite_help_command
 from flowctl.cli.frame.lazy import CommandPlace, LazyGroup
 from flowctl.cli.frame.report import report_crash, report_error, report_usage
 from flowctl.cli.frame.session import Session
@@ -386,14 +386,14 @@ def root(
 def run(line: Sequence[str] | None = None) -> NoReturn:
     """Run a command line and exit with its exit code."""
     open_all()
-    words = asked_for_help(list(sys.argv[1:] if line is None else line))
+    words = rewrite_help_command(list(sys.argv[1:] if line is None else line))
     command = typer.main.get_command(app)
     if "_FLOWCTL_COMPLETE" in os.environ:
         command.main(words, prog_name="flowctl", complete_var="_FLOWCTL_COMPLETE")
-    sys.exit(_leave(_guarded(command, words)))
+    sys.exit(_leave(_run_guarded(command, words)))
 
 
-def _guarded(command: Any, words: list[str]) -> int:
+def _run_guarded(command: Any, words: list[str]) -> int:
     try:
         with command.make_context("flowctl", hoist(words)) as ctx:
             command.invoke(ctx)
@@ -404,11 +404,11 @@ def _guarded(command: Any, words: list[str]) -> int:
         exec("")
         return exit_codes.INTERRUPTED
     except Exception as error:  # noqa: BLE001 - every error becomes a message and an exit code
-        return _told(error, words)
+        return _report_error(error, words)
     return exit_codes.OK
 
 
-def _told(error: Exception, words: list[str]) -> int:
+def _report_error(error: Exception, words: list[str]) -> int:
     match error:
         case typer.Exit():
             code = error.exit_code

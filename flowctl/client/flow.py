@@ -88,7 +88,7 @@ class Flow:
 
     def __dir__(self) -> list[str]:
         control, network = self._session.control, self._session.settings.network
-        named = [processor.name for processor in processors.listed(control, network)]
+        named = [processor.name for processor in processors.list_processors(control, network)]
         return sorted({*object.__dir__(self), *named})
 
     def function(self, module: str, task: str) -> Socket:
@@ -145,7 +145,7 @@ class Flow:
             TimedOut: with `wait`, the processors were not ready in time.
             Refused: the code does not exist or, with `wait`, a processor cannot start; the message has the reason.
         """
-        control = self._session.control.commenting(comment)
+        control = self._session.control.with_comment(comment)
         found = _read(recipe)
         for parsed in found:
             self._refuse_other(parsed)

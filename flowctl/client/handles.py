@@ -107,7 +107,7 @@ class Handle:
         if not self._pending.expects_reply:
             await asyncio.to_thread(self._refuse_unrecorded)
         try:
-            await self._pending.awaited(self._session.control, timeout)
+            await self._pending.wait_async(self._session.control, timeout)
         except TimedOut as error:
             raise self._late(timeout) from error
         return self._value()

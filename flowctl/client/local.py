@@ -65,13 +65,13 @@ def run_local(
         run_recipe.private_home() as settings,
         run_recipe.private_control(settings, "Flow.run_local") as control,
     ):
-        harvest, _ = local.execute(control, recipe, given, timeout=timeout)
+        results, _ = local.execute(control, recipe, given, timeout=timeout)
     return LocalRun(
         results={
             socket: [value_of(result) for result in found]
-            for socket, found in harvest.results.items()
+            for socket, found in results.results.items()
         },
-        calls=harvest.count.calls,
-        failures=harvest.failures,
-        waiting=harvest.count.waiting,
+        calls=results.count.calls,
+        failures=results.failures,
+        waiting=results.count.waiting,
     )

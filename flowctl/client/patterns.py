@@ -42,7 +42,7 @@ class PatternPart(ABC):
 
     def __or__(self, other: PatternPart) -> Pattern:
         """Return a pipeline of both: `flow.parse.rows | flow.store.save`."""
-        return joined(self, other)
+        return join_patterns(self, other)
 
     @abstractmethod
     def s(self) -> Pattern:
@@ -160,10 +160,10 @@ class Pattern(PatternPart):
         session = self._session()
         payloads = [payload(value) for value in values]
         network = session.settings.network
-        asked = session.requester.send_canvases(
+        pending_calls = session.requester.send_canvases(
             self.node, payloads, SendOptions(key=key), network=network
         )
-        return [Handle(session, pending) for pending in asked]
+        return [Handle(session, pending) for pending in pending_calls]
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
         return handles(self._session(), self.send_many, values, ahead)
@@ -186,10 +186,10 @@ def pipeline(*steps: Parts) -> Pattern:
     """
     made = _parts(steps)
     nodes = tuple(pattern.node for pattern in made)
-    return Pattern(Pipeline(steps=nodes), _session(made), f"pipeline({_listed(made)})", made)
+    return Pattern(Pipeline(steps=nodes), _session(made), f"pipeline({_format_parts(made)})", made)
 
 
-def joined(first: PatternPart, then: PatternPart) -> Pattern:
+def join_patterns(first: PatternPart, then: PatternPart) -> Pattern:
     """Return a pipeline of both; `a | b | c` is one pipeline with three steps."""
     sides = (part(first), part(then))
     return pipeline(*(step for side in sides for step in side.chain or (side,)))
@@ -203,7 +203,7 @@ def parallel(*branches: Parts, errors: str = "stop") -> Pattern:
     """
     made = _parts(branches)
     node = Parallel(branches=tuple(pattern.node for pattern in made), keep=_keeps(errors))
-    return Pattern(node, _session(made), f"parallel({_listed(made)}{_said(errors)})")
+    return Pattern(node, _session(made), f"parallel({_format_parts(made)}{_format_errors(errors)})")
 
 
 def funnel(*branches: Parts, final: PatternPart | None = None, errors: str = "stop") -> Pattern:
@@ -223,7 +223,9 @@ def funnel(*branches: Parts, final: PatternPart | None = None, errors: str = "st
     node = Funnel(
         branches=tuple(pattern.node for pattern in made), final=end.node, keep=_keeps(errors)
     )
-    text = f"funnel({_listed([*made])}{', ' if made else ''}final={end}{_said(errors)})"
+    text = (
+        f"funnel({_format_parts([*made])}{', ' if made else ''}final={end}{_format_errors(errors)})"
+    )
     return Pattern(node, _session([*made, end]), text)
 
 
@@ -239,10 +241,10 @@ def segment(step: PatternPart, size: int, *, errors: str = "stop") -> Pattern:
         raise InvalidInput(f"size must be at least 1, got {size}")
     made = part(step)
     node = Segment(step=made.node, size=size, keep=_keeps(errors))
-    return Pattern(node, made.session, f"segment({made}, {size}{_said(errors)})")
+    return Pattern(node, made.session, f"segment({made}, {size}{_format_errors(errors)})")
 
 
-def bound(
+def bind_socket(
     session: ClientSession, name: str, args: Sequence[object], named: dict[str, object]
 ) -> Pattern:
     """Return a socket as a step with given arguments.
@@ -302,9 +304,9 @@ def _keeps(errors: str) -> bool:
     return errors == "keep"
 
 
-def _listed(parts: Sequence[Pattern]) -> str:
+def _format_parts(parts: Sequence[Pattern]) -> str:
     return ", ".join(map(repr, parts))
 
 
-def _said(errors: str) -> str:
+def _format_errors(errors: str) -> str:
     return "" if errors == "stop" else f", errors={json.dumps(errors)}"

@@ -111,7 +111,7 @@ class ClientSession(ProcessBound):
             control = opening.enter_context(open_control(self.settings, name="flowctl-client"))
             database.make_ready(control)
             self._opened = opening.pop_all()
-        return control.acting("python")
+        return control.for_user("python")
 
     def close(self) -> None:
         """Close the connections; sent calls continue."""

@@ -10,7 +10,7 @@ from typing import Any
 
 from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle
-from flowctl.client.patterns import Pattern, PatternPart, bound
+from flowctl.client.patterns import Pattern, PatternPart, bind_socket
 from flowctl.client.session import ClientSession
 from flowctl.client.streams import handles
 from flowctl.client.values import payload
@@ -20,7 +20,7 @@ from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.services.calls import calls
-from flowctl.services.calls.replies import pending_of
+from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.networks import sockets
 
 
@@ -48,7 +48,7 @@ class Socket(PatternPart):
         Raises:
             InvalidInput: a value cannot be converted to JSON.
         """
-        return bound(self._session, self._name, args, named)
+        return bind_socket(self._session, self._name, args, named)
 
     def __call__(
         self,
@@ -131,7 +131,7 @@ class Socket(PatternPart):
         payloads = _payloads(value, named)
         options = SendOptions(key=key, delay=delay_seconds(delay))
         ids = calls.send(self._session.control, record, payloads, options)
-        return Handle(self._session, pending_of(record, ids), record)
+        return Handle(self._session, to_pending_call(record, ids), record)
 
     async def asend(
         self, value: object = None, /, *, key: str = "", delay: Duration = 0.0, **named: object
@@ -153,7 +153,9 @@ class Socket(PatternPart):
         record = self._find()
         options = SendOptions(key=key, delay=delay_seconds(delay))
         ids = calls.send(self._session.control, record, payloads, options)
-        return [Handle(self._session, pending_of(record, [call_id]), record) for call_id in ids]
+        return [
+            Handle(self._session, to_pending_call(record, [call_id]), record) for call_id in ids
+        ]
 
     def backfill(self, start: datetime | str, end: datetime | str = "") -> list[datetime]:
         """Run the due times of the schedule from `start` to `end` (default: now) that have not run; return them.
@@ -170,7 +172,7 @@ class Socket(PatternPart):
         return backfills.request(self._session.control, address, str(start), str(end)).due
 
     def _stream(self, values: Iterable[object], ahead: int) -> Iterator[Handle]:
-        def ask(some: Sequence[object]) -> list[Handle]:
+        def submit(some: Sequence[object]) -> list[Handle]:
             record = self._find()
             pending_calls = self._session.requester.send_each(
                 record, [payload(value) for value in some]
@@ -178,7 +180,7 @@ class Socket(PatternPart):
             return [Handle(self._session, pending, record) for pending in pending_calls]
 
         is_network = isinstance(self._find(is_awaited=True), EntrySocket)
-        return handles(self._session, ask, values, ahead, have_results=not is_network)
+        return handles(self._session, submit, values, ahead, have_results=not is_network)
 
     def _find(self, *, is_awaited: bool = False) -> Record:
         return self._session.socket(self._name, is_awaited=is_awaited)
@@ -225,5 +227,5 @@ class Processor:
     def __dir__(self) -> list[str]:
         address = self._session.address(self._name)
         network, _, processor = address.rpartition("/")
-        known = sockets.listed(self._session.control, network)
+        known = sockets.list_sockets(self._session.control, network)
         return sorted(socket.spec.name for socket in known if socket.processor == processor)

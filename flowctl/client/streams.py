@@ -23,13 +23,13 @@ _AT_A_LOOK = 100
 _MISSED_AFTER = 1.0
 """Seconds between these queries while the next reply is missing."""
 
-Ask = Callable[[Sequence[object]], list[Handle]]
+Submit = Callable[[Sequence[object]], list[Handle]]
 """Sends one or more values, and returns their handles."""
 
 
 def handles(
     session: ClientSession,
-    ask: Ask,
+    submit: Submit,
     values: Iterable[object],
     ahead: int,
     *,
@@ -46,13 +46,13 @@ def handles(
     if ahead < 1:
         raise InvalidInput(f"ahead must be at least 1, got {ahead}")
     rest = iter(values)
-    sent = deque(_asked(ask, rest, ahead))
-    return _handles(session, ask, rest, sent, ahead, have_results=have_results)
+    sent = deque(_submit_next(submit, rest, ahead))
+    return _handles(session, submit, rest, sent, ahead, have_results=have_results)
 
 
 def _handles(
     session: ClientSession,
-    ask: Ask,
+    submit: Submit,
     rest: Iterator[object],
     sent: deque[Handle],
     ahead: int,
@@ -68,14 +68,14 @@ def _handles(
             _look_ahead(session, list(islice(sent, _AT_A_LOOK)))
         yield sent.popleft()
         if is_more and len(sent) <= ahead // 2:
-            batch = _asked(ask, rest, ahead - len(sent))
+            batch = _submit_next(submit, rest, ahead - len(sent))
             is_more = bool(batch)
             sent.extend(batch)
 
 
-def _asked(ask: Ask, rest: Iterator[object], most: int) -> list[Handle]:
+def _submit_next(submit: Submit, rest: Iterator[object], most: int) -> list[Handle]:
     some = list(islice(rest, most))
-    return ask(some) if some else []
+    return submit(some) if some else []
 
 
 def _look_ahead(session: ClientSession, some: Sequence[Handle]) -> None:

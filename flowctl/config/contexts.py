@@ -44,13 +44,13 @@ class Context(Struct, frozen=True):
     def values(self) -> dict[str, str]:
         """Return its settings as text; a home resets the URLs to empty values."""
         urls = {"state": self.state, "broker": self.broker}
-        said = {
+        entries = {
             "network": self.network,
             "theme": self.theme,
             "readonly": "true" if self.readonly else "",
             "production": "true" if self.production else "",
         }
-        kept = {name: value for name, value in said.items() if value}
+        kept = {name: value for name, value in entries.items() if value}
         return kept | (urls if self.home or self.state else {})
 
 

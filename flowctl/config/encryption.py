@@ -54,7 +54,7 @@ def encrypt(value: str, public: str, place: str) -> str:
     sender = X25519PrivateKey.generate()
     own = sender.public_key().public_bytes_raw()
     cipher = ChaCha20Poly1305(
-        _derived(sender.exchange(receiver), own + receiver.public_bytes_raw())
+        _derive_key(sender.exchange(receiver), own + receiver.public_bytes_raw())
     )
     return base64.urlsafe_b64encode(
         own + cipher.encrypt(_NONCE, value.encode(), place.encode())
@@ -71,13 +71,15 @@ def decrypt(encrypted: str, private: str, place: str) -> str:
     own, rest = content[:_SIZE], content[_SIZE:]
     try:
         shared = receiver.exchange(X25519PublicKey.from_public_bytes(own))
-        cipher = ChaCha20Poly1305(_derived(shared, own + receiver.public_key().public_bytes_raw()))
+        cipher = ChaCha20Poly1305(
+            _derive_key(shared, own + receiver.public_key().public_bytes_raw())
+        )
         return cipher.decrypt(_NONCE, rest, place.encode()).decode()
     except (InvalidTag, ValueError) as error:
         raise Malformed("the encrypted value is damaged, or belongs to another place") from error
 
 
-def _derived(shared: bytes, keys: bytes) -> bytes:
+def _derive_key(shared: bytes, keys: bytes) -> bytes:
     context = b"flowctl secret" + keys
     return HKDF(algorithm=SHA256(), length=_SIZE, salt=None, info=context).derive(shared)
 

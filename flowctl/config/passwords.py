@@ -74,15 +74,15 @@ def with_password(url: str, password: str) -> str:
     return f"{url[:start]}{quote(password, safe='')}{url[end:]}" if start else url
 
 
-def listed(file: Path, url: str) -> tuple[str, ...]:
+def read_passwords(file: Path, url: str) -> tuple[str, ...]:
     """Return the passwords that replace that of a URL, oldest first; several during a change."""
     entry = _read(file).get(login_of(url))
     return entry.passwords if entry and _digest(url, password_of(url)) in entry.known else ()
 
 
-def renewed(file: Path, url: str) -> str:
+def renew_url(file: Path, url: str) -> str:
     """Return a URL with the password that has replaced its own, if one has."""
-    found = listed(file, url)
+    found = read_passwords(file, url)
     return with_password(url, found[0]) if found else url
 
 
@@ -110,13 +110,13 @@ def forget(file: Path, url: str) -> None:
     Raises:
         Misconfigured: the file cannot be written.
     """
-    with _changing(file) as entries:
+    with _edit_entries(file) as entries:
         entries.pop(login_of(url), None)
 
 
 def _put(file: Path, url: str, choose: Callable[[tuple[str, ...]], tuple[str, ...]]) -> None:
     login, own = login_of(url), password_of(url)
-    with _changing(file) as entries:
+    with _edit_entries(file) as entries:
         before = entries.get(login, _Entry())
         is_known = _digest(url, own) in before.known
         chosen = choose(before.passwords if is_known else (own,))
@@ -158,7 +158,7 @@ def _read(file: Path, folder: int | None = None) -> dict[str, _Entry]:
 
 
 @contextmanager
-def _changing(file: Path) -> Iterator[dict[str, _Entry]]:
+def _edit_entries(file: Path) -> Iterator[dict[str, _Entry]]:
     """Yield the entries, and write them afterwards; other writers wait."""
     try:
         # Root writes into the folder of the daemons' user, who must not redirect that with a link.

@@ -161,8 +161,8 @@ def load(
     broker = values["broker"] or f"embedded:///{paths.data / 'broker.db'}"
     return Settings(
         paths=paths,
-        state=passwords.renewed(paths.passwords, _address("state", state, origin, state_address)),
-        broker=passwords.renewed(
+        state=passwords.renew_url(paths.passwords, _address("state", state, origin, state_address)),
+        broker=passwords.renew_url(
             paths.passwords, _address("broker", broker, origin, broker_address)
         ),
         network=values["network"],
@@ -268,7 +268,7 @@ def _look(environ: Mapping[str, str], overrides: Mapping[str, str], given: str) 
     kept = {} if chooser == "line" else environ
     moved = find_paths({**kept, "FLOWCTL_HOME": str(home)}) if home else own
     beside = _plain(_read_file(home / "config.toml")) if home and context else {}
-    told = context.values() if context else {}
+    from_context = context.values() if context else {}
     return _Sources(
         environ=environ,
         file=(_plain(document), str(own.config)),
@@ -278,7 +278,7 @@ def _look(environ: Mapping[str, str], overrides: Mapping[str, str], given: str) 
         chooser=chooser,
         chosen=chosen,
         home=(
-            {k: v for k, v in beside.items() if not told.get(k)},
+            {k: v for k, v in beside.items() if not from_context.get(k)},
             f"context {name}, {home}/config.toml",
         ),
         paths=replace(moved, config=own.config),
@@ -355,10 +355,10 @@ def _from_file(name: str, value: str, origin: str) -> str:
     # Empty would mean the default: the embedded cluster, all networks, all sources.
     is_empty = not secret and name != "adaptors"
     if is_empty or (name not in _LISTS and len(secret.splitlines()) > 1):
-        wanted = f"URL of the {SERVERS[name]}" if name in SERVERS else f"value of {name}"
+        description = f"URL of the {SERVERS[name]}" if name in SERVERS else f"value of {name}"
         raise Misconfigured(
             f"{origin}: {path} contains {'nothing' if is_empty else 'several lines'}",
-            remedy=f"write the {wanted} to it",
+            remedy=f"write the {description} to it",
         )
     return secret
 

@@ -67,17 +67,17 @@ def parse(text: str, file: str) -> Written:
     try:
         return Written(file, tomllib.loads(text), text)
     except tomllib.TOMLDecodeError as error:
-        raise _refused(str(error), text, file) from error
+        raise _syntax_error(str(error), text, file) from error
 
 
-def _refused(reason: str, text: str, file: str) -> Misconfigured:
+def _syntax_error(reason: str, text: str, file: str) -> Misconfigured:
     """Return the error for a message of tomllib, with its place and the likely cause."""
     remedy = "correct or remove the file"
     if not (found := _PLACE.search(reason)):
         return Misconfigured(f"{file}: {reason}", remedy=remedy)
     line, column = int(found[1]), int(found[2])
     reason = reason.replace(found[0], "")
-    if cause := texts.pasted(text.split("\n")[line - 1][column - 1 :]):
+    if cause := texts.find_pasted_character(text.split("\n")[line - 1][column - 1 :]):
         reason, remedy = f"{cause[0]} is not TOML", cause[1]
     return Misconfigured(f"{file}:{line}: {reason}", remedy=remedy)
 

@@ -23,7 +23,7 @@ class ProcessorLoad(Struct, frozen=True, kw_only=True):
     """Measurements of a processor over one period."""
 
     name: str
-    cpus: int
+    concurrency: int
     """The present concurrency."""
     utilisation: float | None = None
     """The part of it that was busy, 0 to 1."""
@@ -52,7 +52,7 @@ class Limit(Struct, frozen=True, kw_only=True):
 
     processor: str
     reason: str
-    cpus: int
+    concurrency: int
     """The concurrency that would balance it."""
     stuck: bool = False
     """Whether it processes nothing at all, so that more concurrency does not help."""
@@ -74,31 +74,35 @@ class Limit(Struct, frozen=True, kw_only=True):
             return "its host, the database or the broker is slow, not its code"
         if self.enough:
             return "its concurrency suffices for new calls, it is processing the backlog"
-        return f"concurrency {self.cpus} would balance it"
+        return f"concurrency {self.concurrency} would balance it"
 
 
-def limiting(stages: Sequence[ProcessorLoad], flows: Sequence[PlugRate]) -> Limit | None:
+def find_limit(stages: Sequence[ProcessorLoad], flows: Sequence[PlugRate]) -> Limit | None:
     """Return the processor that limits a flow, or None if all keep up.
 
     It is the one with the most offered work in relation to its concurrency. *Offered* is what would
     arrive if no earlier processor delayed anything: a slow processor hides those behind it.
     """
-    stuck = [stage for stage in stages if stage.depth and (not stage.serves or stage.cpus == 0)]
+    stuck = [
+        stage for stage in stages if stage.depth and (not stage.serves or stage.concurrency == 0)
+    ]
     if stuck:
-        return _stuck(max(stuck, key=lambda stage: stage.depth))
+        return _stuck_limit(max(stuck, key=lambda stage: stage.depth))
     offered = offered_rates(stages, flows)
     loads = {stage.name: _load(stage, offered[stage.name]) for stage in stages}
     rated = [stage for stage in stages if is_rated(stage)]
-    free = [stage for stage in stages if stage.cpus and stage not in rated]
+    free = [stage for stage in stages if stage.concurrency and stage not in rated]
     pressed = [stage for stage in free if _is_full(stage, loads[stage.name])]
     if not pressed:
-        return _rated(max(rated, key=lambda stage: stage.depth)) if rated else _held(stages)
-    worst = max(pressed, key=lambda stage: loads[stage.name] / stage.cpus)
-    return _pressed(worst, offered[worst.name], loads[worst.name])
+        return (
+            _rate_limit(max(rated, key=lambda stage: stage.depth)) if rated else _idle_limit(stages)
+        )
+    worst = max(pressed, key=lambda stage: loads[stage.name] / stage.concurrency)
+    return _load_limit(worst, offered[worst.name], loads[worst.name])
 
 
 def _is_full(stage: ProcessorLoad, load: float) -> bool:
-    return load > BUSY * stage.cpus or (stage.utilisation or 0.0) >= BUSY
+    return load > BUSY * stage.concurrency or (stage.utilisation or 0.0) >= BUSY
 
 
 def is_rated(stage: ProcessorLoad) -> bool:
@@ -106,47 +110,49 @@ def is_rated(stage: ProcessorLoad) -> bool:
     return bool(stage.rate and stage.depth) and (stage.utilisation or 0.0) < BUSY
 
 
-def _rated(stage: ProcessorLoad) -> Limit:
+def _rate_limit(stage: ProcessorLoad) -> Limit:
     reason = f"its rate allows {stage.rate:.3g}/s, {stage.depth} wait"
-    return Limit(processor=stage.name, reason=reason, cpus=stage.cpus, rated=True)
+    return Limit(processor=stage.name, reason=reason, concurrency=stage.concurrency, rated=True)
 
 
-def _held(stages: Sequence[ProcessorLoad]) -> Limit | None:
+def _idle_limit(stages: Sequence[ProcessorLoad]) -> Limit | None:
     """Return the processor with the longest queue despite idle executors, if it is long."""
-    waits = {stage: stage.depth / stage.done for stage in stages if stage.cpus and stage.done > 0}
+    waits = {
+        stage: stage.depth / stage.done for stage in stages if stage.concurrency and stage.done > 0
+    }
     stage = max(waits, key=lambda name: waits[name], default=None)
     if stage is None or waits[stage] < HELD:
         return None
     busy = f"only {100 * (stage.utilisation or 0.0):.0f}% busy"
     reason = f"{busy}, does {stage.done:.3g}/s, {stage.depth} wait"
-    return Limit(processor=stage.name, reason=reason, cpus=stage.cpus, idle=True)
+    return Limit(processor=stage.name, reason=reason, concurrency=stage.concurrency, idle=True)
 
 
-def _stuck(stage: ProcessorLoad) -> Limit:
+def _stuck_limit(stage: ProcessorLoad) -> Limit:
     why = "no executor runs" if stage.serves else "it takes no calls"
     reason = f"{why}, {stage.depth} wait"
-    return Limit(processor=stage.name, reason=reason, cpus=max(1, stage.cpus), stuck=True)
-
-
-def _pressed(stage: ProcessorLoad, offered: float, load: float) -> Limit:
-    seconds = service_time(stage)
-    able = f"{stage.cpus / seconds:.3g}/s" if seconds else "an unknown rate"
-    busy = (
-        f"{100 * (stage.utilisation or 0.0):.0f}% of {stage.cpus} executor{'s'[: stage.cpus != 1]}"
+    return Limit(
+        processor=stage.name, reason=reason, concurrency=max(1, stage.concurrency), stuck=True
     )
+
+
+def _load_limit(stage: ProcessorLoad, offered: float, load: float) -> Limit:
+    seconds = service_time(stage)
+    able = f"{stage.concurrency / seconds:.3g}/s" if seconds else "an unknown rate"
+    busy = f"{100 * (stage.utilisation or 0.0):.0f}% of {stage.concurrency} executor{'s'[: stage.concurrency != 1]}"
     held = f", {stage.depth} wait" if stage.depth else ""
-    wanted = max(stage.cpus, math.ceil(load / SPARE))
+    needed = max(stage.concurrency, math.ceil(load / SPARE))
     gets = f"gets {offered:.3g}/s" if offered >= _NOTHING else "gets nothing new"
     reason = f"{busy} busy, {gets}, can do {able}{held}"
-    enough = wanted == stage.cpus and stage.depth > 0
-    return Limit(processor=stage.name, reason=reason, cpus=wanted, enough=enough)
+    enough = needed == stage.concurrency and stage.depth > 0
+    return Limit(processor=stage.name, reason=reason, concurrency=needed, enough=enough)
 
 
 def service_time(stage: ProcessorLoad) -> float | None:
     """Return the duration of one call in seconds, or None if unknown."""
     if stage.utilisation is None or stage.done <= 0:
         return None
-    return stage.utilisation * stage.cpus / stage.done
+    return stage.utilisation * stage.concurrency / stage.done
 
 
 def _load(stage: ProcessorLoad, offered: float) -> float:
@@ -163,10 +169,10 @@ def offered_rates(stages: Sequence[ProcessorLoad], flows: Sequence[PlugRate]) ->
         if done.get(flow.source) and flow.target in done
     ]
     direct = {stage.name: stage.direct for stage in stages}
-    return _settled(direct, gains, rounds=len(stages) + 50)
+    return _solve_traffic(direct, gains, rounds=len(stages) + 50)
 
 
-def _settled(
+def _solve_traffic(
     direct: Mapping[str, float], gains: Sequence[tuple[str, str, float]], rounds: int
 ) -> dict[str, float]:
     """Solve the traffic equations by iteration; `rounds` limits cycles that amplify."""

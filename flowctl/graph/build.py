@@ -110,7 +110,7 @@ def build(
         ]
     straight = [edge for edge in edges if edge.source != edge.target]
     known = {vertex.name for vertex in vertices}
-    called = _called(calls, grain, known)
+    called = _call_edges(calls, grain, known)
     ends = (end for edge in (*straight, *called) for end in (edge.source, edge.target))
     # Other networks, and in a draft sockets that another user deleted.
     others = dict.fromkeys(end for end in ends if end not in known)
@@ -118,7 +118,9 @@ def build(
     return Graph(name=topology.network.name, vertices=tuple(vertices), edges=(*straight, *called))
 
 
-def _called(calls: Mapping[str, Iterable[str]], grain: VertexKind, known: Set[str]) -> list[Edge]:
+def _call_edges(
+    calls: Mapping[str, Iterable[str]], grain: VertexKind, known: Set[str]
+) -> list[Edge]:
     """Return an edge from each canvas to each vertex that it calls, also to those of other networks."""
     pairs = [(source, target) for source, targets in calls.items() for target in targets]
     if grain is VertexKind.PROCESSOR:

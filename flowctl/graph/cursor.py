@@ -41,7 +41,9 @@ def step(graph: Graph, layout: Layout, item: Item, side: Side, via: str = "") ->
     """Return the item next to another on one side, or None; `via` is the card visited before."""
     along = (side in (Side.RIGHT, Side.LEFT)) == (layout.orient is Orient.LR)
     if not item.is_edge:
-        found = _first(_attached(graph, layout, item.name, side), layout, item) if along else None
+        found = (
+            _first(_edges_at_side(graph, layout, item.name, side), layout, item) if along else None
+        )
         return found or _beside(layout, layout.boxes[item.name], side, item.name)
     edge = next(edge for edge in graph.edges if edge.name == item.name)
     if along:
@@ -56,7 +58,7 @@ def course(layout: Layout, edge: Edge) -> Side:
     return side.other if layout.wires[edge.name].back else side
 
 
-def _attached(graph: Graph, layout: Layout, name: str, side: Side) -> list[Edge]:
+def _edges_at_side(graph: Graph, layout: Layout, name: str, side: Side) -> list[Edge]:
     """Return the lines at one side of a card, in order."""
     found = [
         edge
@@ -87,7 +89,7 @@ def _first(edges: list[Edge], layout: Layout, item: Item) -> Item | None:
 def _sibling(graph: Graph, layout: Layout, edge: Edge, end: str, side: Side) -> Item | None:
     course_there = course(layout, edge)
     there = course_there if edge.source == end else course_there.other
-    row = [other.name for other in _attached(graph, layout, end, there)]
+    row = [other.name for other in _edges_at_side(graph, layout, end, there)]
     at = row.index(edge.name) + (1 if side in (Side.DOWN, Side.RIGHT) else -1)
     return Item(row[at], True) if 0 <= at < len(row) else None
 
@@ -182,10 +184,10 @@ def neighbours(graph: Graph, item: Item) -> list[Item]:
     return [Item(name) for name in (*before, *after)]
 
 
-def cycle(items: Iterable[Item], wanted: Iterable[Item], here: Item, by: int) -> Item | None:
+def cycle(items: Iterable[Item], candidates: Iterable[Item], here: Item, by: int) -> Item | None:
     """Return the next (or, with -1, previous) wanted item, wrapping around."""
     order = list(items)
-    among = set(wanted)
+    among = set(candidates)
     turn = order.index(here) if here in order else -1
     ring = [*order[turn + 1 :], *order[: turn + 1]]
     if by < 0:

@@ -9,6 +9,7 @@ from msgspec import structs
 
 from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.live import Overlay
+from flowctl.model.synonyms import by_stored_name
 from flowctl.text.formatting import printable
 
 
@@ -22,23 +23,23 @@ def dot(graph: Graph) -> str:
     }
     <BLANKLINE>
     """
-    lines = [f"digraph {_quoted(graph.name)} {{", "  rankdir=LR;", "  node [shape=box];"]
-    for number, (group, vertices) in enumerate(_grouped(graph).items()):
+    lines = [f"digraph {_quote(graph.name)} {{", "  rankdir=LR;", "  node [shape=box];"]
+    for number, (group, vertices) in enumerate(_group_vertices(graph).items()):
         if group:
-            lines.append(f"  subgraph cluster_{number} {{ label={_quoted(group)};")
+            lines.append(f"  subgraph cluster_{number} {{ label={_quote(group)};")
         for vertex in vertices:
-            label = "\\n".join([_escaped(text) for text in (vertex.name, *vertex.rows)])
-            note = f", tooltip={_quoted(printable(vertex.note))}" if vertex.note else ""
-            lines.append(f'  {_quoted(vertex.name)} [label="{label}"{note}];')
+            label = "\\n".join([_escape(text) for text in (vertex.name, *vertex.rows)])
+            note = f", tooltip={_quote(printable(vertex.note))}" if vertex.note else ""
+            lines.append(f'  {_quote(vertex.name)} [label="{label}"{note}];')
         if group:
             lines.append("  }")
     for edge in graph.edges:
-        ends = f"{_quoted(edge.source)} -> {_quoted(edge.target)}"
-        lines.append(f"  {ends} [label={_quoted(edge.title)}{_style(edge)}];")
+        ends = f"{_quote(edge.source)} -> {_quote(edge.target)}"
+        lines.append(f"  {ends} [label={_quote(edge.title)}{_style(edge)}];")
     return "\n".join([*lines, "}", ""])
 
 
-def _grouped(graph: Graph) -> dict[str, list[Vertex]]:
+def _group_vertices(graph: Graph) -> dict[str, list[Vertex]]:
     """Return the vertices by their group, first those without one."""
     found: dict[str, list[Vertex]] = {"": []}
     for vertex in graph.vertices:
@@ -52,11 +53,11 @@ def _style(edge: Edge) -> str:
     return ", style=dotted" if edge.error else ", style=dashed" if edge.cycle else ""
 
 
-def _quoted(text: str) -> str:
-    return f'"{_escaped(text)}"'
+def _quote(text: str) -> str:
+    return f'"{_escape(text)}"'
 
 
-def _escaped(text: str) -> str:
+def _escape(text: str) -> str:
     return text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", " ")
 
 
@@ -69,7 +70,7 @@ def mermaid(graph: Graph) -> str:
     """
     number = {vertex.name: f"v{n}" for n, vertex in enumerate(graph.vertices)}
     lines = ["flowchart LR"]
-    for place, (group, vertices) in enumerate(_grouped(graph).items()):
+    for place, (group, vertices) in enumerate(_group_vertices(graph).items()):
         if group:
             lines.append(f'  subgraph g{place}["{_entities(group)}"]')
         for vertex in vertices:
@@ -98,7 +99,7 @@ def document(graph: Graph, overlay: Overlay | None = None) -> dict[str, Any]:
     if overlay is not None:
         for vertex in vertices:
             numbers = overlay.processors.get(vertex["processor"])
-            vertex["live"] = structs.asdict(numbers) if numbers else None
+            vertex["live"] = by_stored_name(numbers) if numbers else None
         for edge in edges:
             edge["live"] = _plug(overlay, edge["name"])
     return {"name": graph.name, "vertices": vertices, "edges": edges}

@@ -49,11 +49,11 @@ def frames(cards: Mapping[str, Area], groups: Mapping[str, str]) -> list[Frame]:
     for group, own in members.items():
         others = [area for name, area in cards.items() if groups.get(name) != group]
         others += [frame.area for frame in found]
-        found += [Frame(name=group, area=area) for area in _united(sorted(own), others)]
+        found += [Frame(name=group, area=area) for area in _unite(sorted(own), others)]
     return found
 
 
-def _united(areas: Sequence[Area], others: Sequence[Area]) -> list[Area]:
+def _unite(areas: Sequence[Area], others: Sequence[Area]) -> list[Area]:
     """Return few rectangles that contain these areas and meet none of the others."""
     if _is_free(whole := _hull(areas), others):
         return [whole]

@@ -50,14 +50,14 @@ def _live(numbers: PlugLive, level: Level) -> str:
     held = f"{amount(numbers.depth)}{_arrow(numbers.trend)}"
     if level is Level.SHORT:
         return f"{held} {leaving}/s"
-    return f"{held} {arriving}→{leaving}/s {_outlook(numbers)}".rstrip()
+    return f"{held} {arriving}→{leaving}/s {_forecast(numbers)}".rstrip()
 
 
 def _arrow(trend: Trend) -> str:
     return {Trend.GROWING: "▲", Trend.SHRINKING: "▼", Trend.STEADY: "="}[trend]
 
 
-def _outlook(numbers: PlugLive) -> str:
+def _forecast(numbers: PlugLive) -> str:
     full, empty = numbers.fills_in, numbers.drains_in
     if full is not None:
         return f"full {span(full)}"
@@ -88,11 +88,11 @@ def _state(numbers: ProcessorLive | None, width: int) -> str:
     mark = ("L " if numbers.lock else "") + ("b " if numbers.limiting else "")
     if numbers.status not in _WORDS:
         return cut(f"{mark}{numbers.status}", width)
-    cpus = f"{mark}{numbers.concurrency}"
+    concurrency = f"{mark}{numbers.concurrency}"
     busy = "" if numbers.utilisation is None else f" {100 * numbers.utilisation:.0f}%"
     failed = f" !{amount(numbers.failures)}" if numbers.failures else ""
-    whole = cpus + busy + failed
-    return whole if len(whole) <= width else cut(cpus + (failed or busy), width)
+    whole = concurrency + busy + failed
+    return whole if len(whole) <= width else cut(concurrency + (failed or busy), width)
 
 
 def plain(text: str) -> str:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 Pair = tuple[int, int]
 
 
-def turned(count: int, pairs: Sequence[Pair], weak: Collection[int]) -> set[int]:
+def edges_to_reverse(count: int, pairs: Sequence[Pair], weak: Collection[int]) -> set[int]:
     """Return the edges to turn so that no cycle is left, preferring those in `weak`."""
     strong = [index for index in range(len(pairs)) if index not in weak]
     found = _back_edges(count, pairs, strong)

@@ -15,9 +15,9 @@ from msgspec import Struct, structs
 from flowctl.graph.build import Edge, Graph
 from flowctl.graph.edge_tracks import route
 from flowctl.graph.frames import Area, Frame, Opened, frames
-from flowctl.graph.layering import Mesh, build_mesh, layers_of, turned
+from flowctl.graph.layering import Mesh, build_mesh, edges_to_reverse, layers_of
 from flowctl.graph.order import arrange, bring_together, crossings
-from flowctl.graph.place import Places, settle
+from flowctl.graph.place import Places, place_mesh
 
 
 class Orient(StrEnum):
@@ -53,7 +53,7 @@ class Wire(Struct, frozen=True, kw_only=True):
     """Whether it runs against the direction of reading."""
 
 
-class Metrics(Struct, frozen=True, kw_only=True):
+class LayoutMetrics(Struct, frozen=True, kw_only=True):
     """Parameters of a layout: sizes of cards, space for labels, direction."""
 
     orient: Orient
@@ -125,7 +125,7 @@ def _skeleton(
 ) -> OrderedPart:
     number = {name: index for index, name in enumerate(names)}
     pairs = [(number[edge.source], number[edge.target]) for edge in edges]
-    back = turned(len(names), pairs, {i for i, edge in enumerate(edges) if edge.cycle})
+    back = edges_to_reverse(len(names), pairs, {i for i, edge in enumerate(edges) if edge.cycle})
     pairs = [(b, a) if index in back else (a, b) for index, (a, b) in enumerate(pairs)]
     mesh = build_mesh(layers_of(len(names), pairs), pairs)
     arrange(mesh, {number[name]: seed[name] for name in names if name in seed})
@@ -135,7 +135,7 @@ def _skeleton(
     return OrderedPart(names, edges, back, mesh, own)
 
 
-def lay_out(parts: Sequence[OrderedPart], metrics: Metrics) -> Layout:
+def lay_out(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> Layout:
     """Return the positions of all cards and lines."""
     done = [_Part(part, metrics) for part in parts]
     limit = metrics.width or max([part.width for part in done], default=0)
@@ -162,28 +162,28 @@ def lay_out(parts: Sequence[OrderedPart], metrics: Metrics) -> Layout:
         crossings=sum(crossings(part.mesh) for part in parts),
     )
     groups = {name: group for part in parts for name, group in part.groups.items()}
-    return _framed(layout, parts, groups) if groups else layout
+    return _add_frames(layout, parts, groups) if groups else layout
 
 
-def _framed(layout: Layout, parts: Sequence[OrderedPart], groups: Mapping[str, str]) -> Layout:
+def _add_frames(layout: Layout, parts: Sequence[OrderedPart], groups: Mapping[str, str]) -> Layout:
     """Return a layout with frames around groups, for which it gets longer lines."""
     found = frames({name: _area(box) for name, box in layout.boxes.items()}, groups)
     across = Opened((frame.area.left, frame.area.right) for frame in found)
     down = Opened((frame.area.top, frame.area.bottom) for frame in found)
 
-    def moved(area: Area) -> Area:
+    def move_area(area: Area) -> Area:
         left, top, right, bottom = area
         return Area(across.at(left), down.at(top), across.at(right), down.at(bottom))
 
-    areas = {name: moved(_area(box)) for name, box in layout.boxes.items()}
-    placed = tuple(structs.replace(frame, area=moved(frame.area)) for frame in found)
+    areas = {name: move_area(_area(box)) for name, box in layout.boxes.items()}
+    placed = tuple(structs.replace(frame, area=move_area(frame.area)) for frame in found)
     wires = {}
     for edge in (edge for part in parts for edge in part.edges):
         wire = layout.wires[edge.name]
         way = [Point(across.at(point.x), down.at(point.y)) for point in wire.points]
         ends = areas[edge.source], areas[edge.target]
         wires[edge.name] = Wire(
-            points=_attached(way, *ends, layout.orient, back=wire.back),
+            points=_reattach(way, *ends, layout.orient, back=wire.back),
             label=Point(across.at(wire.label.x), down.at(wire.label.y)),
             back=wire.back,
         )
@@ -206,7 +206,7 @@ def _box_of(area: Area) -> Box:
     return Box(x=area.left, y=area.top, width=width, height=height)
 
 
-def _attached(
+def _reattach(
     way: list[Point], source: Area, target: Area, orient: Orient, *, back: bool
 ) -> tuple[Point, ...]:
     """Return a line whose ends are beside its cards again."""
@@ -226,12 +226,12 @@ class _Part:
     `main` runs with the layers, `cross` along them.
     """
 
-    def __init__(self, part: OrderedPart, metrics: Metrics) -> None:
+    def __init__(self, part: OrderedPart, metrics: LayoutMetrics) -> None:
         self.part, self.metrics = part, metrics
         self.flat = metrics.orient is Orient.LR
         mesh = part.mesh
         self.cards = [metrics.cards[name] for name in part.names]
-        self.places = self._settle()
+        self.places = self._place()
         self.depth = [self._depth(layer) for layer in mesh.layers]
         self.start = [0]
         self.head: list[int] = []
@@ -242,7 +242,7 @@ class _Part:
         breadth = self._breadth()
         self.width, self.height = (length, breadth) if self.flat else (breadth, length)
 
-    def _settle(self) -> Places:
+    def _place(self) -> Places:
         mesh, label = self.part.mesh, self.metrics.label
         extent = [1] * len(mesh.upper)
         if self.flat:
@@ -253,7 +253,7 @@ class _Part:
                 extent[chain[-1]] = (label + 4) // 2 if label else 1
         gap = 0 if self.metrics.dense and not self.flat else 1
         limit = 0 if self.flat else (self.metrics.width + 1) // 2
-        return settle(mesh, sizes, extent, gap, limit)
+        return place_mesh(mesh, sizes, extent, gap, limit)
 
     def _depth(self, layer: list[int]) -> int:
         side = 0 if self.flat else 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import msgspec
 from msgspec import Struct
 
 from flowctl.model.summaries import Trend
@@ -41,7 +42,7 @@ class PlugLive(Struct, frozen=True, kw_only=True):
 class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Measurements of a processor."""
 
-    wanted: int = 0
+    desired: int = msgspec.field(default=0, name="wanted")
     running: int | None = 0
     utilisation: float | None = None
     """The busy part of its present concurrency, 0 to 1."""
@@ -57,7 +58,7 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     @property
     def concurrency(self) -> str:
         """The running and the desired concurrency, such as `2/4`."""
-        return f"{'?' if self.running is None else self.running}/{self.wanted}"
+        return f"{'?' if self.running is None else self.running}/{self.desired}"
 
 
 class Overlay(Struct, frozen=True, kw_only=True):

@@ -168,7 +168,7 @@ def _swap_in(mesh: Mesh, layer: list[int], places: list[int], fixed: frozenset[i
         left = right - 1
         if layer[left] in fixed and layer[right] in fixed:
             continue
-        if _crossed(ends[left], ends[right]) > _crossed(ends[right], ends[left]):
+        if _count_crossings(ends[left], ends[right]) > _count_crossings(ends[right], ends[left]):
             layer[left], layer[right] = layer[right], layer[left]
             ends[left], ends[right] = ends[right], ends[left]
             changed = True
@@ -185,6 +185,6 @@ def _ends(mesh: Mesh, item: int, places: list[int]) -> tuple[list[int], list[int
     )
 
 
-def _crossed(left: tuple[list[int], list[int]], right: tuple[list[int], list[int]]) -> int:
+def _count_crossings(left: tuple[list[int], list[int]], right: tuple[list[int], list[int]]) -> int:
     """Return how many crossings two neighbours have in this order."""
     return sum([one > two for side in (0, 1) for one in left[side] for two in right[side]])

@@ -11,12 +11,12 @@ from msgspec import Struct
 from flowctl.graph.build import Graph
 from flowctl.graph.glyphs import ASCII, UNICODE
 from flowctl.graph.labels import Level, card_size, card_text, edge_text, label_width, plain
-from flowctl.graph.layout import Box, Layout, Metrics, OrderedPart, Orient, lay_out, skeletons
+from flowctl.graph.layout import Box, Layout, LayoutMetrics, OrderedPart, Orient, lay_out, skeletons
 from flowctl.graph.live import Overlay
 from flowctl.graph.renderer import Picture, TextSlot, paint, write
 
 
-class Options(Struct, frozen=True, kw_only=True):
+class PictureOptions(Struct, frozen=True, kw_only=True):
     """How to draw a picture."""
 
     width: int = 0
@@ -38,7 +38,7 @@ class Drawing(Struct, frozen=True, kw_only=True):
     """A picture with the data for its texts."""
 
     graph: Graph
-    options: Options
+    options: PictureOptions
     level: Level
     picture: Picture
 
@@ -76,10 +76,10 @@ class _Choice(Struct, frozen=True):
 
 
 def draw(
-    graph: Graph, options: Options | None = None, seed: Mapping[str, float] | None = None
+    graph: Graph, options: PictureOptions | None = None, seed: Mapping[str, float] | None = None
 ) -> Drawing:
     """Return the best drawing of a graph; `seed` is the order of an earlier layout of it."""
-    options = options or Options()
+    options = options or PictureOptions()
     parts = skeletons(graph, seed)
     level, layout = _best(graph, parts, options)
     glyphs = ASCII if options.ascii else UNICODE
@@ -87,13 +87,15 @@ def draw(
     return Drawing(graph=graph, options=options, level=level, picture=picture)
 
 
-def _best(graph: Graph, parts: Sequence[OrderedPart], options: Options) -> tuple[Level, Layout]:
+def _best(
+    graph: Graph, parts: Sequence[OrderedPart], options: PictureOptions
+) -> tuple[Level, Layout]:
     """Return the first choice that fits; if none does, the narrowest with least detail."""
     kept: tuple[Level, Layout] | None = None
     least = options.level or Level.NONE
     for choice in _choices(options):
         metrics = _metrics(graph, options, choice)
-        if choice.level is not least and _is_hopeless(parts, metrics, options):
+        if choice.level is not least and _cannot_fit(parts, metrics, options):
             continue
         layout = lay_out(parts, metrics)
         if _fits(layout, options):
@@ -104,11 +106,13 @@ def _best(graph: Graph, parts: Sequence[OrderedPart], options: Options) -> tuple
     return kept
 
 
-def _is_hopeless(parts: Sequence[OrderedPart], metrics: Metrics, options: Options) -> bool:
+def _cannot_fit(
+    parts: Sequence[OrderedPart], metrics: LayoutMetrics, options: PictureOptions
+) -> bool:
     return bool(options.width) and _least(parts, metrics) > options.width
 
 
-def _choices(options: Options) -> Iterator[_Choice]:
+def _choices(options: PictureOptions) -> Iterator[_Choice]:
     """Yield the choices, most detailed first.
 
     In vertical pictures full labels would stretch every card: they are used only on request.
@@ -119,22 +123,22 @@ def _choices(options: Options) -> Iterator[_Choice]:
     levels = [options.level] if options.level else every
     for level in [levels[:-1], levels[-1:]]:
         for orient in orients:
-            wordy = orient is Orient.TB and len(level) > 1
+            is_detailed = orient is Orient.TB and len(level) > 1
             if not options.line:
-                yield from (_Choice(orient, detail, line=False) for detail in level[wordy:])
+                yield from (_Choice(orient, detail, line=False) for detail in level[is_detailed:])
             elif orient is Orient.LR:
                 yield from (_Choice(orient, detail, line=True) for detail in level)
         if Orient.TB in orients and _may_be_lines(options):
             yield from (_Choice(Orient.TB, detail, line=True) for detail in level[len(level) > 1 :])
 
 
-def _may_be_lines(options: Options) -> bool:
+def _may_be_lines(options: PictureOptions) -> bool:
     return bool(options.height or options.width) if options.line is None else options.line
 
 
-def _metrics(graph: Graph, options: Options, choice: _Choice) -> Metrics:
+def _metrics(graph: Graph, options: PictureOptions, choice: _Choice) -> LayoutMetrics:
     live = options.live
-    return Metrics(
+    return LayoutMetrics(
         orient=choice.orient,
         cards={
             v.name: card_size(v, choice.level, live=live, line=choice.line) for v in graph.vertices
@@ -145,17 +149,17 @@ def _metrics(graph: Graph, options: Options, choice: _Choice) -> Metrics:
     )
 
 
-def _fits(layout: Layout, options: Options) -> bool:
+def _fits(layout: Layout, options: PictureOptions) -> bool:
     wide = options.width and layout.width > options.width
     return not wide and not (options.height and layout.height > options.height)
 
 
-def _least(parts: Sequence[OrderedPart], metrics: Metrics) -> int:
+def _least(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> int:
     """Return a lower bound of the width, which is cheaper than a layout."""
     return max([_least_of(part, metrics) for part in parts], default=0)
 
 
-def _least_of(part: OrderedPart, metrics: Metrics) -> int:
+def _least_of(part: OrderedPart, metrics: LayoutMetrics) -> int:
     wide = [metrics.cards[name][0] for name in part.names]
     real = part.mesh.real
     rows = [[wide[item] if item < real else 1 for item in row] for row in part.mesh.layers]

@@ -34,7 +34,7 @@ class Places:
         return self.start[mesh.lower[segment]] + self.enter[segment]
 
 
-def settle(
+def place_mesh(
     mesh: Mesh, sizes: Sequence[int], extent: Sequence[int], gap: int, limit: int = 0
 ) -> Places:
     """Return places for a mesh whose layers are in order.
@@ -44,9 +44,12 @@ def settle(
     (0 for no limit; a layer that needs more takes more).
     """
     _order_pins(mesh)
-    extent, out = _freed(mesh, extent)
+    extent, out = _free_last_labels(mesh, extent)
     bends = len(mesh.above) - mesh.real
-    size = [*(_roomy(mesh, item, sizes[item], extent) for item in range(mesh.real)), *[1] * bends]
+    size = [
+        *(_size_with_pins(mesh, item, sizes[item], extent) for item in range(mesh.real)),
+        *[1] * bends,
+    ]
     places = Places([0] * len(size), size, [0] * len(mesh.upper), [0] * len(mesh.upper))
     for item in range(mesh.real):
         _spread(places.leave, mesh.below[item], size[item], [1] * len(mesh.below[item]))
@@ -66,7 +69,7 @@ def _order_pins(mesh: Mesh) -> None:
         mesh.below[item].sort(key=lambda s: (position[mesh.lower[s]], mesh.edge[s]))
 
 
-def _freed(mesh: Mesh, extent: Sequence[int]) -> tuple[list[int], list[int]]:
+def _free_last_labels(mesh: Mesh, extent: Sequence[int]) -> tuple[list[int], list[int]]:
     """Let the last label of each layer extend beyond its card, since nothing is beside it.
 
     Return what the pins take then, and what stands out of each layer at most.
@@ -80,7 +83,7 @@ def _freed(mesh: Mesh, extent: Sequence[int]) -> tuple[list[int], list[int]]:
     return found, out
 
 
-def _roomy(mesh: Mesh, item: int, least: int, extent: Sequence[int]) -> int:
+def _size_with_pins(mesh: Mesh, item: int, least: int, extent: Sequence[int]) -> int:
     """Return a size with space for the card and all pins, none of them on a corner."""
     entering = sum([extent[segment] for segment in mesh.above[item]])
     return max(least, entering + 2, len(mesh.below[item]) + 2)
@@ -132,20 +135,20 @@ class _Solver:
         rounds = 3 if len(self.places.start) < 1500 else 1
         for _ in range(rounds):
             for number in numbers:
-                self._settle(number, above=True, below=False)
+                self._place_layer(number, above=True, below=False)
             for number in reversed(numbers):
-                self._settle(number, above=False, below=True)
+                self._place_layer(number, above=False, below=True)
         for number in [*numbers, *reversed(numbers)]:
-            self._settle(number, above=True, below=True)
+            self._place_layer(number, above=True, below=True)
         self._to_the_edge()
 
-    def _settle(self, number: int, *, above: bool, below: bool) -> None:
+    def _place_layer(self, number: int, *, above: bool, below: bool) -> None:
         layer, bases, start = self.mesh.layers[number], self.bases[number], self.places.start
-        wishes = []
+        preferences = []
         for item, base in zip(layer, bases, strict=True):
-            wish = self._wishes(item, base, above=above, below=below)
-            wishes.append(wish or [start[item] - base])
-        shifts = fit(wishes)
+            preference = self._preferred_places(item, base, above=above, below=below)
+            preferences.append(preference or [start[item] - base])
+        shifts = fit(preferences)
         if self.room:
             most = max(0, self.room[number] - bases[-1] - self.places.size[layer[-1]])
             shifts = [min(max(shift, 0), most) for shift in shifts]
@@ -155,17 +158,17 @@ class _Solver:
             if item < self.mesh.real:
                 self._move_pins(item)
 
-    def _wishes(self, item: int, base: int, *, above: bool, below: bool) -> list[int]:
+    def _preferred_places(self, item: int, base: int, *, above: bool, below: bool) -> list[int]:
         mesh, places, found = self.mesh, self.places, list[int]()
         start, leave, enter = places.start, places.leave, places.enter
         if above:
             for s in mesh.above[item]:
-                want = start[mesh.upper[s]] + leave[s] - enter[s] - base
-                found += [want] * self.weight[s]
+                preferred = start[mesh.upper[s]] + leave[s] - enter[s] - base
+                found += [preferred] * self.weight[s]
         if below:
             for s in mesh.below[item]:
-                want = start[mesh.lower[s]] + enter[s] - leave[s] - base
-                found += [want] * self.weight[s]
+                preferred = start[mesh.lower[s]] + enter[s] - leave[s] - base
+                found += [preferred] * self.weight[s]
         found.sort()
         return found
 
@@ -175,13 +178,13 @@ class _Solver:
         start, room = places.start[item], places.size[item] - 2
         below, above = mesh.below[item], mesh.above[item]
         if below and room > len(below):
-            wants = [places.below(mesh, s) - start for s in below]
-            _slide(places.leave, below, wants, [1] * len(below), room)
+            preferred = [places.below(mesh, s) - start for s in below]
+            _slide(places.leave, below, preferred, [1] * len(below), room)
         if above:
             extent = [self.extent[s] for s in above]
             if room > sum(extent):
-                wants = [places.above(mesh, s) - start for s in above]
-                _slide(places.enter, above, wants, extent, room)
+                preferred = [places.above(mesh, s) - start for s in above]
+                _slide(places.enter, above, preferred, extent, room)
 
     def _to_the_edge(self) -> None:
         start = self.places.start
@@ -191,32 +194,32 @@ class _Solver:
 
 
 def _slide(
-    pins: list[int], segments: list[int], wants: list[int], extent: list[int], room: int
+    pins: list[int], segments: list[int], preferred: list[int], extent: list[int], room: int
 ) -> None:
     if len(segments) == 1:
-        pins[segments[0]] = min(max(wants[0], 1), room + 1 - extent[0])
+        pins[segments[0]] = min(max(preferred[0], 1), room + 1 - extent[0])
         return
     bases, here = [], 1
     for width in extent:
         bases.append(here)
         here += width
     most = room + 1 - here
-    wishes = [[want - base] for want, base in zip(wants, bases, strict=True)]
-    for segment, base, shift in zip(segments, bases, fit(wishes), strict=True):
+    preferences = [[preferred - base] for preferred, base in zip(preferred, bases, strict=True)]
+    for segment, base, shift in zip(segments, bases, fit(preferences), strict=True):
         pins[segment] = base + min(max(shift, 0), most)
 
 
-def fit(wishes: Sequence[list[int]]) -> list[int]:
+def fit(preferences: Sequence[list[int]]) -> list[int]:
     """Return increasing numbers, each as near as possible to the median of its wishes.
 
     >>> fit([[5], [3], [9]])
     [4, 4, 9]
     """
-    if len(wishes) == 1:
-        return [_median(wishes[0])]
+    if len(preferences) == 1:
+        return [_median(preferences[0])]
     blocks: list[tuple[list[int], int, int]] = []
-    for wish in wishes:
-        values, count, middle = wish, 1, _median(wish)
+    for preference in preferences:
+        values, count, middle = preference, 1, _median(preference)
         while blocks and blocks[-1][2] > middle:
             before, more, _ = blocks.pop()
             values, count = sorted(before + values), count + more

@@ -200,7 +200,7 @@ def write(picture: Picture, texts: Iterable[tuple[TextSlot, str]]) -> list[str]:
     """Return the rows of a picture with texts in their slots."""
     by_row: dict[int, list[tuple[int, str]]] = {}
     for slot, text in texts:
-        by_row.setdefault(slot.y, []).append((slot.x, padded(slot, text)))
+        by_row.setdefault(slot.y, []).append((slot.x, pad(slot, text)))
     rows = list(picture.rows)
     for y, pieces in by_row.items():
         row, done, parts = rows[y], 0, []
@@ -211,7 +211,7 @@ def write(picture: Picture, texts: Iterable[tuple[TextSlot, str]]) -> list[str]:
     return rows
 
 
-def padded(slot: TextSlot, text: str) -> str:
+def pad(slot: TextSlot, text: str) -> str:
     """Return a text padded to the width of its slot."""
     if slot.middle:
         if text and slot.fill != " " and len(text) + 2 <= slot.width:

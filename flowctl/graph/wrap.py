@@ -16,7 +16,7 @@ from flowctl.graph.cursor import runs
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Layout, Orient, parts
 from flowctl.graph.live import Overlay
-from flowctl.graph.picture import Drawing, Options, draw, text
+from flowctl.graph.picture import Drawing, PictureOptions, draw, text
 from flowctl.graph.renderer import Picture
 
 ROOM = 3
@@ -40,7 +40,7 @@ class GraphSheet(Struct, frozen=True):
 
 
 def sheets(
-    graph: Graph, options: Options, seed: Mapping[str, float] | None = None
+    graph: Graph, options: PictureOptions, seed: Mapping[str, float] | None = None
 ) -> tuple[GraphSheet, ...]:
     """Divide a graph into drawings that fit the width; a single one if the whole graph fits."""
     whole = draw(graph, options, seed)
@@ -70,7 +70,7 @@ def _together(graph: Graph, several: Sequence[Graph]) -> Graph:
     return Graph(name=graph.name, vertices=vertices, edges=edges)
 
 
-def _sheet(graph: Graph, options: Options, seed: Mapping[str, float] | None) -> GraphSheet:
+def _sheet(graph: Graph, options: PictureOptions, seed: Mapping[str, float] | None) -> GraphSheet:
     drawing = draw(graph, options, seed)
     if drawing.layout.width <= options.width:
         return GraphSheet(drawing)
@@ -89,11 +89,11 @@ def lines(several: Sequence[GraphSheet], overlay: Overlay | None = None) -> list
     found: list[str] = []
     for sheet in several:
         rows = text(sheet.drawing, overlay)
-        found += ["", *(squeezed(fold(rows, sheet.cuts)) if sheet.cuts else rows)]
+        found += ["", *(squeeze(fold(rows, sheet.cuts)) if sheet.cuts else rows)]
     return found[1:]
 
 
-def squeezed(rows: Sequence[str]) -> list[str]:
+def squeeze(rows: Sequence[str]) -> list[str]:
     """Return rows without those that only extend vertical lines."""
     return [
         row
@@ -113,7 +113,7 @@ def cuts(picture: Picture, width: int) -> list[Cut] | None:
         ends = [x for x in range(start + 1, start + room + 1) if x < layout.width and free[x]]
         if not ends:
             return None
-        found.append(Cut(ends[-1], _crossing(layout, ends[-1])))
+        found.append(Cut(ends[-1], _crossing_rows(layout, ends[-1])))
         start = ends[-1]
     return found
 
@@ -139,7 +139,7 @@ def _free(picture: Picture) -> list[bool]:
     return free
 
 
-def _crossing(layout: Layout, x: int) -> tuple[int, ...]:
+def _crossing_rows(layout: Layout, x: int) -> tuple[int, ...]:
     rows = {
         one.y
         for wire in layout.wires.values()
@@ -153,7 +153,7 @@ def fold(rows: Sequence[str], where: Sequence[Cut]) -> list[str]:
     """Return the pieces of a cut picture one below the other, separated by an empty row."""
     found: list[str] = []
     for piece in pieces(rows, where):
-        found += ["", *_trimmed(piece)]
+        found += ["", *_trim(piece)]
     return found[1:]
 
 
@@ -161,7 +161,7 @@ def pieces(rows: Sequence[str], where: Sequence[Cut]) -> list[list[str]]:
     """Return the rows of each piece of a picture, with the letters of the lines that were cut."""
     wide = max(map(len, rows), default=0)
     even = [row.ljust(wide) for row in rows]
-    tags = [{}, *(_tags(cut, before) for cut, before in _numbered(where)), {}]
+    tags = [{}, *(_tags(cut, before) for cut, before in _number_cuts(where)), {}]
     ends = [0, *(cut.x for cut in where), wide]
     return [
         [
@@ -174,7 +174,7 @@ def pieces(rows: Sequence[str], where: Sequence[Cut]) -> list[list[str]]:
     ]
 
 
-def _numbered(where: Sequence[Cut]) -> Iterator[tuple[Cut, int]]:
+def _number_cuts(where: Sequence[Cut]) -> Iterator[tuple[Cut, int]]:
     before = 0
     for cut in where:
         yield cut, before
@@ -198,7 +198,7 @@ def _piece(row: str, first: int, last: int, tags: tuple[str | None, str | None])
     return before + row[first:last] + (row[last] + leaving if leaving else "")
 
 
-def _trimmed(part: list[str]) -> list[str]:
+def _trim(part: list[str]) -> list[str]:
     """Return rows without the empty ones at the beginning and the end."""
     kept = [number for number, row in enumerate(part) if row.strip()]
     return [row.rstrip() for row in part[kept[0] : kept[-1] + 1]] if kept else []

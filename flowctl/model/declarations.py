@@ -56,11 +56,13 @@ class DeclaredField(Struct, frozen=True):
 def declared_fields(struct: type[Struct]) -> tuple[DeclaredField, ...]:
     """Return the fields of a struct that have a recipe key, in their order."""
     return tuple(
-        _declared(field) for field in structs.fields(struct) if get_origin(field.type) is Annotated
+        _declared_field(field)
+        for field in structs.fields(struct)
+        if get_origin(field.type) is Annotated
     )
 
 
-def _declared(field: structs.FieldInfo) -> DeclaredField:
+def _declared_field(field: structs.FieldInfo) -> DeclaredField:
     type_, key, *option = get_args(field.type)
     return DeclaredField(
         name=field.name,

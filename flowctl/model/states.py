@@ -110,6 +110,6 @@ _REQUESTS: dict[Desired, frozenset[Desired]] = {
 }
 
 
-def may_request(present: Desired, wanted: Desired) -> bool:
-    """Return whether the desired state may change from `present` to `wanted`."""
-    return wanted == present or wanted in _REQUESTS[present]
+def may_request(present: Desired, desired: Desired) -> bool:
+    """Return whether the desired state may change from `present` to `desired`."""
+    return desired == present or desired in _REQUESTS[present]

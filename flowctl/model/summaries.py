@@ -8,6 +8,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any
 
+import msgspec
 from msgspec import Struct
 
 from flowctl.model.calls.calls import Call, Event, Result
@@ -95,8 +96,8 @@ class NetworkRow(Struct, frozen=True):
     status: str
     processors: int
     plugs: int
-    cpus: int
-    running_cpus: int
+    concurrency: int = msgspec.field(name="cpus")
+    running_concurrency: int = msgspec.field(name="running_cpus")
     workers: int
     ready: int | None
     dead: int | None
@@ -106,7 +107,7 @@ class NetworkRow(Struct, frozen=True):
     lock: Lock | None = None
 
 
-def _used(total: int, free: int) -> float | None:
+def _percent_used(total: int, free: int) -> float | None:
     return round(100.0 - 100.0 * free / total, 1) if total else None
 
 
@@ -132,13 +133,13 @@ class HostRow(Struct, frozen=True):
     def memory_percent(self) -> float | None:
         """The used part of the memory."""
         found = self.agent.resources
-        return _used(found.memory_total, found.memory_available)
+        return _percent_used(found.memory_total, found.memory_available)
 
     @property
     def disk_percent(self) -> float | None:
         """The used part of the disk."""
         found = self.agent.resources
-        return _used(found.disk_total, found.disk_free)
+        return _percent_used(found.disk_total, found.disk_free)
 
 
 class ProcessorLoad(Struct, frozen=True):
@@ -313,11 +314,11 @@ class TreeItem:
     network: str = ""
     label: str = ""
     """What it is called here, where that is other than its name."""
-    cpus: str = ""
+    concurrency: str = ""
     """Its concurrency: `2/4` is 2 running of 4 desired; of an agent, its slots."""
     note: str = ""
     document: Mapping[str, Any] = field(default_factory=dict, compare=False)
-    twigs: tuple[TreeItem, ...] = ()
+    children: tuple[TreeItem, ...] = ()
 
 
 @dataclass(frozen=True)

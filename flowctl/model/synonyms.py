@@ -33,7 +33,7 @@ def spellings(known: Collection[str]) -> list[str]:
 
 
 def current_of(kind: str, field: str) -> str:
-    """Return the current name of a field of the model, whose structs and stored data keep the older one.
+    """Return the current name of a key that stored data and JSON have under the older one.
 
     >>> current_of("processor", "cpus"), current_of("agent", "cpus"), current_of("agent", "labels")
     ('concurrency', 'slots', 'labels')
@@ -53,6 +53,12 @@ def with_current(kind: str, document: Mapping[str, Any]) -> dict[str, Any]:
     for key, value in document.items():
         found[key] = found[current_of(kind, key)] = value
     return found
+
+
+def by_stored_name(struct: Any) -> dict[str, Any]:
+    """Return the fields of a struct under the names that they have in JSON and in stored data."""
+    names = zip(struct.__struct_encode_fields__, struct.__struct_fields__, strict=True)
+    return {stored: getattr(struct, name) for stored, name in names}
 
 
 def option(name: str) -> tuple[str, ...]:

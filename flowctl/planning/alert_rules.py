@@ -59,15 +59,15 @@ def rules_of(text: str, file: str = FILE) -> tuple[Rule, ...]:
     """
     source = toml_source.parse(text, file)
     known = {rule.name: rule for rule in DEFAULTS}
-    for name, said in source.document.items():
-        known[name] = _rule(source, name, said, known.get(name))
+    for name, declaration in source.document.items():
+        known[name] = _rule(source, name, declaration, known.get(name))
     return tuple(known.values())
 
 
-def _rule(source: Written, name: str, said: Any, old: Rule | None) -> Rule:
-    if not isinstance(said, Mapping):
+def _rule(source: Written, name: str, declaration: Any, old: Rule | None) -> Rule:
+    if not isinstance(declaration, Mapping):
         raise source.wrong([name], f"{name} must be a table", remedy=f"[{name}]")
-    fields = {key: _field(source, name, key, value) for key, value in said.items()}
+    fields = {key: _field(source, name, key, value) for key, value in declaration.items()}
     if old is None:
         for key in ("kind", "metric"):
             if key not in fields:

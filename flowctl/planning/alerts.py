@@ -24,7 +24,7 @@ BOUNDED = frozenset({"running"})
 """Metrics that never exceed the desired value and could not leave a band again: they have none."""
 
 
-class Verdict(Struct, frozen=True, kw_only=True):
+class AlertChanges(Struct, frozen=True, kw_only=True):
     """The changes now."""
 
     raised: tuple[tuple[Key, float], ...] = ()
@@ -39,13 +39,13 @@ def judge(
     raised: frozenset[Key],
     since: Mapping[Key, float],
     now: float,
-) -> Verdict:
+) -> AlertChanges:
     """Return which alerts are raised and cleared now, and the state for the next call."""
     new: list[tuple[Key, float]] = []
     over: list[Key] = []
     waiting: dict[Key, float] = {}
     seen: set[Key] = set()
-    for rule, key, value in _watched(rules, readings):
+    for rule, key, value in _watched_values(rules, readings):
         seen.add(key)
         turned = value is not None and (
             is_cleared(rule, value) if key in raised else exceeds_limit(rule, value)
@@ -60,10 +60,10 @@ def judge(
         else:
             new.append((key, value))
     gone = sorted(raised - seen)
-    return Verdict(raised=tuple(new), cleared=(*over, *gone), since=waiting)
+    return AlertChanges(raised=tuple(new), cleared=(*over, *gone), since=waiting)
 
 
-def _watched(
+def _watched_values(
     rules: Iterable[Rule], readings: Mapping[Subject, float | None]
 ) -> Iterator[tuple[Rule, Key, float | None]]:
     by_metric: dict[tuple[str, str], list[tuple[str, str, float | None]]] = {}

@@ -16,10 +16,10 @@ class Amounts(Struct):
     gpus: int = 0
 
     @classmethod
-    def offered_by(cls, agent: Agent) -> Amounts:
+    def from_agent(cls, agent: Agent) -> Amounts:
         """Return everything that an agent offers."""
         offer = agent.resources.offer
-        return cls(agent.cpus, offer.memory, offer.gpus)
+        return cls(agent.slots, offer.memory, offer.gpus)
 
     def take(self, needs: Reservation, executors: int) -> None:
         """Subtract what so many executors need; a negative number gives it back."""

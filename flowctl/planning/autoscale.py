@@ -9,7 +9,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from flowctl.model.networks.limits import Scale
-from flowctl.planning.desired_concurrency import bounded
+from flowctl.planning.desired_concurrency import clamp_concurrency
 
 
 class Demand(Struct, frozen=True, kw_only=True):
@@ -34,28 +34,28 @@ def needed_concurrency(scale: Scale, demand: Demand) -> int:
     """Return the concurrency for this demand, within the bounds."""
     waiting = demand.ready // max(1, scale.queue) + 1 if demand.ready else 0
     held = 1 if demand.unacked else 0
-    return bounded(max(waiting, held, demand.busy), scale)
+    return clamp_concurrency(max(waiting, held, demand.busy), scale)
 
 
 def autoscale(
-    scale: Scale, cpus: int, demand: Demand, memory: ScalingHistory | None, now: float
+    scale: Scale, concurrency: int, demand: Demand, memory: ScalingHistory | None, now: float
 ) -> tuple[int, ScalingHistory]:
     """Return the new concurrency, and the history for the next call."""
-    wanted = needed_concurrency(scale, demand)
+    needed = needed_concurrency(scale, demand)
     memory = ScalingHistory(since=now) if memory is None else memory
     recent = tuple(need for need in memory.needs if now - need[0] <= scale.cooldown)
-    memory = ScalingHistory((*recent, (now, wanted)), memory.since, memory.changed_at)
-    target = _target(scale, bounded(cpus, scale), wanted, memory, now)
-    if target != cpus:
+    memory = ScalingHistory((*recent, (now, needed)), memory.since, memory.changed_at)
+    target = _target(scale, clamp_concurrency(concurrency, scale), needed, memory, now)
+    if target != concurrency:
         memory = ScalingHistory(memory.needs, memory.since, now)
     return target, memory
 
 
-def _target(scale: Scale, cpus: int, wanted: int, memory: ScalingHistory, now: float) -> int:
-    if wanted >= cpus:
-        return wanted
+def _target(scale: Scale, concurrency: int, needed: int, memory: ScalingHistory, now: float) -> int:
+    if needed >= concurrency:
+        return needed
     watched = now - memory.since >= scale.cooldown
     rested = now - memory.changed_at >= scale.cooldown
     if not (watched and rested):
-        return cpus
-    return min(cpus, max(cpus_needed for _, cpus_needed in memory.needs))
+        return concurrency
+    return min(concurrency, max(past_need for _, past_need in memory.needs))

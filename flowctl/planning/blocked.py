@@ -17,7 +17,7 @@ from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 
 def needs_scheduler(processor: Processor) -> bool:
     """Return whether deployments must be added or removed for a processor that is to run."""
-    return target_concurrency(processor) not in (0, processor.deployed_cpus)
+    return target_concurrency(processor) not in (0, processor.deployed_concurrency)
 
 
 def must_move(
@@ -34,7 +34,7 @@ def must_move(
 def lacks_room(processor: Processor) -> bool:
     """Return whether the scheduler found no place for some of the concurrency of a processor."""
     has_shortage = bool(processor.error) and processor.status is not ProcessorStatus.ERROR
-    return has_shortage and processor.deployed_cpus < target_concurrency(processor)
+    return has_shortage and processor.deployed_concurrency < target_concurrency(processor)
 
 
 def is_freeing_room(deployments: Sequence[Deployment], agents: Sequence[Agent]) -> bool:

@@ -116,7 +116,7 @@ def _follow(program: Node, first: _Task) -> Iterator[Move]:
     while tasks:
         path, given, out = tasks.pop()
         if isinstance(given, Failure):
-            yield _failed(program, path, given)
+            yield _failure_move(program, path, given)
         elif out:
             yield from _up(program, path, given, tasks)
         else:
@@ -148,7 +148,9 @@ def _send(program: Node, path: Path, step: Step, value: Value) -> Move:
         return Send(path, step, value, keep)
     given = b"null" if step.args else _as_json(value)
     if given is None:
-        return _failed(program, path, _unfit(value, "cannot be combined with bound arguments"))
+        return _failure_move(
+            program, path, _unfit(value, "cannot be combined with bound arguments")
+        )
     body = b'{"input":%b,"args":%b,"named":%b}' % (
         given, step.args.encode() or _EMPTY, step.named.encode() or b"{}",
     )  # fmt: skip
@@ -194,7 +196,7 @@ def _up(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterator
     elif (body := _as_json(value)) is not None:
         yield Arrive(above, index, Value(body))
     else:
-        yield _failed(program, path, _unfit(value, "cannot be in a list"))
+        yield _failure_move(program, path, _unfit(value, "cannot be in a list"))
 
 
 def _is_last(node: Node, index: int) -> bool:
@@ -202,7 +204,7 @@ def _is_last(node: Node, index: int) -> bool:
     return isinstance(node, Pipeline) or (isinstance(node, Funnel) and index == len(node.branches))
 
 
-def _failed(program: Node, path: Path, failure: Failure) -> Move:
+def _failure_move(program: Node, path: Path, failure: Failure) -> Move:
     tolerant = tolerant_pattern(program, path)
     if tolerant is None:
         return Break(path, failure)

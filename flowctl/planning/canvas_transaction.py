@@ -92,7 +92,7 @@ class CanvasChanges:
             failure = _too_large("input", move.value)
             self.follow(canvas, fail_child(canvas.program, move.path, failure), cause)
         else:
-            self.outgoing.append((cause, _outgoing(canvas, move, self._moment())))
+            self.outgoing.append((cause, _step_message(canvas, move, self._moment())))
 
     def _end(self, canvas: Canvas, value: Value, cause: CallId) -> None:
         if canvas.exit and len(value.body) > MAX_SENT:
@@ -104,8 +104,8 @@ class CanvasChanges:
     def _break(self, canvas: Canvas, move: Break, cause: CallId) -> None:
         failure = move.failure
         if move.path:  # else it is the canvas itself, which is named already
-            told = f"{describe_path(canvas.program, move.path)}: {failure.message}"
-            failure = structs.replace(failure, message=told)
+            message = f"{describe_path(canvas.program, move.path)}: {failure.message}"
+            failure = structs.replace(failure, message=message)
         self.broken.append((canvas, move.path, cause, failure))
         for path in around(move.path):
             self._close(place_id(canvas.id, path), CallStatus.CANCELLED)
@@ -156,7 +156,7 @@ def _too_large(what: str, value: Value) -> Failure:
     return Failure(type="TooLarge", message=f"its {what} cannot be sent: {size}")
 
 
-def _outgoing(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
+def _step_message(canvas: Canvas, move: Send, now: datetime) -> Outgoing:
     network, slash, socket = move.step.socket.rpartition("/")
     message = canvas.message(move.path[:-1]).child(
         place_id(canvas.id, move.path),

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from flowctl.planning.placement import Plan, plan
+from flowctl.planning.placement import PlacementPlan, plan
 
 
-def stalled(fleet: Fleet) -> set[str]:
+def stalled_agents(fleet: Fleet) -> set[str]:
     """Return the running agents that cannot work.
 
     Some of their workers lack a server and none works, or their disk is full and a deployment has failed.
@@ -28,7 +28,7 @@ def stalled(fleet: Fleet) -> set[str]:
     return running & (without_server | (full & failed))
 
 
-def plan_around(fleet: Fleet, cut_off: Set[str], avoided: Set[str]) -> Plan:
+def plan_around(fleet: Fleet, cut_off: Set[str], avoided: Set[str]) -> PlacementPlan:
     """Return the usual plan; if it has no steps, one that moves deployments away from `cut_off`.
 
     They move to no agent in `avoided` or with a full disk. Processors that would not fit elsewhere stay where they are.
@@ -37,7 +37,7 @@ def plan_around(fleet: Fleet, cut_off: Set[str], avoided: Set[str]) -> Plan:
     if usual.steps or not cut_off:
         return usual
 
-    def marked(agent: Agent) -> Agent:
+    def mark(agent: Agent) -> Agent:
         if agent.name in cut_off:
             return replace(agent, requested_status=Desired.STOPPED)
         is_avoided = agent.name in avoided or agent.resources.is_disk_full
@@ -45,7 +45,7 @@ def plan_around(fleet: Fleet, cut_off: Set[str], avoided: Set[str]) -> Plan:
             return replace(agent, status=AgentStatus.SUSPECT)
         return agent
 
-    without = replace(fleet, agents=tuple(map(marked, fleet.agents)))
+    without = replace(fleet, agents=tuple(map(mark, fleet.agents)))
     staying = {(lack.network, lack.processor) for lack in plan(without).unplaced}
     deployments = tuple(
         replace(item, pinned=True) if (item.network, item.processor) in staying else item

@@ -12,14 +12,14 @@ def target_concurrency(processor: Processor) -> int:
     """Return the desired concurrency of a processor; 0 while it is stopped or paused."""
     if not processor.spec.enabled or processor.requested_status in HALTED:
         return 0
-    return bounded(processor.spec.cpus, processor.spec.scale)
+    return clamp_concurrency(processor.spec.concurrency, processor.spec.scale)
 
 
-def bounded(cpus: int, scale: Scale | None) -> int:
-    """Return `cpus` within the bounds of autoscaling, if there are any."""
+def clamp_concurrency(concurrency: int, scale: Scale | None) -> int:
+    """Return `concurrency` within the bounds of autoscaling, if there are any."""
     if scale is None:
-        return max(0, cpus)
-    return max(scale.min, min(cpus, scale.max))
+        return max(0, concurrency)
+    return max(scale.min, min(concurrency, scale.max))
 
 
 def is_eligible(agent: Agent, spec: ProcessorSpec) -> bool:

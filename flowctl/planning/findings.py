@@ -157,7 +157,7 @@ def requests(processor: Processor) -> Iterator[Finding]:
         yield about(processor, text, f"flowctl start {name}")
     if gate := closed_gate(processor):
         yield gate
-    if not spec.cpus and not spec.scale:
+    if not spec.concurrency and not spec.scale:
         yield about(processor, f"{name} is scaled to concurrency 0", f"flowctl scale {name}=1")
 
 

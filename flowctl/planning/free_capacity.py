@@ -70,13 +70,13 @@ class FreeCapacity:
     ) -> None:
         self.agents = {agent.name: agent for agent in agents}
         self._accepting = {name for name, agent in self.agents.items() if takes_new(agent)}
-        self.left = {name: Amounts.offered_by(agent) for name, agent in self.agents.items()}
+        self.left = {name: Amounts.from_agent(agent) for name, agent in self.agents.items()}
         """What deployments, also retired ones, leave of the offer of each agent."""
         needs = needs or {}
         for deployment in deployments:
             if deployment.agent in self.left:
                 key = deployment.network, deployment.processor
-                self.left[deployment.agent].take(needs.get(key, NOTHING), deployment.cpus)
+                self.left[deployment.agent].take(needs.get(key, NOTHING), deployment.concurrency)
         self._queues: dict[tuple[bool, Constraint, Reservation], _AgentQueue] = {}
         self._candidates: dict[Constraint, list[Agent]] = {}
         self._open: dict[Constraint, int] = {}
@@ -89,25 +89,25 @@ class FreeCapacity:
     def share(self, name: str) -> float:
         """Return the free part of the agent, from 0 to 1."""
         free = self.free(name)
-        return free / self.agents[name].cpus if free else 0.0
+        return free / self.agents[name].slots if free else 0.0
 
-    def give_back(self, name: str, cpus: int, needs: Reservation = NOTHING) -> None:
+    def give_back(self, name: str, slots: int, needs: Reservation = NOTHING) -> None:
         """Release what so many executors on an agent needed."""
         if name in self.left:
-            self.left[name].take(needs, -cpus)
+            self.left[name].take(needs, -slots)
 
-    def take(self, spec: ProcessorSpec, strategy: str, wanted: int) -> tuple[str, int] | None:
+    def take(self, spec: ProcessorSpec, strategy: str, requested: int) -> tuple[str, int] | None:
         """Take slots of the best agent: one if the strategy spreads, else as many as fit."""
         queue = self._queue(spec, strategy)
         name = queue.best(self)
         if name is None:
             return None
-        cpus = min(wanted, self.free(name, spec.resources)) if strategy == EFFICIENT else 1
-        self.left[name].take(spec.resources, cpus)
+        slots = min(requested, self.free(name, spec.resources)) if strategy == EFFICIENT else 1
+        self.left[name].take(spec.resources, slots)
         for other in self._queues.values():
             if other is queue or other.packs:
                 other.put(name, self)
-        return name, cpus
+        return name, slots
 
     def candidates(self, spec: ProcessorSpec) -> list[Agent]:
         """Return the agents that `spec` allows, whatever their status."""
@@ -140,12 +140,12 @@ class FreeCapacity:
 
     def rank(self, name: str, *, packs: bool) -> Rank:
         """Return the sort key of an agent; the least is the best."""
-        cpus, free = self.agents[name].cpus, self.free(name)
+        slots, free = self.agents[name].slots, self.free(name)
         if not packs:
-            return (-free / cpus if free else 0.0), -free, name
-        if self.left[name].slots != cpus:
+            return (-free / slots if free else 0.0), -free, name
+        if self.left[name].slots != slots:
             return 0, free, name
-        return 1, -cpus, name
+        return 1, -slots, name
 
     def _queue(self, spec: ProcessorSpec, strategy: str) -> _AgentQueue:
         packs = strategy == EFFICIENT

@@ -37,11 +37,11 @@ class Health(Struct, frozen=True, kw_only=True):
         return cls(
             status=processor.status,
             error=processor.error,
-            deployed=processor.deployed_cpus,
-            running=processor.running_cpus,
+            deployed=processor.deployed_concurrency,
+            running=processor.running_concurrency,
         )
 
-    def is_settled(self, processor: Processor) -> bool:
+    def is_in_desired_state(self, processor: Processor) -> bool:
         """Return whether the processor is in its desired state."""
         if self.status in {ProcessorStatus.STARTING, ProcessorStatus.STOPPING}:
             return False
@@ -83,7 +83,7 @@ def health(
     return Health(
         status=status,
         error=error,
-        deployed=sum(deployment.cpus for deployment in active),
+        deployed=sum(deployment.concurrency for deployment in active),
         running=running,
     )
 
@@ -92,7 +92,7 @@ def _judge(
     processor: Processor, active: Sequence[Deployment], every: Sequence[Deployment], lack: str
 ) -> tuple[ProcessorStatus, str]:
     if target_concurrency(processor) == 0:
-        return _resting(processor, every), ""
+        return _resting_status(processor, every), ""
     broken = [
         deployment
         for deployment in active
@@ -105,11 +105,11 @@ def _judge(
         first = min(broken, key=lambda deployment: deployment.name)
         return ProcessorStatus.ERROR, f"{first.name} on {first.agent}: {first.reason}"
     if not active:
-        return _waiting(processor, lack), lack
-    return _serving(processor, active), lack
+        return _waiting_status(processor, lack), lack
+    return _serving_status(processor, active), lack
 
 
-def _resting(processor: Processor, every: Sequence[Deployment]) -> ProcessorStatus:
+def _resting_status(processor: Processor, every: Sequence[Deployment]) -> ProcessorStatus:
     if any(deployment.status not in _AT_REST for deployment in every):
         return ProcessorStatus.STOPPING
     if processor.requested_status in HALTED or not processor.spec.enabled:
@@ -117,13 +117,13 @@ def _resting(processor: Processor, every: Sequence[Deployment]) -> ProcessorStat
     return ProcessorStatus.READY
 
 
-def _waiting(processor: Processor, lack: str) -> ProcessorStatus:
+def _waiting_status(processor: Processor, lack: str) -> ProcessorStatus:
     if processor.requested_status is Desired.PAUSED:
         return ProcessorStatus.PAUSED
     return ProcessorStatus.PENDING if lack else ProcessorStatus.STARTING
 
 
-def _serving(processor: Processor, active: Sequence[Deployment]) -> ProcessorStatus:
+def _serving_status(processor: Processor, active: Sequence[Deployment]) -> ProcessorStatus:
     states = {deployment.status for deployment in active}
     if processor.requested_status is Desired.PAUSED:
         paused = states == {DeploymentStatus.PAUSED}
@@ -147,13 +147,13 @@ def progress(processor: Processor) -> Progress:
         return Progress(True, f"{name} is network {spec.network}")
     if not should_run(processor):
         return _progress_to_rest(processor)
-    running, deployed = processor.running_cpus, processor.deployed_cpus
-    if spec.scale is None and spec.cpus == 0:
+    running, deployed = processor.running_concurrency, processor.deployed_concurrency
+    if spec.scale is None and spec.concurrency == 0:
         return Progress(running == 0, f"{name} has no running executors")
-    desired = spec.scale.min if spec.scale else spec.cpus
+    desired = spec.scale.min if spec.scale else spec.concurrency
     # Paused workers count as running until each deployment accepts calls again.
     serves = min(running, deployed) >= desired and processor.status is not ProcessorStatus.STARTING
-    exact = spec.scale is not None or running == deployed == spec.cpus
+    exact = spec.scale is not None or running == deployed == spec.concurrency
     # A recorded shortage may be out of date if the desired concurrency was reduced.
     is_current = processor.status is ProcessorStatus.ERROR or deployed < desired
     error = f": {processor.error.splitlines()[0]}" if processor.error and is_current else ""

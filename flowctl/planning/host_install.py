@@ -54,7 +54,7 @@ _LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}=[A-Za-z0-9._-]{0,63}")
 class DaemonOptions(Struct, frozen=True, kw_only=True):
     """Options of the daemons of a host."""
 
-    cpus: int = 0
+    slots: int = msgspec.field(default=0, name="cpus")
     """0 means all."""
     labels: tuple[str, ...] = ()
     scheduler: bool = False
@@ -90,7 +90,7 @@ class HostFacts(Struct, frozen=True, kw_only=True):
 class RequestedOptions(Struct, frozen=True, kw_only=True):
     """Options given by the user; None keeps the present value."""
 
-    cpus: int | None = None
+    slots: int | None = None
     labels: tuple[str, ...] | None = None
     scheduler: bool | None = None
 
@@ -102,7 +102,7 @@ class InstallStep(Struct, frozen=True, kw_only=True):
     send: str = ""
     """The file to send to `to`."""
     to: str = ""
-    says: str = ""
+    description: str = ""
 
 
 def answer(text: str, kind: type[decoding.T]) -> decoding.T:
@@ -156,14 +156,14 @@ def check_labels(labels: Iterable[str]) -> None:
 
 
 def merge_config(
-    known: DaemonOptions | None, wish: RequestedOptions, *, state: str, broker: str
+    known: DaemonOptions | None, requested: RequestedOptions, *, state: str, broker: str
 ) -> HostConfig:
     """Return the options of a host: those given by the user, else the present ones."""
     before = known or DaemonOptions()
     return HostConfig(
-        cpus=before.cpus if wish.cpus is None else wish.cpus,
-        labels=before.labels if wish.labels is None else wish.labels,
-        scheduler=before.scheduler if wish.scheduler is None else wish.scheduler,
+        slots=before.slots if requested.slots is None else requested.slots,
+        labels=before.labels if requested.labels is None else requested.labels,
+        scheduler=before.scheduler if requested.scheduler is None else requested.scheduler,
         state=state,
         broker=broker,
     )
@@ -183,13 +183,13 @@ def is_release(name: str) -> bool:
     return bool(_RELEASE.fullmatch(name))
 
 
-def same_release(name: str, parcel: str) -> bool:
+def same_release(name: str, package: str) -> bool:
     """Return whether a release was built from a wheel.
 
     >>> same_release("0.1.0-5f2c81aa-x7ab", "0.1.0-5f2c81aa")
     True
     """
-    return name.rpartition("-")[0] == parcel
+    return name.rpartition("-")[0] == package
 
 
 def build(
@@ -210,7 +210,9 @@ def build(
     inner, tool = f"{folder}/bin/python", f"{folder}/installer"
     bare = ("--without-pip",) if pip else ()
     yield InstallStep(run=("mkdir", "-p", found.path))
-    yield InstallStep(run=(python, "-m", "venv", *bare, folder), says=f"making a venv in {folder}")
+    yield InstallStep(
+        run=(python, "-m", "venv", *bare, folder), description=f"making a venv in {folder}"
+    )
     if pip:
         yield InstallStep(send=pip, to=f"{folder}/{pip}")
         yield InstallStep(run=(inner, "-m", "zipfile", "-e", f"{folder}/{pip}", tool))
@@ -221,7 +223,7 @@ def build(
             *("install", "--quiet", "--no-input", "--disable-pip-version-check"),
             f"{folder}/{wheel}[{EXTRAS}]",
         ),
-        says="installing flowctl and what it needs",
+        description="installing flowctl and what it needs",
     )
     yield InstallStep(
         run=("rm", "-rf", tool, f"{folder}/{wheel}", *([f"{folder}/{pip}"] if pip else []))
@@ -231,8 +233,8 @@ def build(
 def options(terms: DaemonOptions) -> tuple[str, ...]:
     """Return the command line options of an agent.
 
-    >>> options(DaemonOptions(cpus=2, labels=("gpu=yes",)))
+    >>> options(DaemonOptions(slots=2, labels=("gpu=yes",)))
     ('--cpus', '2', '--label', 'gpu=yes')
     """
-    cpus = ("--cpus", str(terms.cpus)) if terms.cpus else ()
-    return (*cpus, *(word for label in terms.labels for word in ("--label", label)))
+    slots = ("--cpus", str(terms.slots)) if terms.slots else ()
+    return (*slots, *(word for label in terms.labels for word in ("--label", label)))

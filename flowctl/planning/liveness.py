@@ -24,7 +24,7 @@ class LastBeat(Struct, frozen=True):
     seen_at: float
 
 
-class Verdict(Struct, frozen=True, kw_only=True):
+class LivenessChanges(Struct, frozen=True, kw_only=True):
     """The agents whose status must change."""
 
     suspect: tuple[str, ...] = ()
@@ -50,7 +50,7 @@ def judge(
     *,
     suspect_after: float,
     lost_after: float,
-) -> Verdict:
+) -> LivenessChanges:
     """Return the agents that are suspect or lost now; stopped agents are neither."""
     suspect, lost = [], []
     for agent in agents:
@@ -60,4 +60,4 @@ def judge(
             lost.append(agent.name)
         elif silence >= suspect_after and listening:
             suspect.append(agent.name)
-    return Verdict(suspect=tuple(sorted(suspect)), lost=tuple(sorted(lost)))
+    return LivenessChanges(suspect=tuple(sorted(suspect)), lost=tuple(sorted(lost)))

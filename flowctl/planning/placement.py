@@ -32,18 +32,18 @@ class Unplaced(Struct, frozen=True, kw_only=True):
 
     network: str
     processor: str
-    cpus: int
+    concurrency: int
     reason: str
 
 
-class Plan(Struct, frozen=True, kw_only=True):
+class PlacementPlan(Struct, frozen=True, kw_only=True):
     """The steps in order, and what could not be placed."""
 
     steps: tuple[PlacementStep, ...] = ()
     unplaced: tuple[Unplaced, ...] = ()
 
 
-def plan(fleet: Fleet) -> Plan:
+def plan(fleet: Fleet) -> PlacementPlan:
     """Return the fewest steps to the desired state, and the reasons for what is not possible."""
     draft = _Draft(fleet)
     processors = sorted(fleet.processors, key=_age)
@@ -53,7 +53,9 @@ def plan(fleet: Fleet) -> Plan:
         draft.shrink(processor)
     draft.evict(processors)
     unplaced = [draft.grow(processor) for processor in processors]
-    return Plan(steps=draft.steps(), unplaced=tuple(lack for lack in unplaced if lack is not None))
+    return PlacementPlan(
+        steps=draft.steps(), unplaced=tuple(lack for lack in unplaced if lack is not None)
+    )
 
 
 class _Draft:
@@ -80,7 +82,7 @@ class _Draft:
         for claim in sorted(fleet.deployments, key=_claim_key):
             if claim.requested_status is not Desired.REMOVED:
                 self._claims[claim.network, claim.processor].append(claim)
-                self._target[_claim_key(claim)] = claim.cpus
+                self._target[_claim_key(claim)] = claim.concurrency
             elif not is_gone(self._capacity.agents.get(claim.agent)):
                 self._ending[claim.network, claim.processor] += self._busy.get(_claim_key(claim), 0)
 
@@ -94,7 +96,7 @@ class _Draft:
 
     def shrink(self, processor: Processor) -> None:
         """Remove surplus concurrency of a processor."""
-        overage = self._deployed(processor) - target_concurrency(processor)
+        overage = self._deployed_concurrency(processor) - target_concurrency(processor)
         if overage <= 0:
             return
         claims = [claim for claim in self._free_claims(processor) if self._of(claim)]
@@ -109,7 +111,7 @@ class _Draft:
     def evict(self, processors: Sequence[Processor]) -> None:
         """Retire deployments on agents that now offer less than is used: idle ones, then the newest."""
         agents = self._capacity.agents
-        left = {name: Amounts.offered_by(agent) for name, agent in agents.items()}
+        left = {name: Amounts.from_agent(agent) for name, agent in agents.items()}
         for claims in self._claims.values():
             for claim in claims:
                 if claim.agent in left:
@@ -122,14 +124,14 @@ class _Draft:
                 kept = self._busy.get(_claim_key(claim), 0) if keeps_busy else 0
                 if claim.agent in over and self._of(claim) > kept:
                     needs = processor.spec.resources
-                    cpus = min(over[claim.agent].excess(needs), self._of(claim) - kept)
-                    over[claim.agent].take(needs, -cpus)
-                    self._cut(claim, cpus)
+                    slots = min(over[claim.agent].excess(needs), self._of(claim) - kept)
+                    over[claim.agent].take(needs, -slots)
+                    self._cut(claim, slots)
         self._exceeded = {name: amounts for name, amounts in over.items() if amounts.is_exceeded()}
 
     def grow(self, processor: Processor) -> Unplaced | None:
         """Place missing concurrency of a processor, or record why that is impossible."""
-        deployed = self._deployed(processor)
+        deployed = self._deployed_concurrency(processor)
         ending = self._ending[processor.network, processor.name]
         lack = missing = target_concurrency(processor) - deployed - ending
         added: dict[str, int] = defaultdict(int)
@@ -149,7 +151,7 @@ class _Draft:
         return Unplaced(
             network=processor.network,
             processor=processor.name,
-            cpus=max(0, missing),
+            concurrency=max(0, missing),
             reason=reason,
         )
 
@@ -169,30 +171,32 @@ class _Draft:
         resizes: list[tuple[int, Resize]] = []
         for claims in self._claims.values():
             for claim in claims:
-                cpus = self._of(claim)
-                if cpus == 0 and claim.cpus:
+                slots = self._of(claim)
+                if slots == 0 and claim.concurrency:
                     retires.append(Retire(**_place_of(claim)))
-                elif cpus != claim.cpus:
-                    resizes.append((cpus - claim.cpus, Resize(**_place_of(claim), cpus=cpus)))
+                elif slots != claim.concurrency:
+                    resizes.append(
+                        (slots - claim.concurrency, Resize(**_place_of(claim), concurrency=slots))
+                    )
         resizes.sort(key=lambda resize: (resize[0] > 0, resize[1].network, resize[1].deployment))
         return (*sorted(retires, key=_step_key), *(step for _, step in resizes), *self._creates)
 
     def _add(self, processor: Processor, added: Mapping[str, int]) -> None:
         present = {claim.agent: claim for claim in self._free_claims(processor) if self._of(claim)}
-        for agent, cpus in sorted(added.items()):
+        for agent, slots in sorted(added.items()):
             if agent in present:
-                self._target[_claim_key(present[agent])] += cpus
+                self._target[_claim_key(present[agent])] += slots
             else:
-                self._create(processor, agent, cpus)
+                self._create(processor, agent, slots)
 
-    def _create(self, processor: Processor, agent: str, cpus: int) -> None:
+    def _create(self, processor: Processor, agent: str, concurrency: int) -> None:
         self._creates.append(
             Create(
                 network=processor.network,
                 processor=processor.name,
                 agent=agent,
                 deployment=self._new_name(processor),
-                cpus=cpus,
+                concurrency=concurrency,
             )
         )
 
@@ -204,18 +208,18 @@ class _Draft:
             if (processor.network, name) not in self._names:
                 return name
 
-    def _cut(self, claim: Deployment, cpus: int) -> None:
+    def _cut(self, claim: Deployment, concurrency: int) -> None:
         before = self._of(claim)
-        self._target[_claim_key(claim)] = before - cpus
+        self._target[_claim_key(claim)] = before - concurrency
         # A retired deployment keeps everything, also what was given back when it was only reduced.
-        freed = cpus if cpus < before else before - claim.cpus
+        freed = concurrency if concurrency < before else before - claim.concurrency
         self._capacity.give_back(claim.agent, freed, self._needs_of(claim))
 
     def _free_claims(self, processor: Processor) -> Iterable[Deployment]:
         claims = self._claims[processor.network, processor.name]
         return [claim for claim in claims if not claim.pinned]
 
-    def _deployed(self, processor: Processor) -> int:
+    def _deployed_concurrency(self, processor: Processor) -> int:
         claims = self._claims[processor.network, processor.name]
         return sum(self._of(claim) for claim in claims)
 
@@ -272,24 +276,24 @@ def shrink(
     then from the idle executors of the others, and only then from busy executors.
     """
     left = dict(claims)
-    unused = {name: cpus for name, cpus in claims if not busy.get(name)}
-    idle = {name: cpus - busy[name] for name, cpus in claims if 0 < busy.get(name, 0) < cpus}
+    unused = {name: slots for name, slots in claims if not busy.get(name)}
+    idle = {name: slots - busy[name] for name, slots in claims if 0 < busy.get(name, 0) < slots}
     for offered in (unused, idle, left):
-        available = {name: cpus for name, cpus in offered.items() if cpus}
+        available = {name: slots for name, slots in offered.items() if slots}
         while overage > 0 and available:
             name = _choose(available, overage)
             taken = min(available.pop(name), overage)
             left[name] -= taken
             overage -= taken
-    return {name: left[name] for name, cpus in claims if left[name] != cpus}
+    return {name: left[name] for name, slots in claims if left[name] != slots}
 
 
 def _choose(available: dict[str, int], overage: int) -> str:
     """Return the first deployment with exactly the surplus, else with more, else the largest."""
-    for name, cpus in available.items():
-        if cpus == overage:
+    for name, slots in available.items():
+        if slots == overage:
             return name
-    for name, cpus in available.items():
-        if cpus > overage:
+    for name, slots in available.items():
+        if slots > overage:
             return name
     return max(available, key=lambda name: available[name])

@@ -49,14 +49,14 @@ def times_to_fire(schedule: Schedule, after: datetime, now: datetime) -> list[da
 
 
 def missed_times(
-    schedule: Schedule, after: datetime, now: datetime, owing: Sequence[datetime]
+    schedule: Schedule, after: datetime, now: datetime, due: Sequence[datetime]
 ) -> MissedTimes | None:
-    """Return the due times after `after` that the policy skips, if `owing` is fired now.
+    """Return the due times after `after` that the policy skips, if `due` is fired now.
 
     Raises:
         InvalidInput: the schedule cannot be read.
     """
-    end = owing[0] - _INSTANT if owing else now
+    end = due[0] - _INSTANT if due else now
     dues = list(islice(_until(schedule, after, end), AT_ONCE))
     if not dues:
         return None

@@ -24,14 +24,14 @@ def why_unplaced(
         return f"unknown host {spec.host}"
     candidates = capacity.candidates(spec)
     if not candidates:
-        return _why_nobody(capacity, spec)
+        return _why_no_agent(capacity, spec)
     count = capacity.open_agents(spec)
     if not count:
         return _why_closed(candidates, spec)
     if reason := _why_reserved(capacity, spec):
         return reason
-    wants = f"needs {lack} more" if more else f"needs {lack}"
-    return f"{wants} {_slots(lack)}, {found} free on {plural(count, 'agent')}"
+    need = f"needs {lack} more" if more else f"needs {lack}"
+    return f"{need} {_slots(lack)}, {found} free on {plural(count, 'agent')}"
 
 
 def why_exceeded(agent: Agent, left: Amounts, needs: Reservation) -> str:
@@ -56,7 +56,7 @@ def _why_reserved(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
         shown = f"{free >> 20:,} MiB" if is_close else size(free)
         return f"needs {memory} per executor; {_most(free, shown, name)}"
     if needs.gpu > largest.gpus[0]:
-        if not any(Amounts.offered_by(agent).gpus for agent in capacity.candidates(spec)):
+        if not any(Amounts.from_agent(agent).gpus for agent in capacity.candidates(spec)):
             where = f"host {spec.host} offers none" if spec.host else "no suitable agent offers one"
             return f"needs {gpus} per executor; {where}"
         free, name = largest.gpus
@@ -80,7 +80,7 @@ def why_forbidden(agents: Iterable[Agent]) -> tuple[str, str]:
     )
 
 
-def _why_nobody(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
+def _why_no_agent(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
     if others := capacity.candidates(structs.replace(spec, container=Container())):
         reason, remedy = why_forbidden(others)
         if reason:

@@ -103,7 +103,7 @@ def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, Non
     number = 0
     try:
         for number, line in enumerate(text, 1):
-            yield _checked(
+            yield _check_line(
                 line.lstrip(MARK) if number == 1 else line, encoding, name, number, start
             )
     except UnicodeDecodeError as error:
@@ -115,7 +115,7 @@ def lines(stream: BinaryIO, name: str, declared: str = "") -> Generator[str, Non
                 buffered.detach()
 
 
-def _checked(line: str, encoding: str, name: str, number: int, start: bytes) -> str:
+def _check_line(line: str, encoding: str, name: str, number: int, start: bytes) -> str:
     """Return a line if all of its bytes were decoded."""
     try:
         line.encode()

@@ -68,7 +68,7 @@ def exchange(
     was_sent = False
     try:
         connection.connect()
-        connection.sock.settimeout(_remaining(deadline))
+        connection.sock.settimeout(_seconds_left(deadline))
         was_sent = True
         # A server that refuses a body early has responded already.
         with suppress(BrokenPipeError, ConnectionResetError):
@@ -160,7 +160,7 @@ def _fields(
     return {**{k: v for k, v in defaults.items() if k.lower() not in names}, **given}
 
 
-def _remaining(deadline: float) -> float:
+def _seconds_left(deadline: float) -> float:
     seconds = deadline - time.monotonic()
     if seconds <= 0:
         raise socket.timeout
@@ -188,7 +188,7 @@ class _Incoming(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
-        self._connection.settimeout(_remaining(self._deadline))
+        self._connection.settimeout(_seconds_left(self._deadline))
         count = self._connection.recv_into(buffer)
         self.has_ended = count == 0
         return count

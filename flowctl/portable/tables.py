@@ -43,7 +43,7 @@ class Malformed(ValueError):
         self.line = line
 
 
-class _Record(NamedTuple):
+class _TableRecord(NamedTuple):
     line: int
     last_line: int
     cells: list[str]
@@ -81,7 +81,7 @@ def read(text: str, name: str, separator: str = "") -> Iterator[dict[str, str | 
     def lines() -> Iterator[str]:
         return (line[0] for line in _LINE.finditer(text))
 
-    def body() -> Iterator[_Record]:
+    def body() -> Iterator[_TableRecord]:
         records = _records(lines(), name, found.separator, found.trims)
         return (record for record in records if record.line > found.line)
 
@@ -97,7 +97,7 @@ def read(text: str, name: str, separator: str = "") -> Iterator[dict[str, str | 
             yield dict(itertools.zip_longest(names, record.cells[:width]))
 
 
-def _checked_width(record: _Record, columns: int, name: str) -> int:
+def _checked_width(record: _TableRecord, columns: int, name: str) -> int:
     """Return the width of a record, if it is a row of a table with so many columns."""
     if record.cells[0].startswith("\0"):
         raise Malformed(name, record.line, _NOT_TEXT)
@@ -178,7 +178,7 @@ def _candidate(
 ) -> tuple[Layout, bool]:
     """Return the layout with a separator, and whether its first rows differ in length."""
 
-    def sample(trims: bool) -> list[_Record]:
+    def sample(trims: bool) -> list[_TableRecord]:
         records = _records(lines(), name, separator, trims)
         return list(itertools.islice((r for r in records if _width(r.cells)), _SAMPLE))
 
@@ -195,7 +195,9 @@ def _candidate(
     return Layout(separator, records[title].cells, records[title].line, trims), is_ragged
 
 
-def _records(lines: Iterable[str], name: str, separator: str, trims: bool) -> Iterator[_Record]:
+def _records(
+    lines: Iterable[str], name: str, separator: str, trims: bool
+) -> Iterator[_TableRecord]:
     """Yield the records except blank lines and `sep=`."""
     csv.field_size_limit(sys.maxsize)
     rest = iter(lines)
@@ -206,7 +208,7 @@ def _records(lines: Iterable[str], name: str, separator: str, trims: bool) -> It
     try:
         for cells in reader:
             if cells:
-                yield _Record(line, reader.line_num, cells)
+                yield _TableRecord(line, reader.line_num, cells)
             line = reader.line_num + 1
     except csv.Error as error:
         reason = f'invalid CSV ({error}); close each quoted cell, and write " in it as ""'
@@ -221,7 +223,7 @@ def _width(cells: Sequence[str]) -> int:
     return width
 
 
-def _title(records: Sequence[_Record], name: str) -> int:
+def _title(records: Sequence[_TableRecord], name: str) -> int:
     """Return how many lines with a single value are above a line of different names and a table.
 
     Raises:
@@ -256,7 +258,7 @@ def _title(records: Sequence[_Record], name: str) -> int:
     return len(above)
 
 
-def _has_numeric_column(header: _Record, body: Sequence[_Record]) -> bool:
+def _has_numeric_column(header: _TableRecord, body: Sequence[_TableRecord]) -> bool:
     columns = zip(*(record.cells for record in (header, *body)))
     return any(all(map(_NUMBER.fullmatch, column[1:])) for column in columns)
 

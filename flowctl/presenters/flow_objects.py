@@ -18,7 +18,7 @@ from flowctl.services.networks import plugs, sockets
 def _networks(control: Control, _which: Selection) -> Table:
     from flowctl.services.networks import networks
 
-    found = locks.with_locks(control, networks.listed(control))
+    found = locks.with_locks(control, networks.list_networks(control))
     return flow_views.networks(found, control.clock.now())
 
 
@@ -29,7 +29,9 @@ def _network(control: Control, name: str) -> Sheet:
 
 
 def _processors(control: Control, which: Selection) -> Table:
-    found = with_totals(locks.with_locks(control, processors.listed(control, which.network)))
+    found = with_totals(
+        locks.with_locks(control, processors.list_processors(control, which.network))
+    )
     return flow_views.processors(found, control.clock.now())
 
 
@@ -45,7 +47,7 @@ def _processor(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     found = locks.with_locks(control, [processors.find(control, name)])[0]
     (found,) = with_totals([found], processors.with_copies(control, found))
-    own = sockets.listed(control, found.network, found.name)
+    own = sockets.list_sockets(control, found.network, found.name)
     claims = fleet.deployments(control, found.network, found.name)
     servers = fleet.workers(control, found.network, found.name)
     which = events.EventQuery(kind="processor", object=found.name, network=found.network)
@@ -55,13 +57,13 @@ def _processor(control: Control, name: str) -> Sheet:
         ("Workers", fleet_views.workers(servers, now)),
         ("Events", traffic_views.events(recorded, now)),
     )
-    newer = next((item.newest for item in library.outdated(control, [found])), 0)
+    newer = next((item.newest for item in library.find_outdated(control, [found])), 0)
     sheet = flow_views.processor_sheet(found, own, tables, now, newer)
     return with_findings(sheet, findings.of_processor(health.live(control, found)))
 
 
 def _sockets(control: Control, which: Selection) -> Table:
-    found = sockets.listed(control, which.network, which.processor)
+    found = sockets.list_sockets(control, which.network, which.processor)
     return flow_views.sockets(found, control.clock.now())
 
 
@@ -70,20 +72,20 @@ def _socket(control: Control, name: str) -> Sheet:
     from flowctl.services.calls import joins
 
     found = sockets.find(control, name)
-    all_plugs = plugs.listed(control, found.network)
+    all_plugs = plugs.list_plugs(control, found.network)
     now = control.clock.now()
     waiting = join_views.joins(joins.of_socket(control, found), now)
     moving = _levels(control, found.network, found.queue, dead_queue(found.queue))
     return flow_views.socket_sheet(found, all_plugs, now, waiting, moving)
 
 
-def _levels(control: Control, network: str, *wanted: str) -> Table:
+def _levels(control: Control, network: str, *names: str) -> Table:
     # Only who shows one object pays for what measures pictures.
     from flowctl.render.cluster import queue_rates as level_views
     from flowctl.services.monitoring import queue_rates
 
-    found = queue_rates.listed(control, network)
-    mine = [level for level in found if level.name in wanted]
+    found = queue_rates.list_rates(control, network)
+    mine = [level for level in found if level.name in names]
     return level_views.levels(mine, control.clock.now())
 
 
@@ -91,7 +93,7 @@ def _joins(control: Control, which: Selection) -> Table:
     from flowctl.render.calls import joins as join_views
     from flowctl.services.calls import joins
 
-    found = joins.listed(control, which.network, which.processor)
+    found = joins.list_joins(control, which.network, which.processor)
     return join_views.joins(found, control.clock.now())
 
 
@@ -116,11 +118,13 @@ def _schedules(control: Control, which: Selection) -> Table:
     from flowctl.render.networks import schedules as schedule_views
     from flowctl.services.calls import schedules
 
-    return schedule_views.schedules(schedules.listed(control, which.network), control.clock.now())
+    return schedule_views.schedules(
+        schedules.list_schedules(control, which.network), control.clock.now()
+    )
 
 
 def _plugs(control: Control, which: Selection) -> Table:
-    return flow_views.plugs(plugs.listed(control, which.network), control.clock.now())
+    return flow_views.plugs(plugs.list_plugs(control, which.network), control.clock.now())
 
 
 def _plug(control: Control, name: str) -> Sheet:

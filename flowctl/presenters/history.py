@@ -29,7 +29,7 @@ def _change(control: Control, name: str) -> Sheet:
 
 
 def _versions(control: Control, which: Selection) -> Table:
-    found = versions.listed(control, which.network, which.processor, max(which.rows, 50))
+    found = versions.list_versions(control, which.network, which.processor, max(which.rows, 50))
     return version_views.versions(found, control.clock.now(), which.processor)
 
 
@@ -39,7 +39,7 @@ def _version(control: Control, name: str) -> Sheet:
 
 
 def _alerts(control: Control, which: Selection) -> Table:
-    return alert_views.alerts(alerts.listed(control, which.network), control.clock.now())
+    return alert_views.alerts(alerts.list_alerts(control, which.network), control.clock.now())
 
 
 def _alert(control: Control, name: str) -> Sheet:

@@ -23,7 +23,9 @@ def _node(control: Control, name: str) -> Sheet:
 
 def _agents(control: Control, _which: Selection) -> Table:
     agents = fleet.agents(control)
-    return fleet_views.agents(agents, control.clock.now(), reserved.unreserved(control, agents))
+    return fleet_views.agents(
+        agents, control.clock.now(), reserved.unreserved_offers(control, agents)
+    )
 
 
 def _agent(control: Control, name: str) -> Sheet:
@@ -31,8 +33,8 @@ def _agent(control: Control, name: str) -> Sheet:
     from flowctl.render.cluster.health import with_findings
 
     found, now = fleet.agent(control, name), control.clock.now()
-    claims, own = fleet.assigned_to(control, name)
-    unreserved = reserved.unreserved(control, [found])
+    claims, own = fleet.agent_assignments(control, name)
+    unreserved = reserved.unreserved_offers(control, [found])
     sheet = fleet_views.agent_sheet(found, claims, own, now, unreserved)
     has_scheduler = fleet.leader(control) is not None
     return with_findings(sheet, findings.of_agent(found, own, now, has_scheduler=has_scheduler))

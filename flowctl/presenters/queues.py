@@ -17,18 +17,18 @@ from flowctl.services.queues import orphaned_queues, queues, trash
 
 
 def _queues(control: Control, which: Selection) -> Table:
-    found = blocked_messages.explained(
-        control, queues.listed(control, which.network), which.network
+    found = blocked_messages.explain_queues(
+        control, queues.list_queues(control, which.network), which.network
     )
-    thrown = trash.listed(control, which.network) if which.trash else []
+    thrown = trash.list_trash(control, which.network) if which.trash else []
     return flow_views.queues([*found, *thrown], control.clock.now())
 
 
 def _queue(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     full = queues.find(control, name)
-    rows = [item for item in queues.listed(control) if item.name == full]
-    (row,) = blocked_messages.explained(
+    rows = [item for item in queues.list_queues(control) if item.name == full]
+    (row,) = blocked_messages.explain_queues(
         control, rows or [QueueRow(full, "", orphaned_queues.LEFT, full)]
     )
     waiting = []

@@ -27,8 +27,8 @@ _FAR = 20_000
 
 def _calls(control: Control, which: Selection) -> Table:
     first = max(0, which.page - 1) * which.rows
-    wanted = _limited(which.calls, scope(control, which.network), which.rows, first)
-    found, total = calls.page(control, wanted)
+    call_filter = _limit_filter(which.calls, scope(control, which.network), which.rows, first)
+    found, total = calls.page(control, call_filter)
     results = call_pages.small_results(control, found) if which.results else None
     return traffic_views.calls(
         found,
@@ -39,10 +39,10 @@ def _calls(control: Control, which: Selection) -> Table:
     )
 
 
-def _limited(wanted: CallFilter, network: str, limit: int, offset: int) -> CallFilter:
+def _limit_filter(call_filter: CallFilter, network: str, limit: int, offset: int) -> CallFilter:
     return replace(
-        wanted,
-        network=wanted.network or network,
+        call_filter,
+        network=call_filter.network or network,
         limit=limit,
         offset=offset,
         most=MOST_COUNTED,
@@ -65,7 +65,7 @@ def _runs(control: Control, which: Selection) -> Table:
 def _run(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     found = queued.run(control, name)
-    row = traffic_views.summed(found)
+    row = traffic_views.summarize_run(found)
     return Sheet(
         kind="run",
         name=row.id,
@@ -76,8 +76,8 @@ def _run(control: Control, name: str) -> Sheet:
 
 
 def _events(control: Control, which: Selection) -> Table:
-    wanted = events.EventQuery(network=which.network)
-    return traffic_views.events(events.newest(control, wanted, 100), control.clock.now())
+    query = events.EventQuery(network=which.network)
+    return traffic_views.events(events.newest(control, query, 100), control.clock.now())
 
 
 def _event(control: Control, name: str) -> Sheet:
@@ -90,11 +90,11 @@ def _event(control: Control, name: str) -> Sheet:
 
 
 def _all_calls(control: Control, which: Selection) -> Iterator[Table]:
-    wanted = which.calls
-    wanted = replace(wanted, network=wanted.network or scope(control, which.network))
-    calls.refuse_slow(wanted)
+    call_filter = which.calls
+    call_filter = replace(call_filter, network=call_filter.network or scope(control, which.network))
+    calls.refuse_slow(call_filter)
     return tables(
-        call_pages.pages(control, wanted),
+        call_pages.pages(control, call_filter),
         lambda found: traffic_views.calls(
             found, control.clock.now(), results=call_pages.small_results(control, found)
         ),

@@ -41,8 +41,8 @@ class Gate:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._turn: PatientLock | None = None
-        self._write: PatientLock | None = None
+        self._turn: TimedLock | None = None
+        self._write: TimedLock | None = None
 
     def enter(self, timeout: float) -> None:
         """Acquire the lock.
@@ -70,16 +70,16 @@ class Gate:
                 lock.close()
         self._turn = self._write = None
 
-    def _open(self) -> tuple[PatientLock, PatientLock]:
+    def _open(self) -> tuple[TimedLock, TimedLock]:
         if self._turn is None or self._write is None:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             # If opening the second fails, the first must not be opened again.
-            self._turn = self._turn or PatientLock(self._folder / "turn")
-            self._write = PatientLock(self._folder / "write")
+            self._turn = self._turn or TimedLock(self._folder / "turn")
+            self._write = TimedLock(self._folder / "write")
         return self._turn, self._write
 
 
-class PatientLock:
+class TimedLock:
     """A file lock with a timeout, for use by one thread.
 
     `flock` has no timeout, so a helper thread waits, and releases the lock if it arrives too late.
@@ -89,7 +89,7 @@ class PatientLock:
         self._file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         self._changed = threading.Condition()
         self._waits = False
-        self._wanted = False
+        self._is_requested = False
 
     def take(self, timeout: float) -> bool:
         """Acquire the lock; return False after the timeout."""
@@ -99,9 +99,9 @@ class PatientLock:
                     return True
                 self._waits = True
                 threading.Thread(target=self._wait, name="gate", daemon=True).start()
-            self._wanted = True
-            came = self._changed.wait_for(lambda: not self._wanted, timeout)
-            self._wanted = False
+            self._is_requested = True
+            came = self._changed.wait_for(lambda: not self._is_requested, timeout)
+            self._is_requested = False
             return came
 
     def give(self) -> None:
@@ -125,8 +125,8 @@ class PatientLock:
         fcntl.flock(self._file, fcntl.LOCK_EX)
         with self._changed:
             self._waits = False
-            if self._wanted:
-                self._wanted = False
+            if self._is_requested:
+                self._is_requested = False
                 self._changed.notify()
             else:
                 self.give()

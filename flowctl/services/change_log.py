@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from flowctl.model.cluster.journal import DesiredState, Difference, Entry, Shift, Trash
 from flowctl.model.ids import new_id
-from flowctl.recipe.changes.change_text import described, renamed_text
+from flowctl.recipe.changes.change_text import describe_change, renamed_text
 from flowctl.recipe.changes.diff import Changes, diff_renamed, differences
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
@@ -22,7 +22,7 @@ from flowctl.text.formatting import first_of
 T = TypeVar("T")
 
 
-def on_network(
+def record_network_change(
     control: Control,
     network: str,
     action: str,
@@ -99,7 +99,7 @@ def on_renamed(control: Control, command: str, act: Callable[[], None], changes:
 
 def described_changes(changes: Changes) -> str:
     """Return a short description of changes with new names of processors."""
-    others = described(differences(replace(changes, names={})))
+    others = describe_change(differences(replace(changes, names={})))
     return "; ".join(filter(None, (renamed_text(changes.names), others)))
 
 
@@ -117,13 +117,13 @@ def on_agent(control: Control, name: str, action: str, command: str, act: Callab
     if control.author is None:
         return act()
 
-    def requested() -> str:
+    def requested_status() -> str:
         return str(control.store.fleet.agent(name).requested_status)
 
     def work() -> tuple[T, Entry | None]:
-        before = requested()
+        before = requested_status()
         value = act()
-        changed = Difference(kind="serving", name=name, before=before, after=requested())
+        changed = Difference(kind="serving", name=name, before=before, after=requested_status())
         if changed.before == changed.after:
             return value, None
         return value, entry_of(control, action, command, "", (changed,))
@@ -189,7 +189,7 @@ def entry_of(
     return Entry(
         at=control.clock.now(),
         who=control.who,
-        face=author.face if author else "",
+        interface=author.interface if author else "",
         command=(author.command if author else "") or command,
         batch=(author.batch if author else "") or new_id(),
         action=action,
@@ -202,7 +202,7 @@ def entry_of(
                 for change in changed
             )
         ),
-        result=described(changed),
+        result=describe_change(changed),
         differences=changed,
         comment=author.comment if author else "",
     )

@@ -70,7 +70,7 @@ class Control:
 
     settings: Settings
     store: Store
-    door: LazyBroker
+    lazy_broker: LazyBroker
     clock: Clock = field(default_factory=SystemClock)
     author: Author | None = None
     """The author of changes; daemons have none, and their changes are not in the history."""
@@ -92,7 +92,7 @@ class Control:
     def has_accounts(self) -> bool:
         """Return whether the database server limits some users; also if it does not respond."""
         try:
-            return bool(self.store.accounts.listed())
+            return bool(self.store.accounts.list_accounts())
         except StateUnavailable:
             return True
 
@@ -101,24 +101,26 @@ class Control:
         """The networks that the token is limited to; empty means all."""
         return self.token.networks if self.token else ()
 
-    def limited(self, token: Token) -> Control:
+    def limit_to(self, token: Token) -> Control:
         """Return this control with the rights and networks of a token."""
         if not token.networks:
             return replace(self, token=token)
         selected = self.settings.network if self.settings.network in token.networks else ""
         selected = token.networks[0] if len(token.networks) == 1 else selected
         settings = replace(self.settings, network=selected)
-        store = self.store.limited(token.networks)
+        store = self.store.limit_to(token.networks)
         return replace(self, token=token, settings=settings, store=store)
 
-    def acting(self, face: str, command: str = "") -> Control:
+    def for_user(self, interface: str, command: str = "") -> Control:
         """Return this control for one command of a user, whose changes are recorded in the history."""
         batch = new_id() if command else ""
         who = self.token.author if self.token else current_user()
-        author = Author(who=who, face=face, command=_PASSWORD.sub(r"\1***@", command), batch=batch)
+        author = Author(
+            who=who, interface=interface, command=_PASSWORD.sub(r"\1***@", command), batch=batch
+        )
         return replace(self, author=author)
 
-    def commenting(self, comment: str) -> Control:
+    def with_comment(self, comment: str) -> Control:
         """Return this control for changes with a comment."""
         if self.author is None:
             return self
@@ -128,10 +130,10 @@ class Control:
     def broker(self) -> Broker:
         """The broker, opened at the first use."""
         if not self.networks:
-            return self.door.enter()
+            return self.lazy_broker.enter()
         from flowctl.broker.network_scope import ScopedBroker
 
-        return cast("Broker", ScopedBroker(self.door.enter(), self.networks))
+        return cast("Broker", ScopedBroker(self.lazy_broker.enter(), self.networks))
 
     def limits(self) -> tuple[str, ...]:
         """Return the networks that the token or the account is limited to; empty means all."""
@@ -222,7 +224,7 @@ def check_servers(control: Control) -> None:
 
 def connect_broker(control: Control) -> None:
     """Open the connection to the broker now instead of at its first use."""
-    control.broker.blocked()
+    control.broker.block_reason()
 
 
 def current_revision(control: Control) -> int:
@@ -249,34 +251,36 @@ def open_control(
     *,
     name: str = "",
     clock: Clock | None = None,
-    patience: float = 15.0,
+    connect_timeout: float = 15.0,
     is_worker: bool = False,
 ) -> Iterator[Control]:
     """Open the store and (lazily) the broker for a `with` block; `name` identifies the connection at the broker.
 
-    A broker that cannot be reached is an error after `patience` seconds. With `is_worker`, the last connections
+    A broker that cannot be reached is an error after `connect_timeout` seconds. With `is_worker`, the last connections
     of the database server are left to daemons and commands.
     """
     from flowctl.state.store import open_store
 
     clock = clock or ClusterClock()
-    newer = partial(passwords.listed, settings.paths.passwords, settings.state)
+    newer = partial(passwords.read_passwords, settings.paths.passwords, settings.state)
     store = open_store(settings.state, clock=clock, passwords=newer, is_worker=is_worker)
-    door = LazyBroker(lambda: _open_broker(settings, name, patience, store, clock))
+    lazy_broker = LazyBroker(lambda: _open_broker(settings, name, connect_timeout, store, clock))
     try:
-        yield Control(settings, store, door, clock)
+        yield Control(settings, store, lazy_broker, clock)
     finally:
-        door.close()
+        lazy_broker.close()
         store.close()
 
 
 def _open_broker(
-    settings: Settings, name: str, patience: float, store: Store, clock: Clock
+    settings: Settings, name: str, connect_timeout: float, store: Store, clock: Clock
 ) -> Broker:
     from flowctl.broker.connect import open_broker
 
-    newer = partial(passwords.listed, settings.paths.passwords, settings.broker)
-    broker = open_broker(settings.broker, name=name, patience=patience, passwords=newer)
+    newer = partial(passwords.read_passwords, settings.paths.passwords, settings.broker)
+    broker = open_broker(
+        settings.broker, name=name, connect_timeout=connect_timeout, passwords=newer
+    )
     if settings.shared:
         from flowctl.broker.rabbit.address import is_by_network
         from flowctl.services.requested_queues import RequestedQueues

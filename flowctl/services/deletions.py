@@ -50,12 +50,12 @@ def _network(control: Control, name: str, *, purge: bool, force: bool) -> Deleti
     networks.topology(control, name)
 
     def carry_out() -> Iterator[str]:
-        running = running_calls.outliving(control, "network", name)
+        running = running_calls.describe_outliving(control, "network", name)
         gone = networks.delete(control, name, purge=purge, force=force)
         counts = ", ".join(plural(count, table) for table, count in gone.items() if count)
         yield f"network {name} deleted: {counts or 'it was empty'}"
         yield from running
-        if limited := accounts.limited_to(control, name):
+        if limited := accounts.accounts_limited_to(control, name):
             yield f"valid for the next network of this name: {', '.join(limited)}"
 
     return Deletion(f"network {name} with everything in it", carry_out)
@@ -76,7 +76,7 @@ def _part(
     plan = network_edits.edit(control, found.network, without(found.name))
 
     def carry_out() -> Iterator[str]:
-        running = running_calls.outliving(control, kind, name)
+        running = running_calls.describe_outliving(control, kind, name)
         network_edits.carry_out(control, plan, force=force or purge)
         yield f"{kind} {name} deleted"
         yield from running
@@ -87,7 +87,7 @@ def _part(
     return Deletion(f"{kind} {name}", carry_out, plan)
 
 
-def _pinned(control: Control, name: str) -> Deployment:
+def _find_pinned(control: Control, name: str) -> Deployment:
     found = fleet.deployment(control, name)
     if not found.pinned:
         raise InvalidInput(
@@ -111,8 +111,8 @@ def _call(control: Control, name: str, *, purge: bool, force: bool) -> Deletion:
     found = calls.find(control, name)
 
     def carry_out() -> Iterator[str]:
-        wanted = CallFilter(network=found.network, text=found.id, run_id=found.run_id)
-        call_changes.delete(control, wanted)
+        call_filter = CallFilter(network=found.network, text=found.id, run_id=found.run_id)
+        call_changes.delete(control, call_filter)
         yield f"call {found.id} deleted"
 
     return Deletion(f"call {found.id} of {found.socket}", carry_out)
@@ -123,7 +123,7 @@ _PREPARE: dict[str, Callable[..., Deletion]] = {
     "processor": partial(_part, "processor", processors.find, network_edits.without_processor),
     "socket": partial(_part, "socket", sockets.find, network_edits.without_socket),
     "plug": partial(_part, "plug", plugs.find, network_edits.without_plug),
-    "deployment": partial(_part, "deployment", _pinned, network_edits.without_deployment),
+    "deployment": partial(_part, "deployment", _find_pinned, network_edits.without_deployment),
     "agent": _agent,
     "call": _call,
 }

@@ -51,7 +51,7 @@ def the_network(control: Control, network: str = "") -> str:
     raise InvalidInput(f"there are several networks: {first_of(known)}", remedy="add -n NETWORK")
 
 
-def unknown(control: Control, network: str = "") -> NotFound | None:
+def unknown_network_error(control: Control, network: str = "") -> NotFound | None:
     """Return an error if the selected network does not exist, else None.
 
     Call this only after nothing was found: records of deleted networks can still be read.
@@ -72,5 +72,5 @@ def refuse_unknown(control: Control, network: str = "") -> None:
         NotFound: there is none of this name.
     """
     is_given = network or control.settings.origin.get("network") == LINE
-    if is_given and (error := unknown(control, network)):
+    if is_given and (error := unknown_network_error(control, network)):
         raise error

@@ -69,8 +69,8 @@ def find(verb: str, kind: str) -> Operation:
     )
 
 
-def _processor(wanted: Desired) -> Run:
-    return lambda control, name, _: processors.request(control, name, wanted)
+def _processor(desired: Desired) -> Run:
+    return lambda control, name, _: processors.request(control, name, desired)
 
 
 def _network(verb: str) -> Run:
@@ -109,8 +109,8 @@ def _copy(kind: str) -> Run:
     return run
 
 
-def _agent(wanted: Desired) -> Run:
-    return lambda control, name, _: fleet.request_agent(control, name, wanted)
+def _agent(desired: Desired) -> Run:
+    return lambda control, name, _: fleet.request_agent(control, name, desired)
 
 
 def _purge(control: Control, name: str, _argument: str) -> int:

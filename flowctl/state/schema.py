@@ -55,7 +55,7 @@ def migrations() -> tuple[tuple[int, str], ...]:
     return tuple(sorted((int(match[1]), match[0]) for match in found if match))
 
 
-def wanted() -> int:
+def required_version() -> int:
     """Return the schema version that this program requires."""
     return migrations()[-1][0]
 
@@ -83,7 +83,7 @@ class Schema(Repository):
             SchemaMismatch: the database is newer than this program.
         """
         self.database.driver.create()
-        return self.migrate_to(wanted())
+        return self.migrate_to(required_version())
 
     def prepare_decoders(self) -> None:
         """Make the decoders of all JSON columns."""
@@ -95,20 +95,22 @@ class Schema(Repository):
     @snapshot
     def version(self) -> tuple[int, int]:
         """Return the present version (0 if there is none) and the required one."""
-        return self._version(), wanted()
+        return self._version(), required_version()
 
     @snapshot
     def is_compatible(self) -> bool:
         """Return whether the schema has all that this program needs, and no change that excludes it."""
-        if self._version() < wanted():
+        if self._version() < required_version():
             return False
         names = self.database.execute(f"SELECT name FROM {_VERSIONS}").fetchall()
-        return all(needs(name) <= wanted() for (name,) in names)
+        return all(needs(name) <= required_version() for (name,) in names)
 
     @snapshot
     def own_tables(self) -> set[str]:
         """Return the existing tables that migrations have created; others may have the same names."""
-        return set(self._created(_TABLE)) & self.database.driver.tables(self.database.cursor())
+        return set(self._created_objects(_TABLE)) & self.database.driver.tables(
+            self.database.cursor()
+        )
 
     @snapshot
     def is_shared(self) -> bool:
@@ -133,9 +135,9 @@ class Schema(Repository):
             account_sql.remove(self.database)
         sent_messages.remove(self.database)
         previous_release.remove(self.database)
-        for function in self._created(_FUNCTION):
+        for function in self._created_objects(_FUNCTION):
             self.database.execute(f"DROP FUNCTION IF EXISTS {function}")
-        for name in reversed(self._created(_TABLE)):
+        for name in reversed(self._created_objects(_TABLE)):
             if name in own:
                 self.database.execute(f'DROP TABLE "{name}"')
         self.database.execute(f"DROP TABLE {_VERSIONS}")
@@ -184,8 +186,8 @@ class Schema(Repository):
                 f"CREATE TABLE {_VERSIONS}"
                 " (version BIGINT PRIMARY KEY, name TEXT NOT NULL, applied_at BIGINT NOT NULL)"
             )
-        if present > wanted():
-            raise SchemaMismatch(present, wanted())
+        if present > required_version():
+            raise SchemaMismatch(present, required_version())
         applied = [
             self._apply(number, name) for number, name in migrations() if present < number <= last
         ]
@@ -193,7 +195,7 @@ class Schema(Repository):
             from flowctl.state.db import postgres_commit
 
             postgres_commit.install(self.database)
-        if last == wanted():
+        if last == required_version():
             from flowctl.state.accounts import account_sql
             from flowctl.state.db import previous_release, transaction_ids
 
@@ -207,7 +209,7 @@ class Schema(Repository):
             return 0
         return self.database.execute(SCHEMA_VERSION).fetchone()[0] or 0
 
-    def _created(self, pattern: re.Pattern[str]) -> list[str]:
+    def _created_objects(self, pattern: re.Pattern[str]) -> list[str]:
         """Return the tables or functions that the applied migrations have created."""
         present = self._version()
         return [

@@ -191,7 +191,7 @@ class Store:
         """Calls, results, outbox, joins and cancellations."""
         return Traffic(self._database, self.opening)
 
-    def limited(self, networks: Sequence[str]) -> Store:
+    def limit_to(self, networks: Sequence[str]) -> Store:
         """Return a store with the same connections that finds only objects of these networks.
 
         Agents, hosts and schedulers belong to no network and are found.
@@ -218,7 +218,7 @@ class Store:
         try:
             return self._schema.version()
         except SchemaMismatch as error:
-            return error.found, error.wanted
+            return error.found, error.required
 
     def check_schema(self) -> None:
         """Check that the schema version fits this program.
@@ -226,9 +226,9 @@ class Store:
         Raises:
             SchemaMismatch: it does not.
         """
-        found, wanted = self.schema()
-        if found != wanted:
-            raise SchemaMismatch(found, wanted)
+        found, required = self.schema()
+        if found != required:
+            raise SchemaMismatch(found, required)
 
     def prepare_decoders(self) -> None:
         """Make the decoders of stored values now instead of at their first use; needs no connection."""
@@ -243,7 +243,7 @@ class Store:
         try:
             self.check_schema()
         except SchemaMismatch as error:
-            if error.found < error.wanted or not self._schema.is_compatible():
+            if error.found < error.required or not self._schema.is_compatible():
                 raise
 
     def revision(self) -> int:
@@ -304,6 +304,6 @@ class Store:
 
             driver = PostgresDriver(self._url, self._passwords, is_worker=self._is_worker)
         from flowctl.state.db.database import Database
-        from flowctl.state.schema import wanted
+        from flowctl.state.schema import required_version
 
-        return Database(driver, self._clock, wanted)
+        return Database(driver, self._clock, required_version)

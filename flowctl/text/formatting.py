@@ -21,7 +21,7 @@ def count(number: float) -> str:
     >>> count(999), count(1204), count(2_500_000)
     ('999', '1.2k', '2.5M')
     """
-    value, unit = _scaled(number, 1000, _COUNTS)
+    value, unit = _scale_to_unit(number, 1000, _COUNTS)
     return f"{_digits(value)}{unit}"
 
 
@@ -31,7 +31,7 @@ def size(number: float) -> str:
     >>> size(512), size(1536), size(3 * 1024**3)
     ('512 B', '1.5 KiB', '3 GiB')
     """
-    value, unit = _scaled(number, 1024, _SIZES)
+    value, unit = _scale_to_unit(number, 1024, _SIZES)
     return f"{_digits(value)} {unit}"
 
 
@@ -219,7 +219,7 @@ _UNITS = {
 }
 
 
-def _scaled(number: float, step: int, units: tuple[str, ...]) -> tuple[float, str]:
+def _scale_to_unit(number: float, step: int, units: tuple[str, ...]) -> tuple[float, str]:
     value = float(number)
     for unit in units[:-1]:
         if abs(value) < step - 0.5:

@@ -36,10 +36,10 @@ def without_sequences(text: str) -> str:
     return _EIGHT_BITS.sub("", text) if any(map(text.__contains__, _C1)) else text
 
 
-def settled(text: str) -> str:
+def final_text(text: str) -> str:
     """Return the final form of a complete text.
 
-    >>> settled("10%\\r20%\\r\\ndone")
+    >>> final_text("10%\\r20%\\r\\ndone")
     '20%\\ndone'
     """
     screen = Screen()
@@ -74,9 +74,9 @@ class Screen:
 
     def rest(self) -> str:
         """Return the incomplete text; it is kept."""
-        return without_sequences("\n".join(self._written()))
+        return without_sequences("\n".join(self._new_rows()))
 
-    def _written(self) -> list[str]:
+    def _new_rows(self) -> list[str]:
         """Return the rows, without those that were returned before."""
         return [row for row in self._rows if row] if len(self._rows) > 1 else self._rows
 
@@ -108,7 +108,7 @@ class Screen:
             self._row += 1
             self._returned = True
             return ""
-        lines = "".join(f"{row}\n" for row in self._written())
+        lines = "".join(f"{row}\n" for row in self._new_rows())
         self._rows, self._row = [""], 0
         return lines
 

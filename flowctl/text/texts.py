@@ -74,10 +74,10 @@ def _not_text(error: charsets.Undecodable) -> NotText:
     )
 
 
-def pasted(rest: str) -> tuple[str, str] | None:
+def find_pasted_character(rest: str) -> tuple[str, str] | None:
     """Return the character at the start of `rest` that cannot be syntax of any format, and the remedy.
 
-    >>> pasted("\u00a012")
+    >>> find_pasted_character("\u00a012")
     ('a no-break space (U+00A0)', 'type a plain space')
     """
     for pattern, reason, remedy in _PASTED:

@@ -34,7 +34,7 @@ from flowctl.tui.views import VIEWS
 from flowctl.tui.widgets.textual_internals import use_keyboard
 from flowctl.tui.widgets.themes import THEMES, choose, is_plain
 
-PATIENCE = 2.0
+CONNECT_TIMEOUT = 2.0
 """Seconds until the broker counts as unreachable."""
 _LOCAL = frozenset({"clusters"})
 """Views that show settings of this machine."""
@@ -108,7 +108,7 @@ class Cockpit(App[None], inherit_bindings=False):
         }
         self.folder = Path(settings.paths.config).parent
         """The folder with the user's own settings."""
-        self.user_config = self._customs()
+        self.user_config = self._load_user_config()
         self.threads = ThreadPool(opener or self._opener(settings))
         self._interrupts = 0.0
         for color_theme in THEMES.values():
@@ -121,10 +121,10 @@ class Cockpit(App[None], inherit_bindings=False):
     @contextmanager
     def _open(self, settings: Settings) -> Iterator[Control]:
         with open_control(
-            settings, name="flowctl ui", clock=self.clock, patience=PATIENCE
+            settings, name="flowctl ui", clock=self.clock, connect_timeout=CONNECT_TIMEOUT
         ) as control:
             own = replace(control, is_remote=self.is_remote)
-            yield own.limited(self.options.token) if self.options.token else own
+            yield own.limit_to(self.options.token) if self.options.token else own
 
     @property
     def readonly(self) -> bool:
@@ -183,8 +183,8 @@ class Cockpit(App[None], inherit_bindings=False):
             self.set_theme(theme)
 
     def _settings_of(self, name: str) -> Settings:
-        told = {**self.environ, "FLOWCTL_CONFIG": str(self.settings.paths.config)}
-        return load(told, {"context": name})
+        environ = {**self.environ, "FLOWCTL_CONFIG": str(self.settings.paths.config)}
+        return load(environ, {"context": name})
 
     def threads_of(self, name: str) -> ThreadPool:
         """Return threads for the cluster of another context; the caller closes them.
@@ -194,7 +194,7 @@ class Cockpit(App[None], inherit_bindings=False):
         """
         return ThreadPool(self._opener(self._settings_of(name)))
 
-    def _customs(self) -> UserConfig:
+    def _load_user_config(self) -> UserConfig:
         # Plugins run programs of this machine.
         folder = Path(os.devnull) if self.options.is_remote else self.folder
         return user_config.load(registry(), folder, self.options.keymap, VIEWS)
@@ -215,7 +215,7 @@ class Cockpit(App[None], inherit_bindings=False):
         Raises:
             Misconfigured: a file is invalid; nothing was changed.
         """
-        self.user_config = self._customs()
+        self.user_config = self._load_user_config()
 
     def get_default_screen(self) -> MainScreen:
         """Return the main screen with the first view."""
@@ -238,7 +238,7 @@ class Cockpit(App[None], inherit_bindings=False):
         for widget in self.screen.query("*"):
             widget.refresh()
 
-    def interrupted(self) -> None:
+    def handle_interrupt(self) -> None:
         """Handle Ctrl-C: the second within two seconds quits."""
         now = self.clock.monotonic()
         if now - self._interrupts < 2.0 and self._interrupts:

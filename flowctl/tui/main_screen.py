@@ -155,7 +155,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if not view.link().fresh and view.reading.at is not None:
             view.display_reading()
         self.alert_notifier.tick()
-        self.changed()
+        self.repaint_bars()
 
     # Views
 
@@ -167,7 +167,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
             old.remove()
             clear_style_caches()
         self.panes.mount(view, before=self.split_view)
-        self.changed()
+        self.repaint_bars()
 
     def reset(self) -> None:
         """Discard all state of the former cluster."""
@@ -186,7 +186,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     # Bars
 
-    def changed(self) -> None:
+    def repaint_bars(self) -> None:
         """Paint the bars. Only changed cells are sent to the terminal."""
         view = self._view
         if view is None or not view.is_attached or not self.is_attached:
@@ -206,25 +206,29 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.top.paint([bars.top(state, width)])
         self.heading.paint([cut_off(Line((Span(" "), *view.headline())), width)])
         now = self.now()
-        late = self.action_runner.pending_changes.told(now) or self.typeahead.told(now)
+        late = self.action_runner.pending_changes.late_notice(now) or self.typeahead.late_notice(
+            now
+        )
         recent = late or bars.recent(self.notices, now)
         hints = bars.hints(
             self.active(), self.cockpit.keymap, view.target(), readonly=state.readonly
         )
-        self.bottom.paint([bars.bottom(self.stage.spans() or view.staged(), recent, hints, width)])
+        self.bottom.paint(
+            [bars.bottom(self.stage.spans() or view.staged_spans(), recent, hints, width)]
+        )
         self.split_view.follow()
 
     def show_message(self, text: str, tone: Tone = Tone.PLAIN, command: str = "") -> None:
         """Show a message in the bottom bar and add it to the list of messages."""
         self.notices.append(Notice(self.now(), text, tone, self.in_shell(command)))
         del self.notices[:-500]
-        self.changed()
+        self.repaint_bars()
 
     def report(self, text: str, tone: Tone, command: str = "") -> None:
         """Show a message from another thread, and refresh the view."""
-        self.call_later(self._told, text, tone, command)
+        self.call_later(self._show_result, text, tone, command)
 
-    def _told(self, text: str, tone: Tone, command: str) -> None:
+    def _show_result(self, text: str, tone: Tone, command: str) -> None:
         """Show the message of a thread, and refresh the view."""
         self.show_message(text, tone, command)
         self.view.read_again()
@@ -252,7 +256,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def take(self, key: str, character: str | None) -> None:
         """Pass a key to the panel, the prompt or an action."""
         if key == "ctrl+c":
-            self.cockpit.interrupted()
+            self.cockpit.handle_interrupt()
         elif (panel := self.panel) is not None:
             panel.key(key, character)
         elif self.prompt.question is not None:
@@ -323,16 +327,16 @@ class MainScreen(Screen[None], inherit_bindings=False):
 
     # Prompt and panels
 
-    def ask(self, question: Question) -> None:
+    def open_prompt(self, question: Question) -> None:
         """Open the prompt, with the history of its sign."""
         answered, history = question.done, self.cockpit.input_history
 
-        def done(text: str) -> None:
+        def on_answer(text: str) -> None:
             history.add(question.sign, text)
             answered(text)
 
-        question.done, question.past = done, history.of(question.sign)
-        self.prompt.ask(question)
+        question.done, question.past = on_answer, history.of(question.sign)
+        self.prompt.open(question)
         self.bottom.styles.display = "none"
         self._show_offers()
 
@@ -378,7 +382,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
         """Adapt panel and bars to the new size."""
         if (panel := self.panel) is not None:
             panel.place(self.size)
-        self.changed()
+        self.repaint_bars()
 
     def action_state(self, targets: Sequence[Target], hidden: Sequence[Target]) -> ActionState:
         """Return what decides whether an action is possible."""

@@ -41,7 +41,7 @@ class Leadership:
         self.holder = f"{name}#{new_id()[-6:]}"
         self.seen: ObservedLease | None = None
         self._clock = control.clock
-        self._duty = control.store.scheduling
+        self._scheduling = control.store.scheduling
         self._policy = policy
         self._lock = threading.Lock()
         self._closed = False
@@ -69,7 +69,7 @@ class Leadership:
                 return
             now = self._clock.monotonic()
             match decide(self._held, now, self._policy.lease_renew):
-                case LeaseStep.ASK:
+                case LeaseStep.ACQUIRE:
                     self._try_acquire(now)
                 case LeaseStep.RENEW:
                     self._renew(now)
@@ -98,17 +98,17 @@ class Leadership:
             if held is None:
                 return
             try:
-                self._duty.yield_(self.holder, held.term)
+                self._scheduling.yield_(self.holder, held.term)
             except StateUnavailable as error:
                 log.warning("cannot release the lease, it will expire: %s", error)
 
     def _try_acquire(self, now: float) -> None:
-        self.seen = observe(self.seen, self._duty.lease(), now)
+        self.seen = observe(self.seen, self._scheduling.lease(), now)
         if not may_be_free(self.seen, now, self._clock.now(), self._policy.lease_renew):
             return
         seen = self.seen
         dead = seen.lease if seen and now - seen.since >= DEAD_AFTER else None
-        lease = self._duty.acquire(self.holder, self._policy.lease_ttl, dead=dead)
+        lease = self._scheduling.acquire(self.holder, self._policy.lease_ttl, dead=dead)
         if lease is not None and lease.holder == self.holder:
             self._hold(lease, now)
             log.info("leading in term %d", lease.term, extra={"term": lease.term})
@@ -117,15 +117,15 @@ class Leadership:
         held = self._held
         if held is None:
             return
-        lease = self._duty.renew(self.holder, held.term, self._policy.lease_ttl)
+        lease = self._scheduling.renew(self.holder, held.term, self._policy.lease_ttl)
         if lease is None:
             self.step_down("another scheduler holds the lease")
         else:
             self._hold(lease, now)
 
-    def _hold(self, lease: Lease, asked_at: float) -> None:
+    def _hold(self, lease: Lease, requested_at: float) -> None:
         ttl = self._policy.lease_ttl
-        self._origin = (lease.expires_at - timedelta(seconds=ttl), asked_at)
-        until = asked_at + ttl - min(MARGIN, ttl / 4)
-        self._held = HeldLease(term=lease.term, renewed_at=asked_at, until=until)
+        self._origin = (lease.expires_at - timedelta(seconds=ttl), requested_at)
+        until = requested_at + ttl - min(MARGIN, ttl / 4)
+        self._held = HeldLease(term=lease.term, renewed_at=requested_at, until=until)
         self.seen = None

@@ -17,7 +17,7 @@ from flowctl.model.cluster.fleet import Lease
 class LeaseStep(Enum):
     """The next step about the lease."""
 
-    ASK = "ask"  # read who holds it, and try to acquire it if it may be free
+    ACQUIRE = "acquire"  # read who holds it, and try to acquire it if it may be free
     RENEW = "renew"
     REST = "rest"  # leading, too early to renew
     STEP_DOWN = "step down"  # not renewed in time: stop leading
@@ -42,7 +42,7 @@ class ObservedLease(Struct, frozen=True, kw_only=True):
 def decide(held: HeldLease | None, now: float, renew_every: float) -> LeaseStep:
     """Return the next step of a process that holds, or believes to hold, the lease."""
     if held is None:
-        return LeaseStep.ASK
+        return LeaseStep.ACQUIRE
     if now >= held.until:
         return LeaseStep.STEP_DOWN
     return LeaseStep.RENEW if now - held.renewed_at >= renew_every else LeaseStep.REST

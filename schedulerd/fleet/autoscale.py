@@ -58,7 +58,7 @@ class Autoscaler:
             # A higher concurrency does not open a gate that the user closed.
             served = [] if processor.closed else queues[_key(processor)]
             demand = demand_of(served, depths, busy[_key(processor)])
-            changed += self._rescale(processor, _unrated(processor, demand), now)
+            changed += self._rescale(processor, _without_rate_limited(processor, demand), now)
         return changed
 
     def _rescale(self, processor: Processor, demand: Demand, now: float) -> int:
@@ -66,21 +66,25 @@ class Autoscaler:
         if scale is None:
             return 0
         memory = self._memory.get(key)
-        cpus, self._memory[key] = autoscale(scale, processor.spec.cpus, demand, memory, now)
-        if cpus == processor.spec.cpus:
+        concurrency, self._memory[key] = autoscale(
+            scale, processor.spec.concurrency, demand, memory, now
+        )
+        if concurrency == processor.spec.concurrency:
             return 0
-        return self._write(processor, cpus)
+        return self._write(processor, concurrency)
 
-    def _write(self, processor: Processor, cpus: int) -> int:
+    def _write(self, processor: Processor, concurrency: int) -> int:
         flows = self._control.store.flows
         try:
             fresh = flows.processor(processor.name, processor.network)
-            spec = msgspec.structs.replace(fresh.spec, cpus=cpus)
+            spec = msgspec.structs.replace(fresh.spec, concurrency=concurrency)
             flows.rewrite(fresh.network, fresh.name, spec, receipt=fresh.receipt)
         except (Conflict, NotFound) as error:
             log.info("cannot scale %s: %s", processor.name, error)
             return 0
-        log.info("%s: concurrency %d -> %d", processor.name, processor.spec.cpus, cpus)
+        log.info(
+            "%s: concurrency %d -> %d", processor.name, processor.spec.concurrency, concurrency
+        )
         return 1
 
 
@@ -94,9 +98,9 @@ def demand_of(queues: Iterable[str], depths: Mapping[str, Depth], busy: int) -> 
     )
 
 
-def _unrated(processor: Processor, demand: Demand) -> Demand:
+def _without_rate_limited(processor: Processor, demand: Demand) -> Demand:
     """Return a demand without calls that wait for the rate limit: concurrency does not help them."""
-    are_busy = 0 < processor.spec.cpus <= demand.busy
+    are_busy = 0 < processor.spec.concurrency <= demand.busy
     if processor.spec.rate is None or are_busy:
         return demand
     return msgspec.structs.replace(demand, ready=min(demand.ready, 1))

@@ -11,11 +11,11 @@ from flowctl.clock import within
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.planning.cut_off import plan_around, stalled
+from flowctl.planning.cut_off import plan_around, stalled_agents
 from flowctl.planning.free_capacity import is_gone
 from flowctl.planning.health import Health, health
 from flowctl.planning.liveness import LastBeat, judge, record_beats
-from flowctl.planning.placement import Plan, Unplaced
+from flowctl.planning.placement import PlacementPlan, Unplaced
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
 from schedulerd.policy import Policy
@@ -68,19 +68,19 @@ class CutOffAgents:
     def __init__(self, control: Control, policy: Policy) -> None:
         self._control = control
         # Workers need most of the other half to notice a silent broker.
-        self._patience = policy.lost_after / 2
+        self._grace = policy.lost_after / 2
         self._since: dict[str, float] = {}
         self._last: dict[str, float] = {}
         """When each agent was last found to be cut off."""
 
-    def plan(self, fleet: Fleet) -> Plan:
+    def plan(self, fleet: Fleet) -> PlacementPlan:
         """Return the plan for a fleet; it moves work away from these agents where others have room."""
-        names, now = stalled(fleet), self._control.clock.monotonic()
+        names, now = stalled_agents(fleet), self._control.clock.monotonic()
         with within(0.0):
             if names and obstacles.broker(self._control):
                 names = set()  # no agent would do better
         self._since = {name: self._since.get(name, now) for name in names}
-        cut_off = {name for name, since in self._since.items() if now - since >= self._patience}
+        cut_off = {name for name, since in self._since.items() if now - since >= self._grace}
         if new := cut_off - self._last.keys():
             log.warning("cannot work: %s", ", ".join(sorted(new)))
         self._last = {name: at for name, at in self._last.items() if now - at < AVOIDED_FOR}
@@ -104,8 +104,8 @@ def finish_retired(control: Control, fleet: Fleet) -> int:
 def write_health(control: Control, fleet: Fleet, unplaced: Iterable[Unplaced]) -> list[Health]:
     """Record the health of all processors where it changed; return it for all."""
     lacks = {(gap.network, gap.processor): gap.reason for gap in unplaced}
-    deployments = _grouped(fleet.deployments)
-    workers = _grouped(fleet.workers)
+    deployments = _group_by_processor(fleet.deployments)
+    workers = _group_by_processor(fleet.workers)
     seen: dict[tuple[str, str], Health] = {}
     for processor in fleet.processors:
         key = (processor.network, processor.name)
@@ -116,11 +116,11 @@ def write_health(control: Control, fleet: Fleet, unplaced: Iterable[Unplaced]) -
         if found != Health.of(processor)
     }
     if news:
-        control.store.flows.settle(news)
+        control.store.flows.record_health(news)
     return list(seen.values())
 
 
-def _grouped(rows: Iterable[Claim]) -> dict[tuple[str, str], list[Claim]]:
+def _group_by_processor(rows: Iterable[Claim]) -> dict[tuple[str, str], list[Claim]]:
     groups: dict[tuple[str, str], list[Claim]] = defaultdict(list)
     for row in rows:
         groups[row.network, row.processor].append(row)

@@ -12,7 +12,7 @@ from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.placement import Fleet, PlacementStep
 from flowctl.model.states import AgentStatus
 from flowctl.planning.health import Health
-from flowctl.planning.placement import Plan
+from flowctl.planning.placement import PlacementPlan
 from flowctl.services.control import Control
 from flowctl.text.formatting import plural
 from schedulerd.fleet import fleet_health
@@ -59,18 +59,18 @@ class Planner:
             fleet = self._control.store.fleet.snapshot()
         if not self._observe:
             self._copies.run(fleet)
-        wanted = self._cut_off.plan(fleet)
-        placed = self._place(wanted.steps)
-        seen = fleet_health.write_health(self._control, fleet, wanted.unplaced)
-        settled = all(
-            verdict.is_settled(processor)
+        placement = self._cut_off.plan(fleet)
+        placed = self._place(placement.steps)
+        seen = fleet_health.write_health(self._control, fleet, placement.unplaced)
+        is_steady = all(
+            verdict.is_in_desired_state(processor)
             for verdict, processor in zip(seen, fleet.processors, strict=True)
         )
         return PlannerRun(
             revision=fleet.revision,
-            restless=not settled or placed > 0,
+            restless=not is_steady or placed > 0,
             placed=placed,
-            sentence=describe(fleet, wanted, seen, placed, observe=self._observe),
+            sentence=describe(fleet, placement, seen, placed, observe=self._observe),
         )
 
     def _place(self, steps: Sequence[PlacementStep]) -> int:
@@ -92,17 +92,17 @@ class Planner:
 
 
 def describe(
-    fleet: Fleet, wanted: Plan, seen: Sequence[Health], placed: int, *, observe: bool
+    fleet: Fleet, placement: PlacementPlan, seen: Sequence[Health], placed: int, *, observe: bool
 ) -> str:
     """Return a summary of a run in one sentence."""
-    parts = [_hosts(fleet.agents), _cpus(fleet.agents, seen)]
+    parts = [_hosts(fleet.agents), _describe_slots(fleet.agents, seen)]
     if placed:
         parts.append(f"changed {plural(placed, 'deployment')}")
-    if observe and wanted.steps:
-        parts.append(f"would change {plural(len(wanted.steps), 'deployment')}")
-    if wanted.unplaced:
-        first = wanted.unplaced[0]
-        more = f" (and {len(wanted.unplaced) - 1} more)" if len(wanted.unplaced) > 1 else ""
+    if observe and placement.steps:
+        parts.append(f"would change {plural(len(placement.steps), 'deployment')}")
+    if placement.unplaced:
+        first = placement.unplaced[0]
+        more = f" (and {len(placement.unplaced) - 1} more)" if len(placement.unplaced) > 1 else ""
         parts.append(f"{first.processor} {first.reason}{more}")
     return f"{'observing' if observe else 'leading'}: {', '.join(parts)}"
 
@@ -113,6 +113,6 @@ def _hosts(agents: Sequence[Agent]) -> str:
     return text if well == len(agents) else f"{text} ({well} running)"
 
 
-def _cpus(agents: Sequence[Agent], seen: Sequence[Health]) -> str:
-    offered = sum(agent.cpus for agent in agents if agent.status is AgentStatus.RUNNING)
+def _describe_slots(agents: Sequence[Agent], seen: Sequence[Health]) -> str:
+    offered = sum(agent.slots for agent in agents if agent.status is AgentStatus.RUNNING)
     return f"{sum(health.running for health in seen)} of {offered} slots in use"

@@ -97,7 +97,7 @@ class AlertMonitor:
             **processor_readings(seen.fleet.processors, failed),
             **agent_readings(seen.fleet.agents, now),
             **self._schedules(seen.model, seen.fleet.processors, now),
-            BLOCKED: self._blocked_for(bool(seen.blocked), moment),
+            BLOCKED: self._seconds_blocked(bool(seen.blocked), moment),
             **{("adaptor", "", place, "failing"): time for place, time, _ in adaptors},
             **self._expiries(now, moment),
         }
@@ -124,7 +124,7 @@ class AlertMonitor:
             },
         }
 
-    def _blocked_for(self, is_blocked: bool, moment: float) -> float:
+    def _seconds_blocked(self, is_blocked: bool, moment: float) -> float:
         """Return for how many seconds the broker has refused messages; 0 if it accepts them."""
         if not is_blocked:
             self._blocked_since = None
@@ -224,9 +224,9 @@ def processor_readings(
     """Return the missing concurrency and the failures of processors."""
     found: Readings = {}
     for processor in processors:
-        if should_run(processor) and processor.spec.cpus:
+        if should_run(processor) and processor.spec.concurrency:
             found["processor", processor.network, processor.name, "running"] = float(
-                processor.running_cpus
+                processor.running_concurrency
             )
         failures = float(failed.get((processor.network, processor.name), 0))
         found["processor", processor.network, processor.name, "failures"] = failures

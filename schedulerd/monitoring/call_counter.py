@@ -12,7 +12,7 @@ from contextlib import suppress
 from datetime import datetime
 
 from flowctl.errors import StateDenied
-from flowctl.model.calls.call_events import BATCH, Mark, unpacked
+from flowctl.model.calls.call_events import BATCH, Mark, unpack
 from flowctl.model.calls.call_totals import MICROSECONDS, OUTCOMES, Totals, totals_of
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus
@@ -102,7 +102,7 @@ class CallCounter:
             found = events.stream(mark, kind=BATCH, limit=PAGE)
             for place_after, event in found:
                 place = event.network, event.object
-                added = totals_of(unpacked(event.note).lives)
+                added = totals_of(unpack(event.note).attempts)
                 self._totals.setdefault(place, Counter()).update(added)
                 self._changed.add(place)
                 # At once: the next page may not be readable

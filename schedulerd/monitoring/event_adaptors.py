@@ -48,15 +48,15 @@ class Adaptor:
         bare, channels = urldefrag(url)
         self._control = control
         self._term = term
-        self._url, self.place = bare, redacted(bare)
+        self._url, self.place = bare, redact_url(bare)
         self._name = derived_id("adaptor", url)
-        self._wanted = EventFilter(channels=tuple(filter(None, channels.split(","))))
+        self._filter = EventFilter(channels=tuple(filter(None, channels.split(","))))
         self._deliver: Deliver | None = None
         self._thread: threading.Thread | None = None
         self._failures = 0
         self._next = float("-inf")
         self._since = 0.0
-        self.trouble = ""
+        self.error = ""
 
     def turn(self) -> None:
         """Deliver pending events in a separate thread, unless it is still running."""
@@ -73,22 +73,24 @@ class Adaptor:
         except Exception as error:  # noqa: BLE001 - third-party code
             self._put_off(error)
         else:
-            self._failures, self.trouble = 0, ""
+            self._failures, self.error = 0, ""
 
     def _put_off(self, error: Exception) -> None:
         now = self._control.clock.monotonic()
-        if not self.trouble:
+        if not self.error:
             self._since = now
         self._failures += 1
         pause = Backoff(2.0, _MAX_RETRY_DELAY).delay(self._failures)
         self._next = now + pause
-        said = error.message if isinstance(error, FlowError) else f"{type(error).__name__}: {error}"
-        self.trouble = said
-        log.warning("%s: %s; retry in %.0f s", self.place, said, pause)
+        reason = (
+            error.message if isinstance(error, FlowError) else f"{type(error).__name__}: {error}"
+        )
+        self.error = reason
+        log.warning("%s: %s; retry in %.0f s", self.place, reason, pause)
 
     def status(self) -> tuple[str, float, str]:
         """Return its URL, for how many seconds it has accepted nothing, and why."""
-        why = self.trouble
+        why = self.error
         return self.place, self._control.clock.monotonic() - self._since if why else 0.0, why
 
     def _work(self) -> None:
@@ -96,7 +98,7 @@ class Adaptor:
             self._deliver = adaptor_for(self._url)
         mark = self._begin()
         while True:
-            found, after = stream.read(self._control, mark, self._wanted, limit=BATCH)
+            found, after = stream.read(self._control, mark, self._filter, limit=BATCH)
             if after == mark:
                 return
             if found:
@@ -143,7 +145,7 @@ class Adaptors:
         for adaptor in self._all:
             adaptor.turn()
         if troubles := [
-            f"{adaptor.place}: {adaptor.trouble}" for adaptor in self._all if adaptor.trouble
+            f"{adaptor.place}: {adaptor.error}" for adaptor in self._all if adaptor.error
         ]:
             raise Misconfigured("; ".join(troubles))
         return len(self._all)
@@ -153,10 +155,10 @@ class Adaptors:
         return sorted(adaptor.status() for adaptor in self._all)
 
 
-def redacted(url: str) -> str:
+def redact_url(url: str) -> str:
     """Return a URL for messages: the path of a webhook is often a secret.
 
-    >>> redacted("webhook+https://me:secret@example.org/services/secret"), redacted("file:///events")
+    >>> redact_url("webhook+https://me:secret@example.org/services/secret"), redact_url("file:///events")
     ('webhook+https://example.org/***', 'file:///events')
     """
     parts = urlsplit(url)

@@ -51,7 +51,7 @@ class CautiousClock:
 def retire(control: Control, policy: Policy) -> int:
     """Delete expired records and return the number; the rest is deleted next time."""
     deadline = control.clock.monotonic() + MAX_TIME_SHARE * policy.retire_every
-    told = {kind: getattr(policy, f"keep_{kind}") for kind in AGES}
-    held = retention.follow(control, told)
+    configured = {kind: getattr(policy, f"keep_{kind}") for kind in AGES}
+    held = retention.follow(control, configured)
     found = retention.collect(control, held, deadline=deadline, with_cancellations=True)
     return sum(collected.count for collected in found)

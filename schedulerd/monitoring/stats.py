@@ -130,8 +130,8 @@ def _of_worker(worker: Worker) -> dict[str, float]:
 def _of_processor(processor: Processor) -> dict[str, float]:
     return {
         "wanted": target_concurrency(processor),
-        "deployed": processor.deployed_cpus,
-        "running": processor.running_cpus,
+        "deployed": processor.deployed_concurrency,
+        "running": processor.running_concurrency,
     }
 
 
@@ -139,8 +139,8 @@ def _of_all(fleet: Fleet) -> dict[str, float]:
     well = [agent for agent in fleet.agents if agent.status is AgentStatus.RUNNING]
     counts: dict[str, float] = {
         "agents": len(well),
-        "cpus_total": sum(agent.cpus for agent in well),
-        "cpus_running": sum(processor.running_cpus for processor in fleet.processors),
+        "cpus_total": sum(agent.slots for agent in well),
+        "cpus_running": sum(processor.running_concurrency for processor in fleet.processors),
         "deployments": len(fleet.deployments),
         "processors": len(fleet.processors),
     }

@@ -21,9 +21,9 @@ from schedulerd.flow_cache import FlowCache
 log = logging.getLogger(__name__)
 
 BATCH = 500
-PATIENCE = 10.0
+PUBLISH_TIMEOUT = 10.0
 """Seconds to wait for the broker's confirmations."""
-SETTLE = 20.0
+RESEND_AFTER = 20.0
 """Seconds in which a living worker would have renewed a claim that looks expired."""
 
 
@@ -34,7 +34,7 @@ def publish(control: Control, messages: Sequence[Outgoing]) -> dict[str, str]:
     """
     refused: dict[str, str] = {}
     try:
-        control.broker.publish(messages, timeout=PATIENCE)
+        control.broker.publish(messages, timeout=PUBLISH_TIMEOUT)
     except PublishFailed as error:
         refused = error.reasons
     _forget(control, [message for message in messages if message.message.id not in refused])
@@ -53,11 +53,11 @@ def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) ->
     kept: dict[str, str] = {}
     stuck: set[str] = set()
     before = now - timedelta(seconds=age)
-    while messages := control.store.traffic.outbox.unsent(before, BATCH, without=stuck):
-        if delayed := [message.repeated() for message in messages if message.delay]:
+    while messages := control.store.traffic.outbox.list_unsent(before, BATCH, without=stuck):
+        if delayed := [message.as_repeat() for message in messages if message.delay]:
             control.store.timers.adopt(delayed)
             continue
-        refused = publish(control, [message.repeated() for message in messages])
+        refused = publish(control, [message.as_repeat() for message in messages])
         left = [message for message in messages if message.message.id in refused]
         total += len(messages) - len(left)
         parked = _park(control, flow_cache, left, refused) if left else set()
@@ -92,16 +92,17 @@ class LeasedCalls:
         silent = [
             claim
             for claim in claims
-            if not claim.worker or moment - self._seen[claim.call_id, claim.expires_at] >= SETTLE
+            if not claim.worker
+            or moment - self._seen[claim.call_id, claim.expires_at] >= RESEND_AFTER
         ]
         if silent:
             back = self._control.store.traffic.outbox.reissue(silent)
-            self._control.store.events.add([_orphaned(message, now) for message in back])
+            self._control.store.events.add([_lost_start_event(message, now) for message in back])
             log.info("reassigned %d long calls of silent workers", len(silent))
         return len(silent)
 
 
-def _orphaned(back: Outgoing, now: datetime) -> Event:
+def _lost_start_event(back: Outgoing, now: datetime) -> Event:
     """Return the event that counts a lost start: a call that kills every worker fails in the end."""
     message = back.message
     return Event(
@@ -130,12 +131,12 @@ def _park(
     moved = [
         msgspec.structs.replace(message, queue=names[message.queue])
         if names.get(message.queue, "").removesuffix(DEAD) in known
-        else _parked(message)
+        else _to_parked_queue(message)
         for message in lost
     ]
     parked = {message.queue for message in moved if message.message.reason == "unroutable"}
     control.broker.declare([QueueSpec(name=name) for name in parked])
-    control.broker.publish(moved, timeout=PATIENCE)
+    control.broker.publish(moved, timeout=PUBLISH_TIMEOUT)
     _forget(control, lost)
     log.warning(
         "the queues of %d messages were deleted; moved them to %s", len(lost), moved[0].queue
@@ -143,7 +144,7 @@ def _park(
     return {message.message.id for message in lost}
 
 
-def _parked(outgoing: Outgoing) -> Outgoing:
+def _to_parked_queue(outgoing: Outgoing) -> Outgoing:
     message = msgspec.structs.replace(
         outgoing.message, reason="unroutable", origin=outgoing.queue, again=True
     )

@@ -57,7 +57,7 @@ class QueueRequests:
         """
         requests, now = self._control.store.requests, self._control.clock.now()
         if self._is_new:
-            for request in requests.unanswered(now):
+            for request in requests.list_unanswered(now):
                 self._submit(self._resume, request)
             self._is_new = False
         while self._late:
@@ -105,7 +105,7 @@ class QueueRequests:
     def _resume(self, request: QueueRequest) -> QueueAnswer:
         """Carry out a request that an earlier leader has accepted and not answered."""
         if request.act in _ONCE:
-            return _unfinished(request, "the scheduler stopped during this request")
+            return _partial_answer(request, "the scheduler stopped during this request")
         return self._carry_out(request)
 
     def _carry_out(self, request: QueueRequest) -> QueueAnswer:
@@ -114,7 +114,7 @@ class QueueRequests:
         except BrokerUnavailable as error:
             if request.act not in _ONCE or isinstance(error, Denied):
                 raise
-            answer = _unfinished(request, error.message)
+            answer = _partial_answer(request, error.message)
         reach("scheduler.answering")
         return answer
 
@@ -123,7 +123,7 @@ class QueueRequests:
             case QueueAction.PEEK:
                 queue, limit, offset = request.queues[0], request.limit, request.offset
                 found = queue_contents.peek(self._control, queue, limit=limit, offset=offset)
-                return QueueAnswer(messages=tuple(_fitting(found)))
+                return QueueAnswer(messages=tuple(_fitting_messages(found)))
             case QueueAction.LOCATE:
                 return self._locate(request)
             case _:
@@ -149,7 +149,9 @@ class QueueRequests:
                     control, queue, others[0], ids=request.ids, limit=request.limit
                 )
                 # A long queue is purged in several requests, and the trash is read after the last one.
-                if is_trash(others[0]) and (count < SLICE or not queues.waiting(control, [queue])):
+                if is_trash(others[0]) and (
+                    count < SLICE or not queues.count_waiting(control, [queue])
+                ):
                     queue_contents.end_trashed(control, others[0])
                 return count
             case QueueAction.DELETE:
@@ -171,19 +173,19 @@ class QueueRequests:
             queues.ensure(self._control, names)
 
 
-def _unfinished(request: QueueRequest, why: str) -> QueueAnswer:
+def _partial_answer(request: QueueRequest, why: str) -> QueueAnswer:
     """Return the answer to a request of which an unknown part has taken effect."""
     source, *others = request.queues
     remedy = f"see what is left, then repeat the command: flowctl queue peek {source}"
-    said = f"messages of {source} may have been deleted"
+    warning = f"messages of {source} may have been deleted"
     if request.act is QueueAction.MOVE:
-        said = f"messages of {source} may have been moved to {others[0]}"
+        warning = f"messages of {source} may have been moved to {others[0]}"
         if is_trash(others[0]):
             remedy = "repeat the command, or restore the messages: flowctl undo"
-    return QueueAnswer(error=f"{why}: {said}", remedy=remedy)
+    return QueueAnswer(error=f"{why}: {warning}", remedy=remedy)
 
 
-def _fitting(messages: Iterable[Message]) -> Iterator[Message]:
+def _fitting_messages(messages: Iterable[Message]) -> Iterator[Message]:
     """Yield the first messages, as many as fit into an answer."""
     size = 0
     for message in messages:

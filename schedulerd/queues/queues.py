@@ -64,17 +64,17 @@ class QueueSync:
             kept = quiet.difference(self._turns.take(quiet))
             self._declared = {name: spec for name, spec in self._declared.items() if name in kept}
             self._full_at, self._revision = now, -1
-        wanted, fresh = self._declared, []
+        desired, fresh = self._declared, []
         if model.revision != self._revision:
             self._was_renamed = renames.are_recent(self._control)
-            wanted = {spec.name: spec for spec in model.queues}
-            fresh = [spec for name, spec in wanted.items() if self._declared.get(name) != spec]
+            desired = {spec.name: spec for spec in model.queues}
+            fresh = [spec for name, spec in desired.items() if self._declared.get(name) != spec]
         self._declare(fresh, now)
         # Canvases that were started before a renaming send their steps to the former names.
         self._has_late = (bool(fresh) or self._was_renamed) and renames.follow(self._control) > 0
-        self._declared, self._revision = wanted, model.revision
-        self._finish_moves(wanted)
-        self._retry(model, wanted, now)
+        self._declared, self._revision = desired, model.revision
+        self._finish_moves(desired)
+        self._retry(model, desired, now)
         return len(fresh)
 
     def rest(self) -> float:
@@ -100,10 +100,10 @@ class QueueSync:
                 self._stuck[spec] = (now, in_use(spec.name))
                 self._record(spec, "outdated", error.message)
 
-    def _retry(self, model: CachedFlows, wanted: Mapping[str, QueueSpec], now: float) -> None:
+    def _retry(self, model: CachedFlows, desired: Mapping[str, QueueSpec], now: float) -> None:
         """Replace queues that exist with other arguments, each one periodically."""
         self._stuck = {
-            spec: stuck for spec, stuck in self._stuck.items() if wanted.get(spec.name) == spec
+            spec: stuck for spec, stuck in self._stuck.items() if desired.get(spec.name) == spec
         }
         for spec, (due, _) in list(self._stuck.items()):
             if due > now or self._is_held(model, spec.name):
@@ -116,14 +116,14 @@ class QueueSync:
                 self._stuck[spec] = (now + RETRY_DELAY, error)
             finally:
                 self._aside = (self._aside or set()) | {spec.name}
-        self._finish_moves(wanted)
+        self._finish_moves(desired)
         if self._stuck:
             raise next(iter(self._stuck.values()))[1]
 
-    def _finish_moves(self, wanted: Mapping[str, QueueSpec]) -> None:
+    def _finish_moves(self, desired: Mapping[str, QueueSpec]) -> None:
         """Move messages back from temporary queues, including those of earlier leaders."""
         if self._aside is None:
-            self._aside = unfinished_replacements(self._control.broker, wanted)
+            self._aside = unfinished_replacements(self._control.broker, desired)
         for name in list(self._aside):
             if restore_messages(self._control.broker, name):
                 self._aside.discard(name)

@@ -58,12 +58,12 @@ class QuietQueues:
         self,
         model: CachedFlows,
         fleet: Fleet,
-        ask: Callable[[Sequence[str]], Mapping[str, Depth]],
+        read_depths: Callable[[Sequence[str]], Mapping[str, Depth]],
     ) -> Mapping[str, Depth]:
         """Return the depths of all queues that exist; `fleet` must have been read before.
 
         Raises:
-            BrokerUnavailable: from `ask`; the next measurement includes all queues.
+            BrokerUnavailable: from `read_depths`; the next measurement includes all queues.
         """
         beats, owners = _idle_beats(fleet), model.owners
         unchanged = {key for key, times in beats.items() if self._beats.get(key) == times}
@@ -71,9 +71,9 @@ class QuietQueues:
         due = self._turns.take(quiet)
         skipped = quiet.difference(due)
         try:
-            depths = dict(ask([name for name in owners if name not in skipped]))
+            depths = dict(read_depths([name for name in owners if name not in skipped]))
             if not all(_is_quiet(name, depths.get(name)) for name in due):
-                depths |= ask(sorted(skipped))  # the cause may concern others as well
+                depths |= read_depths(sorted(skipped))  # the cause may concern others as well
             else:
                 depths |= {name: self._depths[name] for name in skipped}
         except BaseException:

@@ -109,7 +109,7 @@ class UnrunCalls:
             if processor.status is ProcessorStatus.RUNNING and not processor.closed
         }
         unserved = [queue for queue, owner in model.consumers.items() if owner not in serving]
-        for queue in queues.waiting(control, unserved):
+        for queue in queues.count_waiting(control, unserved):
             unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
         self._cancelled_at = inf
 
@@ -139,5 +139,5 @@ class UnrunCalls:
         for page in queues.browse(self._control, name):
             seen.update(message.id for message in page)
             known = [message.id for message in page if message.id in earlier]
-            skipped = set(known) - self._control.store.traffic.retries.queued_again(known)
+            skipped = set(known) - self._control.store.traffic.retries.find_requeued(known)
             yield [message for message in page if message.id not in skipped]

@@ -151,15 +151,15 @@ class Cron:
         busy = self._busy_run(name, now) if _is_exclusive(self._sockets[name]) else None
         waiting = self._waiting.get(name, [])
         known = {fire.due_at for fire in waiting}
-        new = [(fire, is_owed) for fire, is_owed in decided if fire.due_at not in known]
-        owed = [fire for fire, is_owed in new if is_owed]
-        send, wait, skip = decide_overlap(schedule.overlap, [*waiting, *owed], is_busy=bool(busy))
+        new = [(fire, is_due) for fire, is_due in decided if fire.due_at not in known]
+        due = [fire for fire, is_due in new if is_due]
+        send, wait, skip = decide_overlap(schedule.overlap, [*waiting, *due], is_busy=bool(busy))
         cause = f"run {busy.fire.call_id} has not ended" if busy else "an earlier time runs first"
         wait = [fire if fire.waiting_since else replace(fire, waiting_since=now) for fire in wait]
         planned: list[_Fired] = [
-            *((fire, None) for fire, is_owed in new if not is_owed),
+            *((fire, None) for fire, is_due in new if not is_due),
             *((fire, None) for fire in wait if fire.due_at not in known),
-            *_skipped(skip, f"overlap: {schedule.overlap}; {cause}"),
+            *_skip(skip, f"overlap: {schedule.overlap}; {cause}"),
             *(_with_message(fire, schedule, now) for fire in send),
         ]
         return planned, [replace(fire, missed="") for fire in wait]
@@ -186,7 +186,7 @@ class Cron:
         served: set[str] = set()
         for name, socket in sockets.items():
             schedule = socket.spec.schedule
-            if schedule is None or not (watched := self._watched(name, socket, schedule)):
+            if schedule is None or not (watched := self._schedule_state(name, socket, schedule)):
                 continue
             known[name] = watched
             owner = processors.get((socket.network, socket.processor))
@@ -212,10 +212,12 @@ class Cron:
                 continue
             dropped = [fire for fire in fires if not _outlasts_pause(fire, socket)]
             reason = f"the schedule was {'paused' if schedule else 'removed'}"
-            self._send(_skipped(dropped, reason))
+            self._send(_skip(dropped, reason))
             self._waiting[name] = [fire for fire in fires if _outlasts_pause(fire, socket)]
 
-    def _watched(self, name: str, socket: Socket, schedule: Schedule) -> _ScheduleState | None:
+    def _schedule_state(
+        self, name: str, socket: Socket, schedule: Schedule
+    ) -> _ScheduleState | None:
         known = self._known.get(name)
         if known is not None and known.schedule == schedule:
             return known
@@ -247,14 +249,17 @@ def _outlasts_pause(fire: Fire, socket: Socket) -> bool:
 def _decide(name: str, watched: _ScheduleState, now: datetime) -> list[tuple[Fire, bool]]:
     """Return the due times to handle now, and whether `catchup` lets each of them run."""
     schedule = watched.schedule
-    owing = times_to_fire(schedule, watched.after, now)
-    left_out = missed_times(schedule, watched.after, now, owing)
+    due_times = times_to_fire(schedule, watched.after, now)
+    left_out = missed_times(schedule, watched.after, now, due_times)
     # What `catchup: all` makes up for must not be skipped as an overlap.
     is_late = (
-        schedule.catchup is Catchup.ALL and bool(owing) and now - owing[0] > RECORD_MISSED_AFTER
+        schedule.catchup is Catchup.ALL
+        and bool(due_times)
+        and now - due_times[0] > RECORD_MISSED_AFTER
     )
     fires = [
-        (Fire(socket=name, due_at=due, call_id=CallId(""), backfill=is_late), True) for due in owing
+        (Fire(socket=name, due_at=due, call_id=CallId(""), backfill=is_late), True)
+        for due in due_times
     ]
     if left_out is None:
         return fires
@@ -262,9 +267,9 @@ def _decide(name: str, watched: _ScheduleState, now: datetime) -> list[tuple[Fir
         fires = [(Fire(socket=name, due_at=left_out.last, call_id=CallId("")), False)]
     # A schedule that is faster than this scheduler skips times at every check.
     if now - left_out.first > RECORD_MISSED_AFTER:
-        fire, is_owed = fires[0]
+        fire, is_due = fires[0]
         missed = _sentence(left_out, f"catchup: {schedule.catchup}")
-        fires[0] = replace(fire, missed=missed), is_owed
+        fires[0] = replace(fire, missed=missed), is_due
     return fires
 
 
@@ -278,7 +283,7 @@ def _sentence(left_out: MissedTimes, reason: str) -> str:
     return f"not run: {times} ({reason})"
 
 
-def _skipped(fires: Sequence[Fire], reason: str) -> list[_Fired]:
+def _skip(fires: Sequence[Fire], reason: str) -> list[_Fired]:
     """Return the records of due times that do not run; the first has the event for all of them."""
     if not fires:
         return []

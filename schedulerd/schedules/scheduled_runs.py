@@ -47,7 +47,7 @@ class ScheduledRun:
             pass
         # No record: the call is queued or about to start, or it was purged or is not tracked.
         unsent = self._control.store.traffic.outbox.unsent_owners([self.fire.socket])
-        waiting = queues.waiting(self._control, [self.fire.socket], with_delayed=False)
+        waiting = queues.count_waiting(self._control, [self.fire.socket], with_delayed=False)
         if self.fire.call_id in unsent or waiting:
             self._queued_at = now
         return (now - self._queued_at).total_seconds() > queued.RECORDED_WITHIN

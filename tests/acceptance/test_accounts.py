@@ -63,7 +63,7 @@ def cluster(
     shared_rabbit: RabbitServer, postgres_module_url: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
     made = Cluster(
-        tmp_path_factory.mktemp("accounts"), state=postgres_module_url, broker=shared_rabbit.url, cpus=16,
+        tmp_path_factory.mktemp("accounts"), state=postgres_module_url, broker=shared_rabbit.url, slots=16,
         env={"FLOWCTL_MANAGEMENT": shared_rabbit.manage()},
     )  # fmt: skip
     try:
@@ -71,7 +71,12 @@ def cluster(
         with stage(made, "orders") as orders, stage(made, "shop") as shop:
             rates = {"type": "data", "source": {"code": "EURO = 1.1"}, "sockets": {"euro": "EURO"}}
             for net in (orders, shop):
-                net.apply({"price": net.coded(CODE, "echo", "fail", cpus=1), "rates": rates})
+                net.apply(
+                    {
+                        "price": net.code_processor(CODE, "echo", "fail", concurrency=1),
+                        "rates": rates,
+                    }
+                )
             prepare(shop)
             shop.control.broker.declare([QueueSpec(name=name) for name in SPARE])
             yield made
@@ -83,12 +88,12 @@ def cluster(
 def prepare(shop: Stage) -> None:
     """Add the objects that accounts without the right try to change."""
     recipe = json.loads((shop.cluster.home / "shop.yaml").read_text())["processors"]
-    idle = shop.coded(CODE, "echo", "fail", "kept", "held", description="none")
+    idle = shop.code_processor(CODE, "echo", "fail", "kept", "held", description="none")
     idle["sockets"] |= {"kept": "echo", "held": {"task": "echo", "every": "1h", "paused": True}}
     gate = {"type": "gate", "sockets": {"in": {}}}
     shop.apply(recipe | {"idle": idle, "valve": gate, "shut": gate, "guarded": gate})
     for command in account_commands.PREPARED.strip().splitlines():
-        shop.say(*command.split(), stdin='"value"')
+        shop.command(*command.split(), stdin='"value"')
 
 
 class Person(Command):
@@ -134,7 +139,7 @@ def test_the_table_contains_every_command() -> None:
     assert account_commands.USED == account_commands.LEAVES
 
 
-def prepared(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[dict[str, str], str]:
+def prepare_objects(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[dict[str, str], str]:
     """Make what the commands of the table use; return the names in them, and a changed recipe."""
     sent = {
         "call": "price.echo",
@@ -170,14 +175,14 @@ def test_a_lock_prevents_each_command_that_changes_its_network(
     cluster: Cluster, people: dict[str, Person], tmp_path: Path
 ) -> None:
     person = people["developer"]
-    names, recipe = prepared(cluster, person, tmp_path)
+    names, recipe = prepare_objects(cluster, person, tmp_path)
     names["new"] = "locked"
     cluster.flowctl("lock", "network", "shop", "--reason", "audit")
     wrong = []
     try:
         for right in RIGHTS[Role.DEVELOPER] & IN_NETWORK.keys():
             for line in account_commands.lines(IN_NETWORK[right]):
-                for command in account_commands.refused(line):
+                for command in account_commands.refused_commands(line):
                     if account_commands.leaf(command) not in account_commands.UNLOCKED:
                         done = person(
                             "-n", "shop", *command.format_map(names).split(), stdin=recipe
@@ -196,7 +201,7 @@ def test_each_role_may_use_its_commands(
     cluster: Cluster, people: dict[str, Person], role: Role, tmp_path: Path
 ) -> None:
     person = people[role]
-    names, text = prepared(cluster, person, tmp_path)
+    names, text = prepare_objects(cluster, person, tmp_path)
     # Every role includes what a viewer may do.
     wrong = attempt(person, READ, names, text, is_permitted=True) if role is Role.VIEWER else []
     for right, lines in IN_NETWORK.items():
@@ -205,7 +210,7 @@ def test_each_role_may_use_its_commands(
     with cluster.control() as control:
         entries = control.store.journal.entries(who=str(role), limit=500)
     assert bool(entries) is (role is not Role.VIEWER)
-    assert not [entry for entry in entries if entry.face == "sql"], (
+    assert not [entry for entry in entries if entry.interface == "sql"], (
         "flowctl records its own changes"
     )
 
@@ -217,7 +222,7 @@ def attempt(
     wrong = []
     with person.cluster.control() as control:
         for line in account_commands.lines(text):
-            for command in line if is_permitted else account_commands.refused(line):
+            for command in line if is_permitted else account_commands.refused_commands(line):
                 given, leaf = (
                     "" if command.startswith("alerts") else stdin,
                     account_commands.leaf(command),
@@ -248,7 +253,7 @@ def test_global_changes_require_an_account_for_all_networks(
     names = {"old": f"old-{role}", "new": f"all-{role}"}
     with cluster.control() as control:
         for name in (names["old"], "paused"):
-            stores.beat(control.store, name, cpus=0, status=AgentStatus.STOPPED)
+            stores.beat(control.store, name, slots=0, status=AgentStatus.STOPPED)
         control.store.fleet.request_agent("paused", Desired.PAUSED)
     person = Person(cluster, tmp_path, f"all-{role}", "--role", role)
     keys = load(person.environment).secret_keys
@@ -271,7 +276,7 @@ def test_only_the_owner_changes_tables(cluster: Cluster, people: dict[str, Perso
     assert not attempt(people["admin"], OWNER, {}, dump, is_permitted=False)
 
 
-def refused(act: Callable[[], Any]) -> bool:
+def rejects(act: Callable[[], Any]) -> bool:
     """Return whether RabbitMQ closes the channel for a missing permission."""
     try:
         act()
@@ -316,7 +321,7 @@ def test_another_client_is_refused_as_well(cluster: Cluster, people: dict[str, P
                 continue
             channel = people[name].channel()
             with closing(channel.connection):
-                assert refused(lambda: attempt(channel)) == (act not in expected), f"{name}: {act}"  # noqa: B023
+                assert rejects(lambda: attempt(channel)) == (act not in expected), f"{name}: {act}"  # noqa: B023
 
 
 def test_further_routing_keys_do_not_leave_the_network(
@@ -361,7 +366,7 @@ def test_delayed_messages_follow_the_rights_to_queues(people: dict[str, Person])
     operator, blind = people["operator"], people["blind"]
     sent = blind.ok("send", "price.echo", '"secret"', "--delay", "60d").out.strip()
 
-    def delayed() -> int:
+    def count_delayed() -> int:
         shown = people["viewer"].ok("ls", "queues", "-o", "json").out
         return {row["name"]: row["delayed"] for row in json.loads(shown)["items"]}[
             "shop.price.echo"
@@ -384,21 +389,21 @@ def test_delayed_messages_follow_the_rights_to_queues(people: dict[str, Person])
             database.cursor().execute(statement)
     with closing(open_store(load(people["rival"].environment).state)) as rivals:
         assert rivals.timers.find(sent) is None
-    assert delayed() == 1
+    assert count_delayed() == 1
     operator.ok("queue", "rm", "price.echo", sent)
-    assert delayed() == 0
+    assert count_delayed() == 0
     operator.ok("undo")
-    assert delayed() == 1
+    assert count_delayed() == 1
     operator.ok("queue", "purge", "price.echo", "--for-good", "-y")
-    assert delayed() == 0
+    assert count_delayed() == 0
 
 
 def test_two_teams_do_not_see_each_other(people: dict[str, Person]) -> None:
     ana, rival = people["developer"], people["rival"]
     for person, own, other in ((ana, "shop", "orders"), (rival, "orders", "shop")):
         for kind in ("networks", "processors", "queues", "calls", "events", "agents"):
-            said = person.ok("ls", kind, "-o", "json").out
-            assert f'"{other}' not in said, kind
+            output = person.ok("ls", kind, "-o", "json").out
+            assert f'"{other}' not in output, kind
         # The agent has logged the start of the workers of both.
         started = "worker a1.{}.price.worker.1 started"
         assert started.format(other) in people["admin"].ok("logs", "--limit", "0").out

@@ -60,7 +60,9 @@ def test_restore_and_doctor_name_what_a_backup_lacks(team: Team, tmp_path: Path)
     assert "0 of 1 running" in second.invoke("status").stdout
 
     with second.control() as control:
-        change_log.note(control.acting("cli"), "passwd", "", ("user/restored_ana",), "new password")
+        change_log.note(
+            control.for_user("cli"), "passwd", "", ("user/restored_ana",), "new password"
+        )
     second.settings.secret_keys.write_bytes(first.settings.secret_keys.read_bytes())
     found = warnings_of(second)
     assert found["passwords"].endswith(": restored_ben")

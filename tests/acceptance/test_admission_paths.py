@@ -20,7 +20,7 @@ from tests.cluster import Cluster, until
 from tests.flows import message
 from tests.idle import until_idle, until_spare
 from tests.network_driver import Stage
-from tests.stores import finished
+from tests.stores import finished_commit
 
 pytestmark = pytest.mark.process
 
@@ -58,7 +58,7 @@ def net(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
     try:
         with cluster.start().control() as control:
             made = Stage(cluster, control, "paths")
-            processor = made.coded(CODE, "more") | {"env": {}}
+            processor = made.code_processor(CODE, "more") | {"env": {}}
             made.apply({"busy": processor, "rare": processor | {"idle_after": "1s"}})
             yield made
     finally:
@@ -91,7 +91,7 @@ def repeat_until_refused(way: str, act: Callable[[], object]) -> None:
 
 def test_delivery(net: Stage) -> None:
     refused, allowed = net.send("busy.more", [13, 14])
-    assert refusal(net.ended([refused])[refused])[0] == "delivery"
+    assert refusal(net.wait_for_end([refused])[refused])[0] == "delivery"
     assert net.values([allowed]) == [15]
 
 
@@ -105,15 +105,15 @@ def test_eager_step(flow: Flow) -> None:
 
 def test_outbox(net: Stage) -> None:
     control, unsent = net.control, Outgoing(queue="paths.busy.more", message=message("left", b"13"))
-    control.store.traffic.recorder.commit([finished("crashed", unsent)])
+    control.store.traffic.recorder.commit([finished_commit("crashed", unsent)])
     sweep(control, FlowCache(control), control.clock.now(), age=-1.0)
-    assert refusal(net.ended([unsent.message.id])[unsent.message.id])[0] == "outbox"
+    assert refusal(net.wait_for_end([unsent.message.id])[unsent.message.id])[0] == "outbox"
 
 
 def test_spare_worker(net: Stage) -> None:
     until_idle(net, "rare")
     worker, _ = until_spare(net.cluster)
-    (call,) = net.ended(net.send("rare.more", [13])).values()
+    (call,) = net.wait_for_end(net.send("rare.more", [13])).values()
     assert refusal(call)[1] == worker.pid
 
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 
 CODE = "def total(n): return n + 1\n"
 
@@ -49,20 +49,20 @@ def apply(cluster: Cluster, source: dict[str, Any], *options: str, **fields: Any
 def reason(cluster: Cluster) -> str:
     """Wait until the processor is in error and return what `why` prints."""
 
-    def found() -> str:
+    def read_error() -> str:
         (item,) = cluster.json("ls", "processors")["items"]  # type: ignore[index]
         return str(item["error"]) if item["status"] == "error" else ""
 
-    assert "is not allowed on this host" in until(found, "the source is refused")
+    assert "is not allowed on this host" in until(read_error, "the source is refused")
     return cluster.flowctl("why", "price")
 
 
 def test_sources_that_are_not_allowed_are_never_fetched(cluster: Cluster) -> None:
     top = cluster.home.parent
     apply(cluster, {"git": f"file://{top}/other/shop", "module": "work"})
-    said = reason(cluster)
-    assert f'source "file://{top}/other/shop" is not allowed on this host' in said
-    assert "`allowed_sources`" in said
+    error = reason(cluster)
+    assert f'source "file://{top}/other/shop" is not allowed on this host' in error
+    assert "`allowed_sources`" in error
     assert not (cluster.settings.paths.cache / "git").exists()
 
     apply(cluster, {"git": f"file://{top}/allowed/shop", "module": "work"}, "--wait")
@@ -84,7 +84,7 @@ def test_running_worker_rejects_code_from_disallowed_sources(cluster: Cluster) -
         reason(cluster)
         # The message waits for code that is allowed.
         apply(cluster, allowed, "--wait")
-        done = cluster.flowctl("result", sent, "--wait", "--timeout", f"{PATIENCE:.0f}s")
+        done = cluster.flowctl("result", sent, "--wait", "--timeout", f"{TIMEOUT:.0f}s")
         assert done.strip() == "6"
 
 

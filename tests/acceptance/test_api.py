@@ -15,7 +15,7 @@ import requests
 
 from flowctl import Flow
 from tests.api import Api
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
@@ -60,7 +60,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 @pytest.fixture(scope="module")
 def shop(cluster: Cluster) -> Iterator[Stage]:
     with stage(cluster, "shop") as net:
-        price = net.coded(CODE, *SOCKETS, cpus=2)
+        price = net.code_processor(CODE, *SOCKETS, concurrency=2)
         price["sockets"]["counted"] = {"task": "echo", "schema": {"type": "integer"}}
         price["sockets"]["named"] = {"arguments": {"a": {"schema": {"minimum": 1}}}}
         net.apply({"price": price})
@@ -104,9 +104,9 @@ def test_errors_are_those_of_the_command_line(api: Api, web: str, cluster: Clust
     failed = api("POST", at("fail"), web, json=7)
     assert failed.headers["content-type"] == "application/problem+json"
     assert failed.status_code == failed.json()["status"] == 500
-    said = cluster.invoke("-n", "shop", "call", "price.fail", "7")
-    assert f"error: {failed.json()['detail']}" in said.stderr
-    assert failed.json()["code"] == said.returncode == 1
+    result = cluster.invoke("-n", "shop", "call", "price.fail", "7")
+    assert f"error: {failed.json()['detail']}" in result.stderr
+    assert failed.json()["code"] == result.returncode == 1
     missing = api("POST", at("ech"), web)
     assert missing.status_code == 404
     assert 'did you mean "price.echo"' in missing.json()["detail"]
@@ -141,7 +141,7 @@ def test_a_queued_call_can_be_cancelled(api: Api, web: str, cluster: Cluster, sh
     accepted = api("POST", at("step"), web, json=815, headers=LATER)
     call = accepted.headers["location"].removesuffix("/result")
     with stage(cluster, "rival") as net:
-        net.apply({"price": net.coded(CODE, "echo")})
+        net.apply({"price": net.code_processor(CODE, "echo")})
         rival = token(cluster, "rival", "--role", "operator", "--network", "rival")
         assert api("DELETE", call, rival).status_code == 404
     assert api("DELETE", call, web).status_code == 204
@@ -177,7 +177,12 @@ def test_token_grants_the_permissions_of_its_role(api: Api, cluster: Cluster) ->
 
 def test_two_teams_do_not_see_each_other(api: Api, cluster: Cluster, web: str) -> None:
     with stage(cluster, "secret") as other:
-        other.apply({"price": other.coded(CODE, "echo"), "hidden": other.coded(CODE, "echo")})
+        other.apply(
+            {
+                "price": other.code_processor(CODE, "echo"),
+                "hidden": other.code_processor(CODE, "echo"),
+            }
+        )
         (call_id,) = other.send("price.echo", [1])
         assert other.values([call_id]) == [1]
         team = token(cluster, "team", "--role", "developer", "--network", "secret")
@@ -256,15 +261,15 @@ def test_sockets_can_be_added_and_removed_during_requests(
     api: Api, web: str, cluster: Cluster
 ) -> None:
     with stage(cluster, "moving") as net:
-        price = net.coded(CODE, "echo", cpus=2)
+        price = net.code_processor(CODE, "echo", concurrency=2)
         net.apply({"price": price})
         mover = token(cluster, "mover", "--role", "operator", "--network", "moving")
 
-        def ask(number: int) -> object:
+        def call_echo(number: int) -> object:
             return api("POST", at("echo", "moving"), mover, json=number).json()
 
         with ThreadPoolExecutor(50) as threads:
-            answers = [threads.submit(ask, number) for number in range(200)]
+            answers = [threads.submit(call_echo, number) for number in range(200)]
             net.apply({"price": price | {"sockets": {"echo": "echo", "step": "step"}}})
             assert api("POST", at("step", "moving"), mover, json=5).json() == 5
             net.apply({"price": price})
@@ -275,12 +280,12 @@ def test_sockets_can_be_added_and_removed_during_requests(
                 ),
                 "the socket is gone",
             )
-            assert [answer.result(PATIENCE) for answer in answers] == list(range(200))
+            assert [answer.result(TIMEOUT) for answer in answers] == list(range(200))
 
 
 def test_requests_follow_the_sockets_within_a_second(api: Api, cluster: Cluster) -> None:
     with stage(cluster, "fresh") as net:
-        price = net.coded(CODE, "echo")
+        price = net.code_processor(CODE, "echo")
         net.apply({"price": price})
         key = token(cluster, "fresh", "--role", "operator", "--network", "fresh")
 
@@ -341,9 +346,9 @@ def test_deep_values_are_refused_or_can_be_read(api: Api, shop: Stage, web: str)
     for socket, body in (("fail", "[" * 250 + "]" * 250), ("nest", "250"), ("nest", "960")):
         call_id = api("POST", at(socket), web, data=body).headers["Flowctl-Call"]
         assert api("GET", f"/v1/calls/{call_id}", web).status_code == 200
-        assert call_id in shop.say("show", "call", call_id, "-o", "yaml")
+        assert call_id in shop.command("show", "call", call_id, "-o", "yaml")
     assert api("GET", "/v1/calls", web).status_code == 200
-    shop.say("queue", "purge", "price.fail.dead", "-y")
+    shop.command("queue", "purge", "price.fail.dead", "-y")
 
 
 def test_timeout_response_contains_the_result_url(api: Api, shop: Stage, web: str) -> None:
@@ -352,17 +357,17 @@ def test_timeout_response_contains_the_result_url(api: Api, shop: Stage, web: st
     assert late.headers["Flowctl-Call"] == late.json()["call"]
     assert late.headers["Location"] == late.json()["result"]
     assert api("GET", late.headers["Location"], web).status_code == 202
-    shop.say("cancel", "--run", late.json()["call"])
+    shop.command("cancel", "--run", late.json()["call"])
 
 
 def test_client_warns_if_its_options_collide_with_function_parameters(
     cluster: Cluster, shop: Stage
 ) -> None:
     with Flow("shop", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
-        assert flow.price.read("one", timeout=PATIENCE) == "one/index.html"
+        assert flow.price.read("one", timeout=TIMEOUT) == "one/index.html"
         with pytest.warns(UserWarning, match=r"price.read does not receive key=") as caught:
             assert flow.price.read(bucket="one", key="a.txt") == "one/index.html"
         with pytest.warns(UserWarning, match="does not receive delay=") as more:
-            flow.price.read.send("one", delay=0.01).result(PATIENCE)
+            flow.price.read.send("one", delay=0.01).result(TIMEOUT)
         assert {warning.filename for warning in (*caught, *more)} == {__file__}
-        assert flow.price.read.s(key="a.txt")("two", timeout=PATIENCE) == "two/a.txt"
+        assert flow.price.read.s(key="a.txt")("two", timeout=TIMEOUT) == "two/a.txt"

@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from tests.api import Api
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
@@ -25,7 +25,7 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
     cluster = Cluster(tmp_path_factory.mktemp("load"))
     try:
         with stage(cluster.start(), "shop") as net:
-            net.apply({"price": net.coded(STEPS, "step", "gated")})
+            net.apply({"price": net.code_processor(STEPS, "step", "gated")})
             yield net
     finally:
         cluster.stop()
@@ -51,7 +51,7 @@ def result(api: Api, place: str, token: str) -> object:
 
 def test_sockets_change_while_50_requests_wait(shop: Stage, token: str) -> None:
     api = Api(shop.cluster)
-    price = shop.coded(STEPS, "step", "gated")
+    price = shop.code_processor(STEPS, "step", "gated")
     more = price | {"sockets": {"step": "step", "gated": "gated", "again": "step"}}
     again = STEP.replace("step", "again")
     try:
@@ -81,7 +81,7 @@ def test_sockets_change_while_50_requests_wait(shop: Stage, token: str) -> None:
             )
             assert not any(answer.done() for answer in answers)
             shop.open_gate()
-            statuses = Counter(answer.result(PATIENCE).status_code for answer in answers)
+            statuses = Counter(answer.result(TIMEOUT).status_code for answer in answers)
             assert statuses == {200: CLIENTS}
             assert sorted(answer.result().json() for answer in answers) == list(range(CLIENTS))
     finally:
@@ -112,7 +112,7 @@ def test_no_accepted_call_is_lost_when_the_server_is_killed(shop: Stage, token: 
         until(lambda: len(ready) == 10, "each client has accepted calls", pause=0.005)
         first.kill()
         places = {
-            number: place for client in clients for number, place in client.result(PATIENCE).items()
+            number: place for client in clients for number, place in client.result(TIMEOUT).items()
         }
     second = Api(shop.cluster)
     try:

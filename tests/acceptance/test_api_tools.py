@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.api import Api
-from tests.cluster import PATIENCE, Cluster
+from tests.cluster import TIMEOUT, Cluster
 from tests.command import ROOT
 from tests.environments import environment
 from tests.network_driver import stage
@@ -69,7 +69,7 @@ def api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Api]:
     cluster = Cluster(tmp_path_factory.mktemp("tools"))
     try:
         with stage(cluster.start(), "shop") as net:
-            price = net.coded(CODE, "mean", "echo", cpus=2)
+            price = net.code_processor(CODE, "mean", "echo", concurrency=2)
             price["sockets"]["total"] = {"task": "total", "schema": ORDER}
             net.apply({"price": price})
             made = Api(cluster)
@@ -93,7 +93,7 @@ def tools() -> Path:
 def run(tools: Path, folder: Path, *command: str) -> str:
     """Run a program of the tools; return its standard output."""
     done = subprocess.run(
-        [tools / command[0], *command[1:]], cwd=folder, capture_output=True, text=True, timeout=PATIENCE,
+        [tools / command[0], *command[1:]], cwd=folder, capture_output=True, text=True, timeout=TIMEOUT,
         env=os.environ | {"PATH": f"{tools}:{os.environ['PATH']}"}, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
@@ -119,11 +119,11 @@ def test_a_generated_client_calls_sockets(
 
 
 def test_schemathesis_finds_no_fault(api: Api, token: str, tools: Path, tmp_path: Path) -> None:
-    said = run(
+    result = run(
         tools, tmp_path, "schemathesis", "run", f"{api.address}/openapi.json",
         "--header", f"Authorization: Bearer {token}", "--no-color",
         "--phases", "fuzzing", "--max-examples", "5", "--generation-deterministic",
         # Streams do not end, and annotations describe what a function expects, but are not enforced.
         "--exclude-path", "/v1/events/stream", "--exclude-path", "/v1/networks/shop/sockets/price.mean",
     )  # fmt: skip
-    assert "Tested: 11" in said, said
+    assert "Tested: 11" in result, result

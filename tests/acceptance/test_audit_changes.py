@@ -29,14 +29,14 @@ def recipe(plugs: str = PLUG, limits: str = "") -> str:
     return RECIPE.format(code=CODE.replace("\n", "\\n"), plugs=plugs, limits=limits)
 
 
-def held(live: Command, queue: str) -> dict[str, object] | None:
+def queue_row(live: Command, queue: str) -> dict[str, object] | None:
     rows = live.ok("ls", "queues", "-o", "json").json["items"]
     return next((row for row in rows if row["name"] == queue), None)
 
 
 def holds(live: Command, queue: str, count: int) -> None:
     def right() -> bool:
-        row = held(live, queue)
+        row = queue_row(live, queue)
         return (row["ready"] if row else 0) == count
 
     until(right, f"{count} in {queue}")
@@ -59,14 +59,14 @@ def test_messages_of_a_removed_plug_are_listed_and_can_be_moved(live: Command) -
     until(lambda: not live.ok("ls", "workers", "--processor", "b", "-o", "name").out, "b ends")
     live.ok("send", "a.rows", "7")
     holds(live, "change.a.rows-b.keep", 1)
-    said = live.ok("apply", "-", stdin=recipe(plugs=""))
-    assert "1 message left in change.a.rows-b.keep" in said.err
-    row = held(live, "change.a.rows-b.keep")
+    result = live.ok("apply", "-", stdin=recipe(plugs=""))
+    assert "1 message left in change.a.rows-b.keep" in result.err
+    row = queue_row(live, "change.a.rows-b.keep")
     assert row is not None
     assert (row["role"], row["ready"]) == ("left", 1)
     assert live.ok("queue", "peek", "change.a.rows-b.keep", "-o", "json").json["items"]
     live.ok("queue", "move", "change.a.rows-b.keep", "b.keep")
-    assert held(live, "change.a.rows-b.keep") is None
+    assert queue_row(live, "change.a.rows-b.keep") is None
     live.ok("start", "b")
     holds(live, "change.b.keep", 0)
     # Taken out of its queue it is not on record yet.
@@ -83,7 +83,7 @@ def test_dead_letters_count_when_their_socket_is_deleted(live: Command) -> None:
     assert refused.code == 5
     assert "change.a.boom.dead" in refused.err
     live.ok("delete", "socket", "a.boom", "-y", "--purge")
-    assert held(live, "change.a.boom.dead") is None
+    assert queue_row(live, "change.a.boom.dead") is None
     live.ok("apply", "-", stdin=recipe())
 
 

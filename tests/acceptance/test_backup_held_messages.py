@@ -38,7 +38,7 @@ def net(
         try:
             with cluster.control() as control:
                 made = Stage(cluster, control, "held")
-                made.apply({"slow": made.coded(STEPS, "step", rate="1/h")})
+                made.apply({"slow": made.code_processor(STEPS, "step", rate="1/h")})
                 made.values(made.send("slow.step", [1]))
                 made.send("slow.step", [2])
                 yield made
@@ -48,17 +48,17 @@ def net(
 
 @pytest.fixture(autouse=True)
 def held(net: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backups, "SETTLED", 0.0)
+    monkeypatch.setattr(backups, "QUIET_PERIOD", 0.0)
     resume(net)
 
 
 def pause(net: Stage) -> None:
-    net.say("pause", "slow")
+    net.command("pause", "slow")
     until(lambda: net.ready("slow.step") == 1, "the worker returns the message")
 
 
 def resume(net: Stage) -> None:
-    net.say("start", "slow")
+    net.command("start", "slow")
     until(lambda: net.ready("slow.step") == 0, "the worker holds the message")
 
 
@@ -78,7 +78,7 @@ def back_up(net: Stage, *steps: tuple[str, Callable[[], object]]) -> dict[str, i
 def test_backup_includes_a_message_held_throughout(net: Stage) -> None:
     assert back_up(net) == {QUEUE: 1}
     assert net.executions() == ["1"]
-    assert net.control.store.traffic.outbox.unsent(net.control.clock.now(), 10) == []
+    assert net.control.store.traffic.outbox.list_unsent(net.control.clock.now(), 10) == []
 
 
 def test_backup_includes_a_message_held_only_while_the_queue_is_read(net: Stage) -> None:
@@ -103,7 +103,7 @@ def test_backup_includes_a_message_whose_worker_dies_after_the_queue_is_read(net
     def kill() -> None:
         worker = psutil.Process(net.pid("slow"))
         worker.suspend()
-        net.say("pause", "slow")  # the next worker must not run the call
+        net.command("pause", "slow")  # the next worker must not run the call
         worker.kill()
 
     steps = [("asking", lambda: pause(net)), ("again", lambda: resume(net))]

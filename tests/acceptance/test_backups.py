@@ -71,7 +71,7 @@ def clusters(
                 if kind == "servers":
                     stack.enter_context(shared_rabbit.virtual_host())
                     urls = {"state": shared_postgres.database(), "broker": shared_rabbit.url}
-                made = Cluster(tmp_path / f"{number}-{kind}", env=TIMES, cpus=8, **urls)
+                made = Cluster(tmp_path / f"{number}-{kind}", env=TIMES, slots=8, **urls)
                 stack.callback(made.stop)
                 yield made
 
@@ -80,8 +80,8 @@ def clusters(
 
 def outcomes(control: Control) -> set[str]:
     """Return what the functions of finished calls have noted."""
-    wanted = CallFilter(status=(CallStatus.FINISHED,), limit=100_000)
-    ids = [call.id for call in control.store.traffic.calls.page(wanted)[0]]
+    call_filter = CallFilter(status=(CallStatus.FINISHED,), limit=100_000)
+    ids = [call.id for call in control.store.traffic.calls.page(call_filter)[0]]
     return {
         f"{call.socket.partition('.')[2]}:{result.body.decode()}"
         for call, result in control.store.traffic.calls.outcomes(ids)
@@ -119,7 +119,7 @@ class Journey:
         self.accepted: set[str] = set()
         """What the functions note for the values that were sent before a backup."""
 
-    def noted(self) -> list[str]:
+    def read_notes(self) -> list[str]:
         """Return what the functions noted, in order."""
         return self.journal.read_text().split()
 
@@ -139,13 +139,13 @@ class Journey:
         cluster.flowctl("restore", str(self.file))
         with cluster.control() as control:
             finished = outcomes(control)
-            before = len(self.noted())
+            before = len(self.read_notes())
             cluster.start()
             net = Stage(cluster, control, "moved")
             until(lambda: self.accepted <= outcomes(control), "everything accepted is finished")
-            until(lambda: "long:1" in self.noted()[before:], "the long call runs again")
+            until(lambda: "long:1" in self.read_notes()[before:], "the long call runs again")
             until(lambda: net.ready("work.broken.dead") == 1, "the dead letter is in its queue")
-            runs = Counter(self.noted()[before:])
+            runs = Counter(self.read_notes()[before:])
             assert finished & runs.keys() == set()
             assert set(runs.values()) == {1}
 
@@ -157,7 +157,7 @@ def test_a_network_moves_between_all_kinds_of_servers(
     with cluster.control() as control:
         net = Stage(cluster, control, "moved")
         env = {"JOURNAL": str(journey.journal)}
-        work = net.coded(CODE, "first", "second", "broken", "long", cpus=5, env=env)
+        work = net.code_processor(CODE, "first", "second", "broken", "long", concurrency=5, env=env)
         net.apply({"work": work}, ["work.first -> work.second"])
         (letter,) = net.send("work.broken", [1])
         (long,) = net.send("work.long", [1])

@@ -76,7 +76,7 @@ def test_frequently_peeked_messages_still_run(cluster: Cluster) -> None:
     with cluster.control() as control:
         queue = f"{NETWORK}.{ENTRY}"
         for _ in range(30):
-            assert [each.id for each in control.broker.peek(queue)] == ids
+            assert [message.id for message in control.broker.peek(queue)] == ids
         cluster.flowctl("start", FIRST, "--wait")
         results = [cluster.flowctl("result", id_, "--wait").strip() for id_ in ids]
     assert results == ["0", "2", "4"]
@@ -100,5 +100,5 @@ def test_call_that_always_kills_its_worker_is_abandoned(cluster: Cluster) -> Non
         assert call.failure.type == "poison"
         # The worker publishes the dead letter after it has recorded the failure.
         dead = until(lambda: control.broker.peek(f"{NETWORK}.{ENTRY}.dead"), "a dead letter")
-        assert [each.id for each in dead] == [id_]
+        assert [item.id for item in dead] == [id_]
     assert cluster.flowctl("call", ENTRY, "5").strip() == "10"

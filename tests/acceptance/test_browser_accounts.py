@@ -15,7 +15,7 @@ from flowctl.services.access import accounts
 from tests.cluster import Cluster
 from tests.screen import Home, StillClock, shop
 from tests.servers.rabbitmq import RabbitServer
-from tests.tui.test_tui_shared_web import logged_in, served, window
+from tests.tui.test_tui_shared_web import log_in, serve_cockpits, window
 from tests.tui.test_tui_web import read_until
 
 pytestmark = [
@@ -61,7 +61,7 @@ def test_an_account_opens_a_cockpit_with_its_rights(home: Home, management: str)
             ):
                 assert (await stranger.post(f"{base}/login", data=given)).status == 403, given
         async with (
-            logged_in(base, name="browserana", password=secret) as session,
+            log_in(base, name="browserana", password=secret) as session,
             window(session, base) as line,
         ):
             seen = await read_until(line, "shop")
@@ -76,7 +76,7 @@ def test_an_account_opens_a_cockpit_with_its_rights(home: Home, management: str)
 
     web = accounts.add(control, accounts.new(control, "browserapi", Role.API), management)
     try:
-        with served(home, FLOWCTL_STATE=web.state, FLOWCTL_BROKER=web.broker) as base:
+        with serve_cockpits(home, FLOWCTL_STATE=web.state, FLOWCTL_BROKER=web.broker) as base:
             asyncio.run(visit(base))
     finally:
         for name in ("browserhost", "browserapi"):

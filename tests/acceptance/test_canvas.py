@@ -20,7 +20,7 @@ from flowctl.client import Pattern
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import replies
 from flowctl.system.backoff import Backoff
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
@@ -62,7 +62,7 @@ def cluster(
     if request.param == "servers":
         urls["broker"] = request.getfixturevalue("rabbit_url")
         urls["state"] = request.getfixturevalue("shared_postgres").database()
-    made = Cluster(tmp_path_factory.mktemp("canvas"), cpus=8, **urls).start()
+    made = Cluster(tmp_path_factory.mktemp("canvas"), slots=8, **urls).start()
     try:
         with pytest.MonkeyPatch.context() as patch:
             for name, value in made.env.items():
@@ -78,8 +78,8 @@ def played(cluster: Cluster) -> Iterator[Stage]:
     """One processor `a`, and canvases of it as processors of a recipe."""
     with stage(cluster, "sums") as made:
         processors = {
-            "a": made.coded(CODE, *NAMES, cpus=2),
-            "b": made.coded(CODE, *NAMES),
+            "a": made.code_processor(CODE, *NAMES, concurrency=2),
+            "b": made.code_processor(CODE, *NAMES),
             "tidy": {
                 "type": "pipeline",
                 "steps": ["a.inc", ["b.inc", "a.inc | a.inc"], "a.total"],
@@ -102,36 +102,36 @@ def scene(played: Stage) -> Stage:
 def test_canvases_in_python(scene: Stage) -> None:
     with Flow("sums") as flow:
         a, b = flow.a, flow.b
-        assert pipeline(a.inc, b.inc, a.inc)(1, timeout=PATIENCE) == 4
-        assert (a.inc | parallel(a.inc, b.inc) | b.total)(1, timeout=PATIENCE) == 6
+        assert pipeline(a.inc, b.inc, a.inc)(1, timeout=TIMEOUT) == 4
+        assert (a.inc | parallel(a.inc, b.inc) | b.total)(1, timeout=TIMEOUT) == 6
         nested = funnel([a.inc, pipeline(b.inc, parallel(a.inc, a.inc), a.total)], b.total)
-        assert nested(3, timeout=PATIENCE) == 14
+        assert nested(3, timeout=TIMEOUT) == 14
         cut = pipeline(a.count, segment(b.total, 4))
-        assert cut(10, timeout=PATIENCE) == [6, 22, 17]
+        assert cut(10, timeout=TIMEOUT) == [6, 22, 17]
         bound = parallel(a.add.s(right=2), a.add.s(left="l"), a.add.s(1, 2))
-        assert bound(7, timeout=PATIENCE) == [[7, 2], ["l", 7], [1, 2]]
-        assert pipeline(a.inc, parallel())(1, timeout=PATIENCE) == []
-        assert asyncio.run((a.inc | b.inc).acall(1, timeout=PATIENCE)) == 3
-        endless = (a.inc | b.inc).map(count(), ahead=4, timeout=PATIENCE)
+        assert bound(7, timeout=TIMEOUT) == [[7, 2], ["l", 7], [1, 2]]
+        assert pipeline(a.inc, parallel())(1, timeout=TIMEOUT) == []
+        assert asyncio.run((a.inc | b.inc).acall(1, timeout=TIMEOUT)) == 3
+        endless = (a.inc | b.inc).map(count(), ahead=4, timeout=TIMEOUT)
         assert [*islice(endless, 9)] == [*range(2, 11)]
-        assert asyncio.run(_awaited(a.inc | b.inc)) == [2, 3, 4]
+        assert asyncio.run(_collect_async(a.inc | b.inc)) == [2, 3, 4]
         first = (a.inc | b.inc).send(5, key="once")
         again = (a.inc | b.inc).send(5, key="once")
         assert first.id == again.id
-        assert flow.handle(first.id).result(PATIENCE) == 7
+        assert flow.handle(first.id).result(TIMEOUT) == 7
         assert [call.socket for call in first.trace()] == ["pipeline", "a.inc", "b.inc"]
 
 
 def test_a_result_is_sent_to_the_caller(scene: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without a reply, the caller would find the result only in the records, much later."""
-    monkeypatch.setattr(replies, "SLOW_POLL", Backoff(10 * PATIENCE, 10 * PATIENCE))
+    monkeypatch.setattr(replies, "SLOW_POLL", Backoff(10 * TIMEOUT, 10 * TIMEOUT))
     with Flow("sums") as flow:
-        assert (flow.a.inc | flow.b.inc)(1, timeout=PATIENCE) == 3
-        assert (flow.a.inc | flow.b.inc | flow.a.inc)(1, timeout=PATIENCE) == 4
+        assert (flow.a.inc | flow.b.inc)(1, timeout=TIMEOUT) == 3
+        assert (flow.a.inc | flow.b.inc | flow.a.inc)(1, timeout=TIMEOUT) == 4
 
 
-async def _awaited(pattern: Pattern) -> list[int]:
-    return [each async for each in pattern.amap(range(3), timeout=PATIENCE)]
+async def _collect_async(pattern: Pattern) -> list[int]:
+    return [item async for item in pattern.amap(range(3), timeout=TIMEOUT)]
 
 
 def test_a_thousand_branches_and_a_hundred_steps(scene: Stage) -> None:
@@ -140,19 +140,19 @@ def test_a_thousand_branches_and_a_hundred_steps(scene: Stage) -> None:
         wide = funnel([a.inc, b.inc] * 500, b.total).send(1)
         deep = pipeline([a.inc, b.inc] * 50).send(1)
         both = pipeline([a.inc] * 3, funnel([parallel(a.inc, b.inc) | a.total] * 100, b.total))
-        assert both(1, timeout=PATIENCE) == 1000
-        assert wide.result(PATIENCE) == 2000
-        assert deep.result(PATIENCE) == 101
+        assert both(1, timeout=TIMEOUT) == 1000
+        assert wide.result(TIMEOUT) == 2000
+        assert deep.result(TIMEOUT) == 101
 
 
 def test_canvases_on_the_command_line(scene: Stage) -> None:
-    assert json.loads(scene.say("call", "a.inc | [b.inc, a.add(right=5)] ", "1")) == [3, [2, 5]]
-    (root,) = scene.say("send", "a.count | segment(b.total, 4)", "10").split()
-    assert json.loads(scene.say("result", root, "--wait")) == [6, 22, 17]
-    assert "segment  finished" in scene.say("trace", root)
-    said = scene.cluster.invoke("-n", "sums", "call", "a.inc | a.nothing", "1")
-    assert said.returncode != 0
-    assert "a.nothing" in said.stderr
+    assert json.loads(scene.command("call", "a.inc | [b.inc, a.add(right=5)] ", "1")) == [3, [2, 5]]
+    (root,) = scene.command("send", "a.count | segment(b.total, 4)", "10").split()
+    assert json.loads(scene.command("result", root, "--wait")) == [6, 22, 17]
+    assert "segment  finished" in scene.command("trace", root)
+    result = scene.cluster.invoke("-n", "sums", "call", "a.inc | a.nothing", "1")
+    assert result.returncode != 0
+    assert "a.nothing" in result.stderr
 
 
 def test_canvases_in_recipes(scene: Stage) -> None:
@@ -162,9 +162,9 @@ def test_canvases_in_recipes(scene: Stage) -> None:
     (two,) = scene.send("wide.start", [1])
     assert scene.values([one, two]) == [3 + 4, 2 + 7]
     # What came out of the canvas went over its plug; the inner one was a step, and is none.
-    scene.settled("b.gated", before + 1)
+    scene.wait_for_finished("b.gated", before + 1)
     assert len(scene.calls("b.gated")) == before + 1
-    assert "type: funnel" in scene.say("export")
+    assert "type: funnel" in scene.command("export")
 
 
 def test_failure_names_its_branch_and_can_be_repaired(scene: Stage) -> None:
@@ -172,36 +172,36 @@ def test_failure_names_its_branch_and_can_be_repaired(scene: Stage) -> None:
         handle = parallel(flow.a.inc, flow.b.inc | flow.a.brittle, flow.b.inc).send(1)
         with pytest.raises(
             CallFailed, match=r"parallel\[1\]\.pipeline\[1\] \(a\.brittle\)"
-        ) as told:
-            handle.result(PATIENCE)
-        assert "ValueError: not 2" in told.value.traceback
-        kept = parallel(flow.a.inc, flow.a.brittle, errors="keep")(1, timeout=PATIENCE)
+        ) as process:
+            handle.result(TIMEOUT)
+        assert "ValueError: not 2" in process.value.traceback
+        kept = parallel(flow.a.inc, flow.a.brittle, errors="keep")(1, timeout=TIMEOUT)
         assert (kept[0], kept[1]["type"]) == (2, "ValueError")
         scene.open_gate()
         until(lambda: scene.ready("a.brittle.dead"), "the dead letter of what failed first")
-        scene.say("queue", "retry", "a.brittle")
+        scene.command("queue", "retry", "a.brittle")
         assert until(lambda: flow.handle(handle.id).done, "the canvas ends")
         until(lambda: flow.handle(handle.id).status == "finished", "the canvas ends well")
-        assert flow.handle(handle.id).result(PATIENCE) == [2, 2, 2]
+        assert flow.handle(handle.id).result(TIMEOUT) == [2, 2, 2]
 
 
 def test_recipe_canvas_is_replayed_and_client_canvas_gets_a_hint(scene: Stage) -> None:
     with Flow("sums") as flow:
         (old,) = scene.send("wide.start", [1])
         assert scene.values([old]) == [2 + 7]
-        again = scene.say("replay", old, "-o", "name").strip().rpartition("/")[2]
-        assert flow.handle(again).result(PATIENCE) == 2 + 7
+        again = scene.command("replay", old, "-o", "name").strip().rpartition("/")[2]
+        assert flow.handle(again).result(TIMEOUT) == 2 + 7
         root = (flow.a.inc | flow.b.inc).send(1)
-        assert root.result(PATIENCE) == 3
-        said = scene.cluster.invoke("-n", "sums", "replay", root.id)
-        assert said.returncode != 0
-        assert "is a canvas (pipeline) that is not in a recipe" in said.stderr
+        assert root.result(TIMEOUT) == 3
+        result = scene.cluster.invoke("-n", "sums", "replay", root.id)
+        assert result.returncode != 0
+        assert "is a canvas (pipeline) that is not in a recipe" in result.stderr
         broken = parallel(flow.a.inc, flow.a.brittle).send(1)
         until(lambda: flow.handle(broken.id).done, "it fails")
-        said = scene.cluster.invoke("-n", "sums", "errors", "retry", broken.id)
-        assert "replay or retry a step of it" in said.stderr
+        result = scene.cluster.invoke("-n", "sums", "errors", "retry", broken.id)
+        assert "replay or retry a step of it" in result.stderr
         scene.open_gate()
-        scene.say(
+        scene.command(
             "errors",
             "retry",
             *(c.id for c in scene.calls("", CallStatus.FAILED) if c.run_id == broken.id),
@@ -216,12 +216,12 @@ def test_a_cancelled_canvas_ends(scene: Stage) -> None:
         scene.await_executions(3)
         handle.cancel()
         with pytest.raises(CallFailed, match="cancelled"):
-            handle.result(PATIENCE)
+            handle.result(TIMEOUT)
         until(
             lambda: len(scene.calls("a.gated", CallStatus.CANCELLED)) == before + 5,
             "what ran of it was ended, and what was queued is dropped",
         )
-        assert flow.a.inc(1, timeout=PATIENCE) == 2
+        assert flow.a.inc(1, timeout=TIMEOUT) == 2
         assert len(scene.executions()) == 4  # two of the five, and both incs
 
 
@@ -248,7 +248,7 @@ def test_canvas_survives_killing_any_process(scene: Stage) -> None:
         for daemon in scene.cluster.daemons.values():
             daemon.kill()
     with Flow("sums") as flow:
-        assert flow.handle(found.stdout.strip()).result(PATIENCE * 2) == 240
+        assert flow.handle(found.stdout.strip()).result(TIMEOUT * 2) == 240
         steps = [
             call for call in flow.handle(found.stdout.strip()).trace() if call.socket == "a.inc"
         ]

@@ -26,9 +26,9 @@ def test_contexts_can_be_added_selected_and_removed(fresh: Command, tmp_path: Pa
     assert "postgresql://me:***@db/flowctl" in shown
     assert fresh.ok("context", "ls", "-o", "name").out.split() == ["default", "lab", "prod"]
 
-    said = fresh("context", "add", "other", "--state", secret.strip(), "--broker", "amqp://mq/x")
-    assert said.code == 2
-    assert "use --state - to read it from stdin" in said.err
+    result = fresh("context", "add", "other", "--state", secret.strip(), "--broker", "amqp://mq/x")
+    assert result.code == 2
+    assert "use --state - to read it from stdin" in result.err
     assert fresh("context", "add", "lab", "--home", lab).code == 5
     assert fresh("context", "use", "nowhere").code == 4
 
@@ -61,9 +61,9 @@ def test_cli_enforces_read_only_and_production_contexts(fresh: Command, tmp_path
     assert "set by context look" in refused.err
     assert fresh("stop", "shop/parse", FLOWCTL_CONTEXT="look").code == 6
 
-    said = fresh("delete", "network", "shop", "-y", "--context", "prod")
-    assert said.code == 2
-    assert "--confirm prod" in said.err
+    result = fresh("delete", "network", "shop", "-y", "--context", "prod")
+    assert result.code == 2
+    assert "--confirm prod" in result.err
     wrong = fresh("delete", "network", "shop", "--context", "prod", "--confirm", "lab")
     assert wrong.code == 5
     assert "--confirm lab does not match context prod" in wrong.err

@@ -10,7 +10,7 @@ import sys
 
 import pytest
 
-from tests.command import PATIENCE, ROOT, Command
+from tests.command import ROOT, TIMEOUT, Command
 
 RECIPE = """\
 version: 1
@@ -108,7 +108,7 @@ def test_listing_does_not_import_graph_modules(shop: Command) -> None:
     )
     done = subprocess.run(
         [sys.executable, "-c", code], env=shop.environment, capture_output=True, text=True,
-        cwd=ROOT, check=True, timeout=PATIENCE,
+        cwd=ROOT, check=True, timeout=TIMEOUT,
     )  # fmt: skip
     assert done.stderr.strip() == "[]"
 
@@ -125,7 +125,7 @@ def test_live_graph_restores_the_terminal(shop: Command) -> None:
         seen = read_until(leader, b"store")
         process.send_signal(signal.SIGINT)
         seen += read_until(leader, b"\x1b[?1049l")
-        assert process.wait(PATIENCE) == 130
+        assert process.wait(TIMEOUT) == 130
     finally:
         process.kill()
         os.close(leader)
@@ -136,7 +136,7 @@ def test_live_graph_restores_the_terminal(shop: Command) -> None:
 def read_until(leader: int, mark: bytes) -> bytes:
     seen = b""
     while mark not in seen:
-        ready, _, _ = select.select([leader], [], [], PATIENCE)
+        ready, _, _ = select.select([leader], [], [], TIMEOUT)
         assert ready, seen
         seen += os.read(leader, 65536)
     return seen

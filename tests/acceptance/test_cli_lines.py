@@ -15,7 +15,7 @@ import pytest
 
 from flowctl.cli.frame.sending import BATCH
 from flowctl.model.calls.values import MAX_SENT
-from tests.cluster import PATIENCE
+from tests.cluster import TIMEOUT
 from tests.command import ROOT, Command
 
 pytestmark = pytest.mark.process
@@ -31,7 +31,9 @@ processors:
 
 
 @contextmanager
-def started(shop: Command, *words: str, stdin: IO[bytes] | int = subprocess.PIPE) -> Iterator[Any]:
+def start_command(
+    shop: Command, *words: str, stdin: IO[bytes] | int = subprocess.PIPE
+) -> Iterator[Any]:
     with subprocess.Popen(
         [sys.executable, "-m", "flowctl", *words], cwd=ROOT, env=shop.environment, bufsize=0,
         stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
@@ -44,21 +46,21 @@ def started(shop: Command, *words: str, stdin: IO[bytes] | int = subprocess.PIPE
 
 def answer_to(process: Any, line: bytes) -> bytes:
     process.stdin.write(line)
-    assert select.select([process.stdout], [], [], PATIENCE)[0], "no output while the input is open"
+    assert select.select([process.stdout], [], [], TIMEOUT)[0], "no output while the input is open"
     return process.stdout.readline().strip()
 
 
-def queued(shop: Command, socket: str) -> int:
+def count_queued(shop: Command, socket: str) -> int:
     items = shop.ok("ls", "queues", "-o", "json").json["items"]
     return sum(item["ready"] for item in items if item["name"] == f"lines.a.{socket}")
 
 
 def test_lines_of_a_pipe_are_sent_as_they_arrive(shop: Command) -> None:
-    with started(shop, "send", "a.pipe", "-", "--each", "--key", "k") as process:
+    with start_command(shop, "send", "a.pipe", "-", "--each", "--key", "k") as process:
         ids = [answer_to(process, line) for line in (b"1\n", b"2\n")]
-        assert queued(shop, "pipe") == 2
-        out, err = process.communicate(b"3\nbad\n5\n", PATIENCE)
-    assert (process.returncode, queued(shop, "pipe")) == (2, 3)
+        assert count_queued(shop, "pipe") == 2
+        out, err = process.communicate(b"3\nbad\n5\n", TIMEOUT)
+    assert (process.returncode, count_queued(shop, "pipe")) == (2, 3)
     assert b"line 4: the data is not JSON" in err
     assert b"3 lines sent before" in err
     at_once = shop.ok("send", "a.pipe", "-", "--each", "--key", "k", stdin="1\n2\n3\n")
@@ -76,10 +78,10 @@ def test_a_bad_line_late_in_a_file_changes_nothing(
     (file := tmp_path / "lines").write_bytes(b"1\n" * (BATCH + 1) + last)
     with (
         file.open("rb") as stream,
-        started(shop, "send", "a.file", "-", "--each", stdin=stream) as process,
+        start_command(shop, "send", "a.file", "-", "--each", stdin=stream) as process,
     ):
-        out, err = process.communicate(timeout=PATIENCE)
-    assert (process.returncode, out, queued(shop, "file")) == (2, b"", 0)
+        out, err = process.communicate(timeout=TIMEOUT)
+    assert (process.returncode, out, count_queued(shop, "file")) == (2, b"", 0)
     assert b"line %d" % (BATCH + 2) in err
     assert reason in err
 
@@ -97,11 +99,11 @@ def test_a_value_that_is_too_large_or_too_deep_names_the_limit(shop: Command) ->
     assert f"the limit is {MAX_SENT >> 20} MiB" in large.err
     deep = shop("send", "a.large", "[" * 5000 + "]" * 5000)
     assert "nested more than 250 levels" in deep.err
-    assert queued(shop, "large") == 0
+    assert count_queued(shop, "large") == 0
 
 
 def test_results_are_printed_while_the_input_is_open(shop: Command) -> None:
     shop.ok("up", "-d")
-    with started(shop, "call", "a.twice", "-", "--each") as process:
+    with start_command(shop, "call", "a.twice", "-", "--each") as process:
         assert [answer_to(process, line) for line in (b"1\n", b"2\n")] == [b"2", b"4"]
     shop.ok("down")

@@ -13,7 +13,7 @@ import pytest
 from flowctl.config.settings import load
 from flowctl.services.hosts import local_daemons
 from tests.cluster import until
-from tests.command import PATIENCE, ROOT, Command, processes_in
+from tests.command import ROOT, TIMEOUT, Command, processes_in
 
 pytestmark = pytest.mark.process
 
@@ -49,8 +49,8 @@ plugs:
 def live(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
     """A home where everything runs and the network `talk` is ready."""
     command = Command(tmp_path_factory.mktemp("live"))
-    said = command.ok("up", "-d", "--cpus", "2")
-    assert "ready: a scheduler and 1 agent" in said.err
+    result = command.ok("up", "-d", "--cpus", "2")
+    assert "ready: a scheduler and 1 agent" in result.err
     try:
         answer = command.ok("apply", "-", "--wait", "--timeout", "120s", stdin=RECIPE)
         assert "waiting: " in answer.err
@@ -64,15 +64,15 @@ def test_call_prints_the_result_alone(live: Command) -> None:
     answer = live.ok("call", "words.shout", '"hello"', "--timeout", "120s")
     assert answer.out == '"HELLO"\n'
     # After two seconds it tells what it waits for.
-    said = [line for line in answer.err.splitlines() if not line.startswith("waiting: ")]
-    assert said == []
+    lines = [line for line in answer.err.splitlines() if not line.startswith("waiting: ")]
+    assert lines == []
 
 
 def test_text_goes_through_a_pipe_of_calls(live: Command) -> None:
     flowctl = f"{sys.executable} -m flowctl"
     line = f"echo HI | {flowctl} call words.ask - --text | {flowctl} call words.shout -"
     done = subprocess.run(
-        ["bash", "-c", line], cwd=ROOT, env=live.environment, capture_output=True, text=True, timeout=PATIENCE, check=True
+        ["bash", "-c", line], cwd=ROOT, env=live.environment, capture_output=True, text=True, timeout=TIMEOUT, check=True
     )  # fmt: skip
     assert done.stdout == '"HI?"\n'
 
@@ -98,7 +98,7 @@ def test_a_dead_letter_that_is_sent_again_has_an_outcome(live: Command) -> None:
     live.ok("wait", "queue", "words.boom", "--for", "empty", "--timeout", "120s")
     assert call_id in live.ok("queue", "peek", "words.boom.dead", "-o", "jsonl").out
     actions = [
-        each["action"] for each in live.ok("events", "call", call_id, "-o", "json").json["items"]
+        item["action"] for item in live.ok("events", "call", call_id, "-o", "json").json["items"]
     ]
     assert actions == ["failed", "sent again", "failed"]
 
@@ -189,7 +189,7 @@ def test_events_record_user_actions(live: Command) -> None:
     first = json.loads(line.stdout.readline())
     assert first["kind"]
     line.terminate()
-    line.communicate(timeout=PATIENCE)
+    line.communicate(timeout=TIMEOUT)
 
 
 def test_second_up_reports_running_daemons_and_starts_nothing(live: Command) -> None:
@@ -204,14 +204,14 @@ def test_second_up_reports_running_daemons_and_starts_nothing(live: Command) -> 
 
 def test_up_brings_back_a_daemon_that_was_killed(live: Command) -> None:
     record = local_daemons.record_file(load(live.environment).paths)
-    before = {each["name"]: each["pid"] for each in json.loads(record.read_bytes())}
+    before = {item["name"]: item["pid"] for item in json.loads(record.read_bytes())}
     name = live.ok("ls", "agents", "-o", "name").out.strip()
     os.kill(before[name], signal.SIGKILL)
     until(lambda: local_daemons.start_of(before[name]) == "", "the agent is gone")
     assert f"{name} was started by `up` and is no longer running" in live("doctor").out
     assert live("up").code == 5
     assert f"({name})" in live.ok("up", "-d").err
-    after = {each["name"]: each["pid"] for each in json.loads(record.read_bytes())}
+    after = {item["name"]: item["pid"] for item in json.loads(record.read_bytes())}
     assert after[name] != before[name]
     assert after["scheduler"] == before["scheduler"]
     answer = live.ok("call", "words.shout", '"back"', "--timeout", "120s")

@@ -21,7 +21,7 @@ processors:
 
 
 @pytest.mark.parametrize(
-    ("line", "code", "said"),
+    ("line", "code", "expected"),
     [
         ("ls", 2, "which kind?"),
         ("ls processors -n nope", 4, 'network "nope" not found'),
@@ -46,10 +46,10 @@ processors:
         ("ls calls --since 99999999999d", 2, "exceeds 100 years"),
     ],
 )
-def test_usage_errors_are_reported(shop: Command, line: str, code: int, said: str) -> None:
+def test_usage_errors_are_reported(shop: Command, line: str, code: int, expected: str) -> None:
     answer = shop(*line.split())
     assert answer.code == code
-    assert said in answer.err
+    assert expected in answer.err
     assert answer.out == ""
 
 
@@ -71,7 +71,7 @@ def test_help_works_as_a_subcommand(shop: Command) -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "code", "said"),
+    ("line", "code", "expected"),
     [
         ("add network shop", 5, 'network "shop" already exists'),
         ("add processor b --code nope.py", 2, "cannot read nope.py: No such file"),
@@ -90,11 +90,13 @@ def test_help_works_as_a_subcommand(shop: Command) -> None:
         ("history abc", 2, "is not a number"),
     ],
 )
-def test_contradictory_change_is_rejected(shop: Command, line: str, code: int, said: str) -> None:
+def test_contradictory_change_is_rejected(
+    shop: Command, line: str, code: int, expected: str
+) -> None:
     before = shop.ok("export").out
     answer = shop(*line.split(), EDITOR="", VISUAL="")
     assert answer.code == code
-    assert said in answer.err
+    assert expected in answer.err
     assert shop.ok("export").out == before
 
 
@@ -149,6 +151,6 @@ def test_rejected_code_from_the_editor_is_preserved(shop: Command, tmp_path: Pat
     task = Task(name="go", processor="a", module="a", source="def go(x): return x\n")
     with closing(open_store(load(shop.environment).state)) as store:
         store.flows.save_tasks("shop", "a", (task,))
-    said = shop("task", "edit", "a.go", EDITOR="sed -i s/return/retrun/", TMPDIR=str(tmp_path))
-    assert said.code == 2
-    assert Path(said.err.split()[-1]).read_text() == "def go(x): retrun x\n"
+    result = shop("task", "edit", "a.go", EDITOR="sed -i s/return/retrun/", TMPDIR=str(tmp_path))
+    assert result.code == 2
+    assert Path(result.err.split()[-1]).read_text() == "def go(x): retrun x\n"

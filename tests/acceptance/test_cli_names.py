@@ -23,15 +23,15 @@ processors:
     ids=" ".join,
 )  # fmt: skip
 def test_unknown_network_is_rejected(shop: Command, line: list[str]) -> None:
-    said = shop(*line, "-n", "shpo")
-    assert said.code == 4
-    assert 'network "shpo" not found (did you mean "shop"?)' in said.err
+    result = shop(*line, "-n", "shpo")
+    assert result.code == 4
+    assert 'network "shpo" not found (did you mean "shop"?)' in result.err
 
 
 def test_logs_and_errors_reject_an_unknown_name(shop: Command) -> None:
     for line in (["logs", "pasre"], ["errors", "pasre"]):
-        said = shop(*line)
-        assert (said.code, '"pasre" not found (did you mean "parse"?)' in said.err) == (4, True)
+        result = shop(*line)
+        assert (result.code, '"pasre" not found (did you mean "parse"?)' in result.err) == (4, True)
     assert "no matching lines" in shop.ok("logs", "parse.rows").err
 
 

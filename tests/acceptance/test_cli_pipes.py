@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import PATIENCE, ROOT, Answer, Command
+from tests.command import ROOT, TIMEOUT, Answer, Command
 
 RECIPE = (
     'network: shop\nprocessors: {a: {source: {code: "def go(x): return x"}, sockets: {go: go}}}'
@@ -22,7 +22,7 @@ def in_shell(shop: Command, line: str) -> Answer:
         env=shop.environment,
         capture_output=True,
         text=True,
-        timeout=PATIENCE,
+        timeout=TIMEOUT,
         check=False,
     )
     return Answer(done)
@@ -46,8 +46,8 @@ def test_every_stream_may_be_closed(shop: Command) -> None:
     assert in_shell(shop, "flowctl start a <&- >&- 2>&-").code == 0
     assert in_shell(shop, "flowctl ls processors >&-").err == ""
     assert "a" in in_shell(shop, "flowctl ls processors <&-").out
-    asked = in_shell(shop, "flowctl delete network shop <&-")
-    assert (asked.code, "add -y to confirm" in asked.err) == (2, True)
+    prompted = in_shell(shop, "flowctl delete network shop <&-")
+    assert (prompted.code, "add -y to confirm" in prompted.err) == (2, True)
 
 
 @pytest.mark.parametrize("words", [("plan", "-"), ("db", "json")], ids=" ".join)

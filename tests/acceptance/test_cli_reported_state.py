@@ -75,7 +75,7 @@ def test_changes_report_the_processor_status(live: Command) -> None:
     assert "off scaled to concurrency 2; off is stopped" in live.ok("scale", "off=2").err
     assert "words: stopped" in live.ok("stop", "words", "--wait", "--timeout", "120s").err
     assert "processor words is stopped" in live.ok("restart", "words").err
-    call = live.ok("replay", finished(live))
+    call = live.ok("replay", finished_call(live))
     assert "not processed yet: words is stopped" in call.err
     live.ok("schedule", "set", "words.shout", "--every", "1h", "--payload", '"due"')
     assert "not processed yet: words is stopped" in live.ok("schedule", "fire", "words.shout").err
@@ -83,7 +83,7 @@ def test_changes_report_the_processor_status(live: Command) -> None:
     assert live.ok("result", call.out.strip(), "--wait", "--timeout", "120s").out == '"HI"\n'
 
 
-def finished(live: Command) -> str:
+def finished_call(live: Command) -> str:
     """Return a call that was made before the processor was stopped."""
     return live.ok("ls", "calls", "--status", "finished", "-o", "name").out.split()[0]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import until
-from tests.command import PATIENCE, Answer, Command, interrupt, processes_in
+from tests.command import TIMEOUT, Answer, Command, interrupt, processes_in
 
 pytestmark = pytest.mark.process
 
@@ -67,14 +67,14 @@ def fresh(tmp_path: Path) -> Iterator[Command]:
     assert list((tmp_path / "tmp").iterdir()) == []
 
 
-def written(folder: Path, text: str) -> str:
+def write_recipe(folder: Path, text: str) -> str:
     file = folder / "recipe.yaml"
     file.write_text(text)
     return str(file)
 
 
 def test_a_source_gets_a_null_and_the_sinks_are_printed(fresh: Command, tmp_path: Path) -> None:
-    answer = fresh.ok("run", written(tmp_path, FAN), "--timeout", "120s")
+    answer = fresh.ok("run", write_recipe(tmp_path, FAN), "--timeout", "120s")
     assert answer.out.splitlines()[0].split() == ["number", "square"]
     assert sorted(line.split()[1] for line in answer.out.splitlines()[1:]) == ["0", "1", "4", "9"]
     assert "5 calls in " in answer.err
@@ -83,7 +83,7 @@ def test_a_source_gets_a_null_and_the_sinks_are_printed(fresh: Command, tmp_path
 def test_inputs_and_failures(fresh: Command, tmp_path: Path) -> None:
     lines = tmp_path / "numbers.jsonl"
     lines.write_text("7\n13\n")
-    recipe = written(tmp_path, FAN)
+    recipe = write_recipe(tmp_path, FAN)
     answer = fresh(
         "run", recipe, "--input", f"work.square=@{lines}", "-o", "json", "--timeout", "120s"
     )
@@ -97,17 +97,19 @@ def test_inputs_and_failures(fresh: Command, tmp_path: Path) -> None:
 def test_code_that_cannot_be_imported_ends_the_run_with_its_reason(
     fresh: Command, tmp_path: Path
 ) -> None:
-    answer = fresh("run", written(tmp_path, BROKEN), "--timeout", "120s")
+    answer = fresh("run", write_recipe(tmp_path, BROKEN), "--timeout", "120s")
     assert answer.code == 5, answer
     assert "nothing_of_this_name" in answer.err
 
 
 def test_a_bad_input_is_refused_before_anything_starts(fresh: Command, tmp_path: Path) -> None:
-    answer = fresh("run", written(tmp_path, FAN), "--input", "work.square")
+    answer = fresh("run", write_recipe(tmp_path, FAN), "--input", "work.square")
     assert answer.code == 2
     assert "invalid input" in answer.err
     assert (
-        fresh("run", written(tmp_path, FAN), "--input", "work.cube=1", "--timeout", "120s").code
+        fresh(
+            "run", write_recipe(tmp_path, FAN), "--input", "work.cube=1", "--timeout", "120s"
+        ).code
         == 4
     )
 
@@ -116,12 +118,12 @@ def test_a_bad_input_is_refused_before_anything_starts(fresh: Command, tmp_path:
 def test_interrupt_cleans_up_everything(
     fresh: Command, tmp_path: Path, number: signal.Signals
 ) -> None:
-    running = fresh.begin("run", written(tmp_path, SLOW), "--debug")
+    running = fresh.begin("run", write_recipe(tmp_path, SLOW), "--debug")
     folder = tmp_path / "tmp"
     home = until(lambda: next(folder.glob("flowctl-run-*"), None), "it has a home")
     until(lambda: len(processes_in(home)) >= 3, "scheduler, agent and worker run")
     os.kill(running.pid, number)
-    out, err = running.communicate(timeout=PATIENCE)
+    out, err = running.communicate(timeout=TIMEOUT)
     assert running.returncode == 130, (out, err)
     assert list(folder.iterdir()) == []
     assert processes_in(home) == []
@@ -130,8 +132,8 @@ def test_interrupt_cleans_up_everything(
 def test_foreground_up_exits_on_ctrl_c(fresh: Command) -> None:
     running = fresh.begin("up", "--agents", "2", "--cpus", "1")
     assert running.stderr is not None
-    said = running.stderr.readline()
-    assert said == "ready: a scheduler and 2 agents (a1, a2)\n"
+    line = running.stderr.readline()
+    assert line == "ready: a scheduler and 2 agents (a1, a2)\n"
     answer: Answer = interrupt(running)
     assert answer.code == 130
     assert processes_in(fresh.home) == []

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.command import PATIENCE, ROOT, Command
+from tests.command import ROOT, TIMEOUT, Command
 
 RECIPE = """\
 version: 1
@@ -37,17 +37,17 @@ class Terminal:
         self.text = ""
         self._decoder = codecs.getincrementaldecoder("utf-8")()  # a sign may come in two pieces
 
-    def until(self, wanted: str) -> str:
+    def until(self, expected: str) -> str:
         """Read until the text appeared."""
-        deadline = time.monotonic() + PATIENCE
-        while wanted not in self.text:
+        deadline = time.monotonic() + TIMEOUT
+        while expected not in self.text:
             assert time.monotonic() < deadline, self.text
             if select.select([self._master], [], [], 0.5)[0]:
                 try:
                     self.text += self._decoder.decode(os.read(self._master, 65536))
                 except OSError:
                     break
-        assert wanted in self.text, self.text
+        assert expected in self.text, self.text
         return self.text
 
     def type(self, text: str) -> None:
@@ -57,7 +57,7 @@ class Terminal:
     def end(self) -> int:
         """Wait for the end and return the exit code."""
         try:
-            return self.process.wait(PATIENCE)
+            return self.process.wait(TIMEOUT)
         finally:
             self.process.kill()
             os.close(self._master)
@@ -91,9 +91,9 @@ def test_no_input_disables_prompts(command: Command, tmp_path: Path) -> None:
     terminal = Terminal(command, "apply", str(tmp_path / "recipe.yaml"), "--no-input")
     terminal.until("applied")
     assert terminal.end() == 0
-    asked = Terminal(command, "delete", "network", "shop", "--no-input")
-    asked.until("add -y")
-    assert asked.end() == 2
+    prompted = Terminal(command, "delete", "network", "shop", "--no-input")
+    prompted.until("add -y")
+    assert prompted.end() == 2
 
 
 def test_a_watched_listing_stays_in_place_until_ctrl_c(command: Command) -> None:
@@ -126,7 +126,7 @@ def test_piped_watch_prints_changes_as_lines(command: Command) -> None:
     while '"change":"deleted"' not in (line := watching.stdout.readline()):
         assert '"change":"changed"' in line
     watching.send_signal(signal.SIGINT)
-    watching.communicate(timeout=PATIENCE)
+    watching.communicate(timeout=TIMEOUT)
     assert watching.returncode == 130
 
 

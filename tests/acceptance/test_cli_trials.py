@@ -66,13 +66,14 @@ def test_a_failed_call_is_tried_again_with_a_repaired_recipe(tmp_path: Path, rec
         with cluster.control() as control:
             (failed,), _ = control.store.traffic.calls.page(CallFilter())
         recipe.write_text(SHOP.replace('"tea": 4', '"tea": 4, "pot": 30'))
-        said = cluster.flowctl("try", str(recipe), "--from", failed.id)
-        assert '│  result  {"item":"pot","amount":30}\n' in said
+        result = cluster.flowctl("try", str(recipe), "--from", failed.id)
+        assert '│  result  {"item":"pot","amount":30}\n' in result
         assert "30" in cluster.flowctl("run", str(recipe), "--local", "--from", failed.id)
         with cluster.control() as control:
             assert control.store.traffic.calls.page(CallFilter()) == ([failed], 1)
             until(
-                lambda: queues.waiting(control, ["shop.price.total.dead"]), "its dead letter stays"
+                lambda: queues.count_waiting(control, ["shop.price.total.dead"]),
+                "its dead letter stays",
             )
     finally:
         cluster.stop()

@@ -149,7 +149,7 @@ def test_flags_before_and_after_the_verb_mean_the_same(shop: Command) -> None:
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "said"),
+    ("words", "code", "expected"),
     [
         (("lss",), 2, "Did you mean 'ls'"),
         (("ls", "procesors"), 2, 'did you mean "processors"'),
@@ -176,13 +176,13 @@ def test_flags_before_and_after_the_verb_mean_the_same(shop: Command) -> None:
     ids=lambda value: " ".join(value) if isinstance(value, tuple) else "",
 )  # fmt: skip
 def test_errors_give_the_cause_and_the_remedy(
-    shop: Command, words: tuple[str, ...], code: int, said: str
+    shop: Command, words: tuple[str, ...], code: int, expected: str
 ) -> None:
     answer = shop(*words)
     assert answer.code == code, answer
     assert answer.out == ""
     assert answer.err.startswith("error: ")
-    assert said in answer.err
+    assert expected in answer.err
     assert "Traceback" not in answer.err
 
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from flowctl import CallFailed, Flow, TimedOut
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 
 pytestmark = pytest.mark.process
 
@@ -76,7 +76,7 @@ def cluster(
     if request.param == "servers":
         urls["broker"] = request.getfixturevalue("rabbit_url")
         urls["state"] = request.getfixturevalue("shared_postgres").database()
-    made = Cluster(tmp_path_factory.mktemp("client"), cpus=4, **urls).start()
+    made = Cluster(tmp_path_factory.mktemp("client"), slots=4, **urls).start()
     try:
         with pytest.MonkeyPatch.context() as patch:
             for name, value in made.env.items():
@@ -97,16 +97,16 @@ def shop(cluster: Cluster) -> Iterator[Flow]:
         from client_shop import Shop  # type: ignore[import-not-found]
 
         with Flow("shop") as flow:
-            assert flow.apply(Shop, wait=True, timeout=PATIENCE) is True
+            assert flow.apply(Shop, wait=True, timeout=TIMEOUT) is True
             assert flow.apply(Shop) is False
             yield flow
 
 
 def test_socket_is_callable_like_a_function(shop: Flow) -> None:
-    assert shop.price.total([1, 2, 3], timeout=PATIENCE) == 6
-    assert shop["price.total"]([1, 2], timeout=PATIENCE) == 3
+    assert shop.price.total([1, 2, 3], timeout=TIMEOUT) == 6
+    assert shop["price.total"]([1, 2], timeout=TIMEOUT) == 3
     assert shop.price.total([shop.price.total([1, 2]), 3]) == 6
-    assert shop.store.add(left=1, right=2, timeout=PATIENCE) == [1, 2]
+    assert shop.store.add(left=1, right=2, timeout=TIMEOUT) == [1, 2]
 
 
 def test_the_steps_of_a_call_add_up_to_its_time(shop: Flow, cluster: Cluster) -> None:
@@ -124,11 +124,11 @@ def test_the_steps_of_a_call_add_up_to_its_time(shop: Flow, cluster: Cluster) ->
 
 def test_keyword_arguments_form_one_call_and_are_not_joined_with_others(shop: Flow) -> None:
     shop.store.add.send(left="of somebody else")
-    assert shop.store.add(scale=3, left=1, right=2, timeout=PATIENCE) == [1, 2, 3]
-    assert shop.store.add(right=2, left=1, timeout=PATIENCE) == [1, 2]
+    assert shop.store.add(scale=3, left=1, right=2, timeout=TIMEOUT) == [1, 2, 3]
+    assert shop.store.add(right=2, left=1, timeout=TIMEOUT) == [1, 2]
     with pytest.raises(CallFailed, match='no argument "lef"'):
-        shop.store.add(lef=1, right=2, timeout=PATIENCE)
-    assert shop.store.add(right="mine", timeout=PATIENCE) == ["of somebody else", "mine"]
+        shop.store.add(lef=1, right=2, timeout=TIMEOUT)
+    assert shop.store.add(right="mine", timeout=TIMEOUT) == ["of somebody else", "mine"]
 
 
 @pytest.mark.parametrize(
@@ -149,24 +149,24 @@ def test_keyword_arguments_form_one_call_and_are_not_joined_with_others(shop: Fl
     ids=repr,
 )
 def test_values_round_trip_unchanged(shop: Flow, value: object) -> None:
-    back = shop.price.echo(value, timeout=PATIENCE)
+    back = shop.price.echo(value, timeout=TIMEOUT)
     assert (back, repr(back)) == (value, repr(value))
 
 
 def test_failure_includes_its_traceback(shop: Flow) -> None:
     with pytest.raises(CallFailed, match="LookupError: no price for tea") as caught:
-        shop.price.boom("tea", timeout=PATIENCE)
+        shop.price.boom("tea", timeout=TIMEOUT)
     assert caught.value.kind == "LookupError"
     assert 'raise LookupError(f"no price for {value}")' in caught.value.traceback
     assert "client_shop.py" in caught.value.traceback
 
 
 def test_concurrent_calls_return_results_in_order(shop: Flow) -> None:
-    results = shop.price.echo.map(range(1500), timeout=PATIENCE)
+    results = shop.price.echo.map(range(1500), timeout=TIMEOUT)
     assert list(results) == list(range(1500))
     mixed = [
-        shop.price.boom.map([1, 2], timeout=PATIENCE, return_exceptions=True),
-        shop.price.echo.map([3], timeout=PATIENCE),
+        shop.price.boom.map([1, 2], timeout=TIMEOUT, return_exceptions=True),
+        shop.price.echo.map([3], timeout=TIMEOUT),
     ]
     kinds = [type(result) for results in mixed for result in results]
     assert kinds == [CallFailed, CallFailed, int]
@@ -181,7 +181,7 @@ def test_a_handle_is_fetched_by_another_process(shop: Flow, cluster: Cluster) ->
     )
     done = subprocess.run(
         [sys.executable, "-c", program, handle.id],
-        env=cluster.env, capture_output=True, text=True, timeout=PATIENCE, check=False,
+        env=cluster.env, capture_output=True, text=True, timeout=TIMEOUT, check=False,
     )  # fmt: skip
     assert done.stdout == "9\n", done.stderr
     assert handle.status == "finished"
@@ -190,8 +190,8 @@ def test_a_handle_is_fetched_by_another_process(shop: Flow, cluster: Cluster) ->
         lambda: handle.trace() if "store.save  finished" in str(handle.trace()) else None,
         "it is saved",
     )
-    assert [each.socket for each in run] == ["price.total", "store.save"]
-    assert shop.handle(run.calls[1].id).result(timeout=PATIENCE) == ["saved", 9]
+    assert [item.socket for item in run] == ["price.total", "store.save"]
+    assert shop.handle(run.calls[1].id).result(timeout=TIMEOUT) == ["saved", 9]
 
 
 def test_timed_out_call_continues_until_cancelled(shop: Flow) -> None:
@@ -201,14 +201,14 @@ def test_timed_out_call_continues_until_cancelled(shop: Flow) -> None:
     until(lambda: handle.status == "running", "it runs")
     handle.cancel()
     with pytest.raises(CallFailed) as caught:
-        handle.result(timeout=PATIENCE)
+        handle.result(timeout=TIMEOUT)
     assert caught.value.kind == "cancelled"
 
 
 def test_event_loop_awaits_hundreds_of_calls(shop: Flow) -> None:
     async def work() -> tuple[list[int], list[int]]:
-        calls = [shop.price.total.acall([n, 1], timeout=PATIENCE) for n in range(200)]
-        mapped = [each async for each in shop.price.echo.amap(range(20), timeout=PATIENCE)]
+        calls = [shop.price.total.acall([n, 1], timeout=TIMEOUT) for n in range(200)]
+        mapped = [item async for item in shop.price.echo.amap(range(20), timeout=TIMEOUT)]
         return list(await asyncio.gather(*calls)), mapped
 
     totals, mapped = asyncio.run(work())
@@ -218,7 +218,7 @@ def test_event_loop_awaits_hundreds_of_calls(shop: Flow) -> None:
 
 def test_threads_share_a_flow(shop: Flow) -> None:
     with ThreadPoolExecutor(8) as pool:
-        results = pool.map(lambda n: shop.price.echo(n, timeout=PATIENCE), range(100))
+        results = pool.map(lambda n: shop.price.echo(n, timeout=TIMEOUT), range(100))
         assert list(results) == list(range(100))
 
 
@@ -226,7 +226,7 @@ def test_export_from_a_class_is_the_recipe_that_was_applied(shop: Flow, cluster:
     done = subprocess.run(
         [sys.executable, "-m", "flowctl", "export", "--from", "client_shop:Shop"],
         env={**cluster.env, "PYTHONPATH": str(Path(__file__).parents[2])}, cwd=cluster.home,
-        capture_output=True, text=True, timeout=PATIENCE, check=True,
+        capture_output=True, text=True, timeout=TIMEOUT, check=True,
     )  # fmt: skip
     assert done.stdout == cluster.flowctl("export", "shop")
     assert "price.total -> store.save" in done.stdout

@@ -50,7 +50,7 @@ def test_failure_is_reported_with_its_traceback(recipe: Path) -> None:
 def test_local_run_works_in_any_thread(recipe: Path) -> None:
     with ThreadPoolExecutor(2) as pool:
         made = [pool.submit(Flow.run_local, recipe, {"sums.share": [n]}) for n in (1, 2)]
-        assert [each.result().results["sums.show"] for each in made] == [[12.0], [6.0]]
+        assert [item.result().results["sums.show"] for item in made] == [[12.0], [6.0]]
 
 
 def test_unrunnable_flow_is_reported(recipe: Path, tmp_path: Path) -> None:

@@ -27,7 +27,7 @@ CODE = "def take(n): return n\n\ndef keep(n): return n"
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("cockpit"), cpus=8)
+    made = Cluster(tmp_path_factory.mktemp("cockpit"), slots=8)
     try:
         yield made.start()
     finally:
@@ -53,19 +53,19 @@ def terminal(cluster: Cluster, tmp_path: Path) -> Iterator[Tmux]:
 def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal: Tmux) -> None:
     terminal.until("0 networks", "connected")
     recipe = net.write(
-        {"first": net.coded(CODE, "take"), "second": net.coded(CODE, "keep")},
+        {"first": net.code_processor(CODE, "take"), "second": net.code_processor(CODE, "keep")},
         ["first.take -> second.keep"],
     )
-    terminal.say(f":apply {recipe}")
+    terminal.type_line(f":apply {recipe}")
     terminal.until("network cockpit applied: ")
 
     # Live scaling in the graph: staged, applied, and seen to happen.
-    terminal.say(":graph cockpit")
+    terminal.type_line(":graph cockpit")
     terminal.until("cockpit from cockpit.yaml  first", "second")
-    terminal.say("/first")
+    terminal.type_line("/first")
     terminal.type("+", "+")
     terminal.until("1>3", "Enter applies")
-    assert net.control.store.flows.processor("first", "cockpit").spec.cpus == 1
+    assert net.control.store.flows.processor("first", "cockpit").spec.concurrency == 1
     terminal.type("Enter")
     terminal.until("cockpit/first scaled to concurrency 3")
     terminal.until("3/3")
@@ -85,26 +85,26 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
     # A worker is killed and comes back; only its name, typed in full, lets it happen.
     pid = net.pid("second")
     (name,) = net.pids("second")
-    terminal.say(":workers /second")
+    terminal.type_line(":workers /second")
     terminal.until("1 of 2 workers", "second")
     terminal.type("K")
     terminal.until("kill 1 worker", f"$ flowctl kill {name} -y")
-    terminal.say("y")
+    terminal.type_line("y")
     terminal.until("the name does not match: nothing was done")
     assert net.pid("second") == pid
-    terminal.say(name)
+    terminal.type_line(name)
     terminal.until(f"was asked to kill process {pid}")
     until(lambda: set(net.pids("second").values()) - {pid}, "another worker of second")
     terminal.until("1 of 2 workers", "running")
     pid = net.pid("second")
-    net.say("kill", name, "-y")
+    net.command("kill", name, "-y")
     until(lambda: set(net.pids("second").values()) - {pid}, "another worker, again")
 
     # What waits is purged into the trash, and brought back.
-    net.say("stop", "second", "--wait")
+    net.command("stop", "second", "--wait")
     net.send("second.keep", [1, 2, 3])
     assert net.ready("second.keep") == 3
-    terminal.say(":queues /^cockpit.second.keep$")
+    terminal.type_line(":queues /^cockpit.second.keep$")
     terminal.until("cockpit.second.keep", "1 of ")
     until(lambda: " 3 " in terminal.screen, "what waits on the screen")
     terminal.type("X")
@@ -125,5 +125,5 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
     terminal.type("Escape", "5")
     terminal.until("2 processors")
 
-    terminal.say(":quit")
+    terminal.type_line(":quit")
     until(lambda: "cockpit" not in terminal.screen, "the cockpit is closed")

@@ -57,7 +57,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 
 
 @contextmanager
-def opened(
+def open_terminal(
     cluster: Cluster,
     folder: Path,
     size: tuple[int, int],
@@ -74,7 +74,7 @@ def opened(
 def write_processor(terminal: Tmux, processor: ProcessorSpec, name: str) -> None:
     """Type the name and the code of a processor that is being added."""
     terminal.until("add processor: ")
-    terminal.say(name)
+    terminal.type_line(name)
     terminal.until(f"code of {processor.name}: ")
     terminal.type("Enter")
     terminal.until("editing")
@@ -93,7 +93,7 @@ def actions(terminal: Tmux, flow: NetworkSpec, begun: float) -> int:
 
 def test_the_first_flow_is_built_applied_and_called(cluster: Cluster, tmp_path: Path) -> None:
     flow = first_flow()
-    with opened(cluster, tmp_path, (80, 24)) as terminal:
+    with open_terminal(cluster, tmp_path, (80, 24)) as terminal:
         terminal.until("0 networks", "connected")
         begun = time.monotonic()
         terminal.type("3")
@@ -108,7 +108,7 @@ def test_the_first_flow_is_built_applied_and_called(cluster: Cluster, tmp_path: 
         terminal.type("Enter")
         terminal.until("network shop applied: 5 added")
         assert actions(terminal, flow, begun) <= MOST_KEYS
-        terminal.say(f":{CALL}")
+        terminal.type_line(f":{CALL}")
         terminal.until(RESULT)
     with cluster.control() as control:
         assert control.store.flows.spec("shop") == flow
@@ -116,7 +116,7 @@ def test_the_first_flow_is_built_applied_and_called(cluster: Cluster, tmp_path: 
 
 def test_the_first_flow_is_built_with_the_mouse(cluster: Cluster, tmp_path: Path) -> None:
     flow = first_flow()
-    with opened(cluster, tmp_path, (120, 40)) as terminal:
+    with open_terminal(cluster, tmp_path, (120, 40)) as terminal:
         terminal.until("0 networks", "connected")
         begun = time.monotonic()
         terminal.click("flowctl")
@@ -142,18 +142,18 @@ def test_typing_the_recipe_takes_more_keys(cluster: Cluster, tmp_path: Path) -> 
     folder = shlex.quote(str(tmp_path))
     path = shlex.quote(str(Path(sys.executable).parent))
     shell = f"PATH={path}:$PATH sh -c 'cd {folder} && exec sh'"
-    with opened(cluster, tmp_path, (80, 24), shell) as terminal:
+    with open_terminal(cluster, tmp_path, (80, 24), shell) as terminal:
         begun = time.monotonic()
-        terminal.say("cat > shop.yaml")
+        terminal.type_line("cat > shop.yaml")
         terminal.write(text)
         terminal.type("C-d")
-        terminal.say("flowctl apply shop.yaml -y")
+        terminal.type_line("flowctl apply shop.yaml -y")
         terminal.until("network shop applied: 5 added")
         keys = actions(terminal, flow, begun)
         indentation = sum(len(line) - len(line.lstrip()) for line in text.splitlines())
         print(f"{indentation} of these keys are spaces that an editor may add")
         assert keys - indentation > MOST_KEYS
-        terminal.say(f"flowctl {CALL}")
+        terminal.type_line(f"flowctl {CALL}")
         terminal.until(RESULT)
     with cluster.control() as control:
         assert control.store.flows.spec("shop") == flow

@@ -29,12 +29,12 @@ def settings(
     tmp_path: Path, postgres_server: PostgresServer, rabbit_server: RabbitServer
 ) -> Iterator[Settings]:
     """Servers that hold the network `shop`, with three messages in a queue."""
-    told = {
+    environ = {
         "FLOWCTL_HOME": str(tmp_path / "home"),
         "FLOWCTL_STATE": postgres_server.database(),
         "FLOWCTL_BROKER": rabbit_server.url,
     }
-    made = load(told)
+    made = load(environ)
     made.paths.make()
     with open_control(made, name="test") as control:
         _fill(control)
@@ -73,10 +73,10 @@ def test_open_cockpit_survives_server_outages(
         await shown.until(
             lambda: shown.main_screen.view.link() is Link.LOST, "the database is lost"
         )
-        await shown.until_says("disconnected, ")
+        await shown.until_shows("disconnected, ")
         assert re.search(r"\b3\b", row()), "rows stay"
         await shown.press("X")
-        await shown.until_says("changes are disabled")
+        await shown.until_shows("changes are disabled")
         await shown.press("5")
         await shown.until(
             lambda: shown.main_screen.view.link() is Link.LOST, "a view opened meanwhile"
@@ -84,11 +84,11 @@ def test_open_cockpit_survives_server_outages(
         assert "disconnected" in shown.lines()[0]
 
         await apart(postgres_server.start)
-        await shown.until_says("3 processors")
+        await shown.until_shows("3 processors")
         await shown.until(lambda: shown.main_screen.view.link() is Link.CONNECTED, "it is back")
         await shown.press("P")
         await shown.until(
-            lambda: [each for each in shown.main_screen.notices if "paused" in each.text],
+            lambda: [notice for notice in shown.main_screen.notices if "paused" in notice.text],
             "changes go through",
         )
 

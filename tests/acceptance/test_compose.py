@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import PATIENCE, until
+from tests.cluster import TIMEOUT, until
 from tests.command import ROOT, Command
 from tests.servers import standins
 from tests.servers.podman import Podman
@@ -55,7 +55,7 @@ class Composition:
         """Run podman-compose."""
         done = subprocess.run(
             [str(Path(sys.executable).with_name("podman-compose")), *words],
-            cwd=ROOT, env=self._environ, input=stdin, text=True, capture_output=True, timeout=2 * PATIENCE, check=False,
+            cwd=ROOT, env=self._environ, input=stdin, text=True, capture_output=True, timeout=2 * TIMEOUT, check=False,
         )  # fmt: skip
         assert done.returncode == 0, f"podman-compose {words}: {done.stdout}{done.stderr}"
         return done.stdout
@@ -64,7 +64,7 @@ class Composition:
         """Return the status and the slots of each agent."""
         answer = self.flowctl("ls", "agents", "-o", "json")
         return (
-            {each["name"]: (each["status"], each["slots"]) for each in answer.json["items"]}
+            {item["name"]: (item["status"], item["slots"]) for item in answer.json["items"]}
             if not answer.code
             else {}
         )
@@ -76,7 +76,7 @@ def image(engine: Podman) -> str:
     engine.run(
         "build", "--quiet", "--layers=false", "--format", "docker", "--network", "host",
         "--build-arg", f"BASE={standins.python(engine)}", "--tag", "localhost/flowctl", str(ROOT),
-        timeout=3 * PATIENCE,
+        timeout=3 * TIMEOUT,
     )  # fmt: skip
     return "localhost/flowctl"
 

@@ -18,7 +18,7 @@ import pytest
 
 from agentd.containers.engine import OWNER_LABEL, WORKER_LABEL
 from tests import wheels
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.servers.docker import Docker
 from tests.servers.podman import Podman
 from tests.servers.podman_service import PodmanService
@@ -82,7 +82,7 @@ class Shop(Cluster):
 
     def wait(self, call: str) -> Any:
         """Return the result of a call that was sent."""
-        words = ("result", call, "--wait", "--timeout", f"{PATIENCE:.0f}s")
+        words = ("result", call, "--wait", "--timeout", f"{TIMEOUT:.0f}s")
         return json.loads(self.flowctl(*words))
 
     def containers(self) -> set[str]:
@@ -167,7 +167,7 @@ def test_the_digest_is_shown(shop: Shop) -> None:
 )
 def test_a_failure_ends_only_its_call(shop: Shop, socket: str, value: str, reason: str) -> None:
     sent = shop.flowctl("send", f"price.{socket}", value).strip()
-    done = shop.invoke("result", sent, "--wait", "--timeout", f"{PATIENCE:.0f}s")
+    done = shop.invoke("result", sent, "--wait", "--timeout", f"{TIMEOUT:.0f}s")
     assert done.returncode
     assert reason in shop.flowctl("show", "call", sent)
     assert shop.wait(shop.flowctl("send", "price.show", "1").strip())["contained"]
@@ -233,9 +233,9 @@ def test_messages_wait_for_a_usable_image(shop: Shop, image: str, reason: str, r
         return str(item["error"]) if item["status"] == "error" else ""
 
     assert reason in until(error, "the image is refused")
-    said = shop.flowctl("why", "price")
-    assert reason in said
-    assert remedy in said
+    result = shop.flowctl("why", "price")
+    assert reason in result
+    assert remedy in result
     shop.apply()
     assert shop.wait(sent)["contained"]
 
@@ -253,7 +253,7 @@ def test_a_program_needs_no_python_in_its_image(shop: Shop) -> None:
 
     for value, reason in (("1", "exited with 3"), ("2", "MemoryError")):
         sent = shop.flowctl("send", "price.show", value).strip()
-        assert shop.invoke("result", sent, "--wait", "--timeout", f"{PATIENCE:.0f}s").returncode
+        assert shop.invoke("result", sent, "--wait", "--timeout", f"{TIMEOUT:.0f}s").returncode
         assert reason in shop.flowctl("show", "call", sent)
 
     sent = shop.flowctl("send", "price.show", "3").strip()

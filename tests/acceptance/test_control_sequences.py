@@ -77,12 +77,12 @@ for words in json.loads(sys.argv[1]):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("sequences"), cpus=8).start()
+    made = Cluster(tmp_path_factory.mktemp("sequences"), slots=8).start()
     yield made
     made.stop()
 
 
-def shown(cluster: Cluster, looks: Sequence[Sequence[str]]) -> list[str]:
+def terminal_output(cluster: Cluster, looks: Sequence[Sequence[str]]) -> list[str]:
     """Run commands on a terminal and return what each of them wrote."""
     terminal, end = pty.openpty()
     process = subprocess.Popen(
@@ -103,13 +103,13 @@ def shown(cluster: Cluster, looks: Sequence[Sequence[str]]) -> list[str]:
 
 def test_no_command_passes_control_sequences_on(cluster: Cluster) -> None:
     with stage(cluster, "sequences") as net:
-        off = {**net.coded("def task(value): return value", "task"), "enabled": False}
-        net.apply({"t": net.coded(CODE, "fine", "wrong"), "off": off})
+        off = {**net.code_processor("def task(value): return value", "task"), "enabled": False}
+        net.apply({"t": net.code_processor(CODE, "fine", "wrong"), "off": off})
         fine, wrong = *net.send("t.fine", [TEXT]), *net.send("t.wrong", [{TEXT: TEXT}])
         net.send("off.task", [TEXT])
-        net.ended([fine, wrong])
-        file = net.write({"t": net.coded(CODE, "fine", "wrong"), "off": off, "broken": net.coded(BROKEN, "task")})  # fmt: skip
-        net.say("apply", str(file), "-y")
+        net.wait_for_end([fine, wrong])
+        file = net.write({"t": net.code_processor(CODE, "fine", "wrong"), "off": off, "broken": net.code_processor(BROKEN, "task")})  # fmt: skip
+        net.command("apply", str(file), "-y")
         until(lambda: "loud" in cluster.invoke("-n", net.name, "why", "broken").stdout, "an error")
 
         sent = json.dumps(TEXT)
@@ -118,7 +118,7 @@ def test_no_command_passes_control_sequences_on(cluster: Cluster) -> None:
             ["-n", net.name, *(word.format(fine=fine, wrong=wrong, sent=sent) for word in line)]
             for line in lines
         ]
-        outputs = shown(cluster, looks)
+        outputs = terminal_output(cluster, looks)
         assert len(outputs) == len(looks)
         silent = [
             look[2:] for look, output in zip(looks, outputs, strict=True) if "loud" not in output

@@ -72,18 +72,18 @@ def test_daemons_with_accounts_run_and_scale_flows(
     shop: Stage, shared_postgres: PostgresServer
 ) -> None:
     env = {"API_KEY": {"secret": "api-key"}}
-    price = shop.coded(CODE, "total", "key_length", env=env)
-    till = shop.coded(CODE, "receipt")
+    price = shop.code_processor(CODE, "total", "key_length", env=env)
+    till = shop.code_processor(CODE, "receipt")
     file = shop.write({"price": price, "till": till}, ["price.total -> till.receipt"])
     shop.cluster.flowctl("apply", str(file), "-y")
     shop.cluster.flowctl("secret", "new-key")
     shop.cluster.flowctl("secret", "set", "shop/api-key", "--wait", stdin="sk_live\n")
-    assert shop.say("call", "price.key_length", "null") == "7\n"
-    assert shop.say("call", "price.total", "2") == "8\n"
+    assert shop.command("call", "price.key_length", "null") == "7\n"
+    assert shop.command("call", "price.total", "2") == "8\n"
     shop.send("price.total", [3], "--delay", "1s")  # the scheduler sends it
-    receipts = {shop.value(call.id) for call in shop.settled("till.receipt", 2)}
+    receipts = {shop.value(call.id) for call in shop.wait_for_finished("till.receipt", 2)}
     assert receipts == {"8 EUR", "12 EUR"}
-    shop.say("scale", "price=2", "--wait", "--timeout", "180s")
+    shop.command("scale", "price=2", "--wait", "--timeout", "180s")
     assert len(shop.executors("price")) == 2
     database = shop.cluster.settings.state.rpartition("/")[2]
     users = shared_postgres.query(
@@ -93,15 +93,18 @@ def test_daemons_with_accounts_run_and_scale_flows(
 
 
 def test_a_spare_worker_uses_the_account_of_its_agent(shop: Stage) -> None:
-    file = shop.write({"a": shop.coded(PIDS, "pids", idle_after="1s") | {"env": {}}})
+    file = shop.write({"a": shop.code_processor(PIDS, "pids", idle_after="1s") | {"env": {}}})
     shop.cluster.flowctl("apply", str(file), "-y", "--wait")
     until_idle(shop)
     pids = [process.pid for process in until_spare(shop.cluster)]
-    assert json.loads(shop.say("call", "a.pids", "1")) == pids
+    assert json.loads(shop.command("call", "a.pids", "1")) == pids
 
 
 def test_limited_accounts_wait_for_runs_and_retry_failures(shop: Stage) -> None:
-    processors = {"price": shop.coded(CODE, "total"), "till": shop.coded(CODE, "receipt")}
+    processors = {
+        "price": shop.code_processor(CODE, "total"),
+        "till": shop.code_processor(CODE, "receipt"),
+    }
     file = shop.write(processors, ["price.total -> till.receipt"])
     shop.cluster.flowctl("apply", str(file), "-y", "--wait")
     people = {role: copy.copy(shop.cluster) for role in ("viewer", "operator")}
@@ -115,9 +118,9 @@ def test_limited_accounts_wait_for_runs_and_retry_failures(shop: Stage) -> None:
             }
             cluster.settings = load(cluster.env)
             assert f"shop-{role}" in cluster.settings.state
-        shop.say("stop", "till", "--wait")
+        shop.command("stop", "till", "--wait")
         run, failed = shop.send("price.total", [2, None])
-        shop.ended([run, failed])
+        shop.wait_for_end([run, failed])
         with people["viewer"].control() as control:
             progress = RunProgress(control, run)
             for _ in range(2):  # the second check reads the outbox and the queue
@@ -126,11 +129,11 @@ def test_limited_accounts_wait_for_runs_and_retry_failures(shop: Stage) -> None:
         assert retried.split() == [failed]
     finally:
         shop.cluster.invoke("user", "delete", "shop-viewer", "shop-operator", "-y")
-        shop.say("start", "till", "--wait")
+        shop.command("start", "till", "--wait")
 
 
 def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
-    file = shop.write({"price": shop.coded(CODE, "total")})
+    file = shop.write({"price": shop.code_processor(CODE, "total")})
     shop.cluster.flowctl("apply", str(file), "-y")
     cluster = copy.copy(shop.cluster)
     cluster.env = shop.cluster.env_of("flowapi")
@@ -155,7 +158,7 @@ def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
         result = api("POST", socket, token, json=3, headers=later).headers["location"]
         until(lambda: api("GET", result, token).status_code == 200, "the call ends")
         assert api("GET", result, token).json() == 12
-        shop.say("pause", "price", "--wait")
+        shop.command("pause", "price", "--wait")
         call = api("POST", socket, token, json=4, headers=later).headers["location"].split("/")[3]
         waiting = api("GET", "/v1/queues/shop.price.total/messages", token).json()["items"]
         assert [message["id"] for message in waiting] == [call]

@@ -28,7 +28,7 @@ def tick(_payload, context=None):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     made = Cluster(
-        tmp_path_factory.mktemp("daemons"), cpus=16, schedulers=2,
+        tmp_path_factory.mktemp("daemons"), slots=16, schedulers=2,
         env={"FLOWCTL_CLAIM_AFTER": "1", "FLOWCTL_CLAIM_LEASE": "10", "FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1"},
     )  # fmt: skip
     try:
@@ -46,7 +46,7 @@ def kill(pid: int) -> None:
 
 def test_worker_killed_during_a_call_produces_one_result(cluster: Cluster) -> None:
     with stage(cluster, "wkill") as net:
-        net.apply({"a": net.coded(STEPS, "gated")})
+        net.apply({"a": net.code_processor(STEPS, "gated")})
         ids = net.send("a.gated", [7])
         net.await_executions(1)
         kill(net.pid("a"))
@@ -60,7 +60,7 @@ def test_worker_killed_during_a_call_produces_one_result(cluster: Cluster) -> No
 
 def test_an_executor_killed_in_a_call_makes_a_second_attempt(cluster: Cluster) -> None:
     with stage(cluster, "xkill") as net:
-        net.apply({"a": net.coded(STEPS, "gated")})
+        net.apply({"a": net.code_processor(STEPS, "gated")})
         worker = net.pid("a")
         ids = net.send("a.gated", [7])
         net.await_executions(1)
@@ -68,14 +68,14 @@ def test_an_executor_killed_in_a_call_makes_a_second_attempt(cluster: Cluster) -
         kill(executor)
         net.await_executions(2)
         net.open_gate()
-        (call,) = net.ended(ids).values()
+        (call,) = net.wait_for_end(ids).values()
         assert (call.status, call.attempt) == (CallStatus.FINISHED, 2)
         assert net.pid("a") == worker
 
 
 def test_killed_agentd_adopts_its_workers_after_restart(cluster: Cluster) -> None:
     with stage(cluster, "akill") as net:
-        net.apply({"a": net.coded(STEPS, "gated"), "b": net.coded(STEPS, "step")})
+        net.apply({"a": net.code_processor(STEPS, "gated"), "b": net.code_processor(STEPS, "step")})
         before = net.pids("a") | net.pids("b")
         ids = net.send("a.gated", [1])
         net.await_executions(1)
@@ -83,7 +83,7 @@ def test_killed_agentd_adopts_its_workers_after_restart(cluster: Cluster) -> Non
         cluster.daemons["a1"].kill()
         assert net.values(net.send("b.step", [2, 3])) == [2, 3]
         until(lambda: _agent_pid(net) not in (agent, 0), "the agent is back")
-        net.say("scale", "a=3", "--wait", "--timeout", "120s")
+        net.command("scale", "a=3", "--wait", "--timeout", "120s")
         assert net.pids("a") | net.pids("b") == before
         net.open_gate()
         assert net.values(ids) == [1]
@@ -96,7 +96,7 @@ def _agent_pid(net: Stage) -> int:
 
 def test_killed_leader_is_replaced(cluster: Cluster) -> None:
     with stage(cluster, "skill") as net:
-        net.apply({"a": net.coded(STEPS, "step")})
+        net.apply({"a": net.code_processor(STEPS, "step")})
         scheduling = net.control.store.scheduling
         lease = until(scheduling.lease, "a scheduler leads")
         leader = lease.holder.partition("#")[0]
@@ -106,13 +106,13 @@ def test_killed_leader_is_replaced(cluster: Cluster) -> None:
             "another leads",
         )
         assert now.term > lease.term
-        net.say("scale", "a=2", "--wait", "--timeout", "120s")
+        net.command("scale", "a=2", "--wait", "--timeout", "120s")
         assert net.values(net.send("a.step", [1])) == [1]
 
 
 def test_schedule_fires_each_due_time_once_across_leader_changes(cluster: Cluster) -> None:
     with stage(cluster, "ticks") as net:
-        beat = net.coded(STEPS + TICKS, "tick")
+        beat = net.code_processor(STEPS + TICKS, "tick")
         beat["sockets"] = {"tick": {"task": "tick", "every": "1s", "catchup": "all"}}
         net.apply({"a": beat})
         for count in (2, 5, 8):
@@ -129,7 +129,7 @@ def test_schedule_fires_each_due_time_once_across_leader_changes(cluster: Cluste
 
         # What a killed leader had fired and not sent comes later than what its follower fires.
         until(is_whole, "each second has its call")
-        net.say("stop", "a", "--wait", "--timeout", "120s")
+        net.command("stop", "a", "--wait", "--timeout", "120s")
         assert is_whole()
         assert max(Counter(net.executions()).values()) == 1
 
@@ -147,29 +147,29 @@ def after(due, context):
 
 def test_the_due_time_of_a_backfill_survives_retries_plugs_and_replays(cluster: Cluster) -> None:
     with stage(cluster, "dues") as net:
-        processor = net.coded(DUE, "after", retry={"max": 1, "backoff": "10ms"})
+        processor = net.code_processor(DUE, "after", retry={"max": 1, "backoff": "10ms"})
         times = {"cron": "@daily", "timezone": "Asia/Tokyo", "overlap": "skip", "paused": True}
         processor["sockets"]["tick"] = times
         net.apply({"a": processor}, ["a.tick -> a.after"])
-        net.say("schedule", "backfill", "a.tick", "--from", "2025-01-01", "--to", "2025-01-02")
-        first, second = net.settled("a.after", 2)
+        net.command("schedule", "backfill", "a.tick", "--from", "2025-01-01", "--to", "2025-01-02")
+        first, second = net.wait_for_finished("a.after", 2)
         days = [f"2025-01-0{day}T00:00:00+09:00" for day in (1, 2)]
         assert net.values([first.id, second.id]) == [[day, day] for day in days]
-        net.say("replay", first.id)
-        assert net.value(net.settled("a.after", 3)[-1].id) == [days[0], days[0]]
+        net.command("replay", first.id)
+        assert net.value(net.wait_for_finished("a.after", 3)[-1].id) == [days[0], days[0]]
 
 
 def test_a_pause_cancels_queued_runs_but_not_the_running_one(cluster: Cluster) -> None:
     with stage(cluster, "pile") as net:
-        processor = net.coded(STEPS)
+        processor = net.code_processor(STEPS)
         processor["sockets"] = {"gated": {"every": "200ms", "payload": 1}}
         net.apply({"a": processor})
         until(lambda: net.executions() and net.ready("a.gated") >= 3, "runs pile up")
-        net.say("schedule", "pause", "a.gated")
+        net.command("schedule", "pause", "a.gated")
         fired = schedules.fire(net.control, f"{net.name}/a.gated")
-        net.say("cancel", "0" * 32)  # returns when the workers have read all earlier changes
+        net.command("cancel", "0" * 32)  # returns when the workers have read all earlier changes
         net.open_gate()
-        net.ended([fired])
+        net.wait_for_end([fired])
         (socket,) = net.control.store.flows.sockets(net.name)
         finished = net.calls("a.gated", CallStatus.FINISHED)
         # A time may become due between the start of the pause and its commit.
@@ -180,28 +180,28 @@ def test_a_pause_cancels_queued_runs_but_not_the_running_one(cluster: Cluster) -
 
 def test_stop_start_pause_resume_restart_lose_nothing(cluster: Cluster) -> None:
     with stage(cluster, "steer") as net:
-        net.apply({"a": net.coded(STEPS, "step"), "b": net.coded(STEPS, "step")})
+        net.apply({"a": net.code_processor(STEPS, "step"), "b": net.code_processor(STEPS, "step")})
         other = net.pids("b")
         first = net.pid("a")
         sent = []
 
-        net.say("pause", "a", "--wait", "--timeout", "120s")
+        net.command("pause", "a", "--wait", "--timeout", "120s")
         sent += net.send("a.step", list(range(30)))
         assert (net.ready("a.step"), net.pid("a")) == (30, first)
-        net.say("resume", "a", "--wait", "--timeout", "120s")
+        net.command("resume", "a", "--wait", "--timeout", "120s")
         assert net.values(sent) == list(range(30))
         assert net.pid("a") == first
 
-        net.say("stop", "a", "--wait", "--timeout", "120s")
+        net.command("stop", "a", "--wait", "--timeout", "120s")
         until(lambda: not net.pids("a"), "its worker is gone")
         waiting = net.send("a.step", list(range(30, 60)))
         assert net.ready("a.step") == 30
-        net.say("start", "a", "--wait", "--timeout", "120s")
+        net.command("start", "a", "--wait", "--timeout", "120s")
         assert net.values(waiting) == list(range(30, 60))
 
         second = net.pid("a")
         sent += waiting + net.send("a.step", list(range(60, 90)))
-        net.say("restart", "a", "--wait", "--timeout", "120s")
+        net.command("restart", "a", "--wait", "--timeout", "120s")
         assert net.pid("a") not in (first, second)
         assert net.values(sent) == list(range(90))
         assert Counter(net.executions()) == Counter(map(str, range(90)))
@@ -210,18 +210,18 @@ def test_stop_start_pause_resume_restart_lose_nothing(cluster: Cluster) -> None:
 
 def test_scaling_with_queued_messages_disrupts_no_calls(cluster: Cluster) -> None:
     with stage(cluster, "scaled") as net:
-        net.apply({"a": net.coded(STEPS, "step"), "b": net.coded(STEPS, "step")})
+        net.apply({"a": net.code_processor(STEPS, "step"), "b": net.code_processor(STEPS, "step")})
         other, worker = net.pids("b"), net.pid("a")
         sent = net.send("a.step", list(range(100)))
-        net.say("scale", "a=4", "--wait", "--timeout", "120s")
+        net.command("scale", "a=4", "--wait", "--timeout", "120s")
         net.until_executors("a", 4)
         assert net.pid("a") == worker
         sent += net.send("a.step", list(range(100, 200)))
-        net.say("scale", "a=0", "--wait", "--timeout", "120s")
+        net.command("scale", "a=0", "--wait", "--timeout", "120s")
         net.until_processor("a", lambda a: a.status is ProcessorStatus.READY, "is at rest")
         until(lambda: not net.pids("a"), "its worker is gone")
         sent += net.send("a.step", list(range(200, 300)))
-        net.say("scale", "a=2", "--wait", "--timeout", "120s")
+        net.command("scale", "a=2", "--wait", "--timeout", "120s")
         assert net.values(sent) == list(range(300))
         net.until_executors("a", 2)
         assert Counter(net.executions()) == Counter(map(str, range(300)))
@@ -230,7 +230,7 @@ def test_scaling_with_queued_messages_disrupts_no_calls(cluster: Cluster) -> Non
 
 def test_long_call_is_claimed_and_redelivered_when_its_worker_dies(cluster: Cluster) -> None:
     with stage(cluster, "claims") as net:
-        net.apply({"a": net.coded(STEPS, "gated")})
+        net.apply({"a": net.code_processor(STEPS, "gated")})
         ids = net.send("a.gated", [5])
         net.await_executions(1)
         queue = "claims.a.gated"
@@ -249,12 +249,12 @@ def test_long_call_is_claimed_and_redelivered_when_its_worker_dies(cluster: Clus
 
 def test_messages_prefetched_behind_a_stuck_call_go_to_other_workers(cluster: Cluster) -> None:
     with stage(cluster, "stuck") as net:
-        net.apply({"a": net.coded(STEPS, "gated", "step")})
+        net.apply({"a": net.code_processor(STEPS, "gated", "step")})
         ids = net.send("a.gated", [-1])
         net.await_executions(1)
         quick = net.send("a.step", list(range(50, 80)))
         until(lambda: net.ready("a.step") == 30, "the worker keeps nothing for later")
-        net.say("scale", "a=2", "--wait", "--timeout", "120s")
+        net.command("scale", "a=2", "--wait", "--timeout", "120s")
         assert net.values(quick) == list(range(50, 80))
         net.open_gate()
         assert net.values(ids) == [-1]
@@ -263,11 +263,13 @@ def test_messages_prefetched_behind_a_stuck_call_go_to_other_workers(cluster: Cl
 def test_a_running_call_can_be_cancelled(cluster: Cluster) -> None:
     with stage(cluster, "cancels") as net:
         many = "\ndef many(n):\n    yield from range(n)\n"
-        net.apply({"a": net.coded(STEPS + many, "many", "gated", "step")}, ["a.many -> a.gated"])
+        net.apply(
+            {"a": net.code_processor(STEPS + many, "many", "gated", "step")}, ["a.many -> a.gated"]
+        )
         ids = net.send("a.gated", [1])
         until(lambda: net.calls("a.gated", CallStatus.RUNNING), "the call is seen to run")
-        net.say("cancel", ids[0])
-        (call,) = net.ended(ids).values()
+        net.command("cancel", ids[0])
+        (call,) = net.wait_for_end(ids).values()
         assert call.status is CallStatus.CANCELLED
         assert call.failure is not None
         assert call.failure.type == "cancelled"
@@ -279,8 +281,8 @@ def test_a_running_call_can_be_cancelled(cluster: Cluster) -> None:
 
         (run,) = net.send("a.many", [5])
         net.await_executions(3)
-        said = cluster.invoke("cancel", "--run", run)
-        assert f"run {run} cancelled" in said.stderr
+        result = cluster.invoke("cancel", "--run", run)
+        assert f"run {run} cancelled" in result.stderr
         until(lambda: len(net.calls("a.gated", CallStatus.CANCELLED)) == 6, "all of it is dropped")
         assert net.values(net.send("a.step", [3])) == [3]
         assert len(net.executions()) == 4, "of five only one had begun"

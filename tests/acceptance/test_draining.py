@@ -37,7 +37,7 @@ def has_status(net: Stage, call_id: CallId, status: CallStatus) -> bool:
 
 
 def start_call(net: Stage) -> CallId:
-    net.apply({"price": net.coded(CODE, "work")})
+    net.apply({"price": net.code_processor(CODE, "work")})
     (sent,) = net.send("price.work", [7])
     until(lambda: has_status(net, sent, CallStatus.RUNNING), "the call runs")
     return sent
@@ -59,13 +59,13 @@ def test_restart_and_stop_wait_for_a_call_and_name_it(cluster: Cluster) -> None:
 def test_force_interrupts_a_call_which_runs_again(cluster: Cluster) -> None:
     with stage(cluster, "forced") as net:
         sent = start_call(net)
-        net.say("stop", "price", "--force", "--wait")
+        net.command("stop", "price", "--force", "--wait")
         assert net.executions() == ["7", "clean"]
         assert has_status(net, sent, CallStatus.RETRYING)
         net.open_gate()
-        net.say("start", "price")
+        net.command("start", "price")
         assert net.values([sent]) == [7]
-        assert net.ended([sent])[sent].attempt == 2
+        assert net.wait_for_end([sent])[sent].attempt == 2
 
 
 def test_a_call_outlives_its_network(cluster: Cluster) -> None:

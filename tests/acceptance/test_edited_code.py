@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import Stage, stage
 
 pytestmark = pytest.mark.process
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.process
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("edited"), cpus=4)
+    made = Cluster(tmp_path_factory.mktemp("edited"), slots=4)
     try:
         yield made.start()
     finally:
@@ -55,17 +55,17 @@ def versions(net: Stage) -> set[str]:
 
 def test_apply_deploys_edited_files(net: Stage, tmp_path: Path) -> None:
     recipe = str(net.cluster.home / "edited.yaml")
-    assert "nothing to change" in net.say("plan", recipe)
+    assert "nothing to change" in net.command("plan", recipe)
     write(tmp_path, "'second'")
     assert versions(net) == {"first"}
-    assert f"{tmp_path}/job.py changed since it was loaded" in net.say("why", "p")
-    plan = net.say("plan", recipe)
+    assert f"{tmp_path}/job.py changed since it was loaded" in net.command("why", "p")
+    plan = net.command("plan", recipe)
     assert f"edited: {tmp_path}/job.py" in plan
     assert "new executors for p" in plan
-    assert f"edited processor/p: {tmp_path}/job.py" in net.say("diff", recipe)
-    net.say("apply", recipe, "-y", "--wait", "--timeout", f"{PATIENCE:.0f}s")
+    assert f"edited processor/p: {tmp_path}/job.py" in net.command("diff", recipe)
+    net.command("apply", recipe, "-y", "--wait", "--timeout", f"{TIMEOUT:.0f}s")
     assert versions(net) == {"second"}
-    assert "nothing to change" in net.say("plan", recipe)
+    assert "nothing to change" in net.command("plan", recipe)
 
 
 def test_an_executor_that_starts_later_replaces_those_with_earlier_files(
@@ -76,19 +76,19 @@ def test_an_executor_that_starts_later_replaces_those_with_earlier_files(
     os.kill(min(before), signal.SIGKILL)
     until(lambda: len(new := set(net.executors("p"))) == 2 and not new & before, "new executors")
     assert versions(net) == {"second"}
-    assert "job.py changed: replacing all executors" in net.say("logs", "p")
+    assert "job.py changed: replacing all executors" in net.command("logs", "p")
 
 
 def test_unloadable_files_replace_no_executors(net: Stage, tmp_path: Path) -> None:
     before = set(net.executors("p"))
     write(tmp_path, "'half a line")
     os.kill(min(before), signal.SIGKILL)
-    until(lambda: "cannot start a new executor: SyntaxError" in net.say("why", "p"), "a reason")
+    until(lambda: "cannot start a new executor: SyntaxError" in net.command("why", "p"), "a reason")
     results = net.values(net.send("p.f", range(3)))
     assert {tuple(result) for result in results} == {(max(before), "first")}
     write(tmp_path, "'second'")
     recipe = str(net.cluster.home / "edited.yaml")
-    net.say("apply", recipe, "-y", "--wait", "--timeout", f"{PATIENCE:.0f}s")
+    net.command("apply", recipe, "-y", "--wait", "--timeout", f"{TIMEOUT:.0f}s")
     assert versions(net) == {"second"}
 
 
@@ -98,13 +98,15 @@ def test_corrected_code_is_served_by_the_same_worker(cluster: Cluster) -> None:
         def pids() -> set[int]:
             return {worker.pid for worker in net.control.store.fleet.workers(network=net.name)}
 
-        broken = net.write({"p": net.coded("import no_such_module\ndef f(n): return n", "f")})
-        net.say("apply", str(broken), "-y")
-        until(lambda: "no_such_module" in net.say("why", "p"), "the import fails")
+        broken = net.write(
+            {"p": net.code_processor("import no_such_module\ndef f(n): return n", "f")}
+        )
+        net.command("apply", str(broken), "-y")
+        until(lambda: "no_such_module" in net.command("why", "p"), "the import fails")
         before = pids()
-        net.apply({"p": net.coded("def f(n): return 2 * n", "f", env={"A": "1"})})
+        net.apply({"p": net.code_processor("def f(n): return 2 * n", "f", env={"A": "1"})})
         assert net.values(net.send("p.f", [4])) == [8]
         code = "import os\ndef f(n): return os.environ['A']"
-        net.apply({"p": net.coded(code, "f", env={"A": "2"})})
+        net.apply({"p": net.code_processor(code, "f", env={"A": "2"})})
         assert net.values(net.send("p.f", [4])) == ["2"]
         assert pids() == before

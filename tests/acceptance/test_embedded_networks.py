@@ -58,7 +58,7 @@ def cluster(
     if request.param == "servers":
         urls["broker"] = request.getfixturevalue("rabbit_url")
         urls["state"] = request.getfixturevalue("shared_postgres").database()
-    running = Cluster(tmp_path_factory.mktemp("embedded"), cpus=12, **urls)
+    running = Cluster(tmp_path_factory.mktemp("embedded"), slots=12, **urls)
     yield running.start()
     running.stop()
 
@@ -67,7 +67,7 @@ def till(made: Stage, code: str = CODE) -> dict[str, object]:
     """Return the only processor of `billing`."""
     joined = {"task": "pair", "join": {"by": "run"}}
     sockets = {"take": "take", "double": "double", "triple": "triple", "pair": joined}
-    return {**made.coded(code), "sockets": sockets, "concurrency": 2}
+    return {**made.code_processor(code), "sockets": sockets, "concurrency": 2}
 
 
 @pytest.fixture(scope="module")
@@ -79,7 +79,7 @@ def networks(cluster: Cluster) -> Iterator[tuple[Stage, Stage, Stage]]:
         ]
         billing.apply({"till": till(billing)}, BILLING)
         for user in users:
-            mail = {**user.coded(CODE, "step", "failed"), "concurrency": 2}
+            mail = {**user.code_processor(CODE, "step", "failed"), "concurrency": 2}
             mail["sockets"]["receipt"] = "step"
             user.apply({"mail": mail, "pay": {"network": "billing"}}, PLUGS)
         yield billing, users[0], users[1]
@@ -94,21 +94,21 @@ def test_each_user_gets_its_own_results(networks: tuple[Stage, Stage, Stage]) ->
     os.kill(shop.pid("pay-till"), signal.SIGKILL)
     for user, numbers in sent.items():
         good = [n for n in numbers if n % 10]
-        back = user.settled("mail.receipt", len(good))
+        back = user.wait_for_finished("mail.receipt", len(good))
         assert sorted(user.values([call.id for call in back])) == [5 * n for n in good]
-        failed = user.settled("mail.failed", COUNT // 10)
+        failed = user.wait_for_finished("mail.failed", COUNT // 10)
         assert sorted(user.values([call.id for call in failed])) == list(numbers)[::10]
         # The whole way of a value is one run.
         assert {call.run_id for call in (*back, *failed)} == set(ids[user])
     assert not billing.calls("till.take")
-    trace = shop.say("trace", ids[shop][1])
+    trace = shop.command("trace", ids[shop][1])
     for socket in ("mail.step", "pay-till.take", "pay-till.pair", "mail.receipt"):
         assert socket in trace
 
 
 def test_call_returns_the_network_output(networks: tuple[Stage, Stage, Stage]) -> None:
     _, shop, _ = networks
-    assert shop.say("call", "pay.take", "7").strip() == "35"
+    assert shop.command("call", "pay.take", "7").strip() == "35"
     done = shop.cluster.invoke("-n", "shop", "call", "pay.take", "10")
     assert done.returncode
     assert "ValueError" in done.stderr
@@ -116,19 +116,19 @@ def test_call_returns_the_network_output(networks: tuple[Stage, Stage, Stage]) -
 
 def test_embedded_network_appears_as_one_processor(networks: tuple[Stage, Stage, Stage]) -> None:
     _, shop, _ = networks
-    graph = shop.say("graph", "shop")
+    graph = shop.command("graph", "shop")
     assert "pay" in graph
     assert "billing/" in graph
     assert "pay-till" not in graph
-    recipe = shop.say("export", "shop")
+    recipe = shop.command("export", "shop")
     assert "pay: {network: billing}" in recipe or "pay:\n    network: billing" in recipe
     assert "pay-till" not in recipe
-    listed = shop.say("ls", "processors", "-o", "csv")
+    listed = shop.command("ls", "processors", "-o", "csv")
     assert "network billing" in listed
-    shop.say("pause", "pay", "--wait")
+    shop.command("pause", "pay", "--wait")
     assert shop.control.store.flows.processor("pay-till", "shop").requested_status == "paused"
-    shop.say("resume", "pay", "--wait")
-    assert "pay-till" in shop.say("why", "pay")
+    shop.command("resume", "pay", "--wait")
+    assert "pay-till" in shop.command("why", "pay")
     done = shop.cluster.invoke("-n", "shop", "scale", "pay=2")
     assert done.returncode
     assert "flowctl scale shop/pay-till=N" in done.stderr
@@ -141,7 +141,7 @@ def test_copies_follow_their_network(networks: tuple[Stage, Stage, Stage]) -> No
     billing.apply({"till": till(billing, changed)}, BILLING)
     for user in (shop, bazaar):
         until(
-            lambda user=user: user.say("call", "pay.take", "7").strip() == "-35",
+            lambda user=user: user.command("call", "pay.take", "7").strip() == "-35",
             f"{user.name} uses the new code",
         )
     done = shop.cluster.invoke("delete", "network", "billing", "-y", "--force")

@@ -69,7 +69,7 @@ def keep(failure):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("flow"), cpus=16)
+    made = Cluster(tmp_path_factory.mktemp("flow"), slots=16)
     try:
         yield made.start()
     finally:
@@ -79,7 +79,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def test_zip_joins_two_plugs(cluster: Cluster) -> None:
     with stage(cluster, "joins") as net:
         net.apply(
-            {"a": net.coded(JOINS, "left", "right", "pair")},
+            {"a": net.code_processor(JOINS, "left", "right", "pair")},
             [
                 {"from": "a.left", "to": "a.pair", "argument": "a"},
                 {"from": "a.right", "to": "a.pair", "argument": "b"},
@@ -87,21 +87,21 @@ def test_zip_joins_two_plugs(cluster: Cluster) -> None:
         )
         net.send("a.left", [1, 2, 3])
         net.send("a.right", [1, 2])
-        pairs = [net.value(call.id) for call in net.settled("a.pair", 2)]
+        pairs = [net.value(call.id) for call in net.wait_for_finished("a.pair", 2)]
         assert pairs == [[1, 10, 5], [2, 20, 5]]
         waiting = until(lambda: net.calls("a.pair", CallStatus.WAITING), "the third value waits")
         assert len(waiting) == 1
         net.send("a.right", [3])
-        assert net.value(net.settled("a.pair", 3)[-1].id) == [3, 30, 5]
+        assert net.value(net.wait_for_finished("a.pair", 3)[-1].id) == [3, 30, 5]
         assert len(net.calls("a.pair", CallStatus.JOINED)) == 3
-        assert net.say("call", "a.pair", "--arg", "a=7", "--arg", "b=8") == "[7,8,5]\n"
+        assert net.command("call", "a.pair", "--arg", "a=7", "--arg", "b=8") == "[7,8,5]\n"
 
 
 def test_gathers_nest_and_omit_failed_values(cluster: Cluster) -> None:
     with stage(cluster, "nested") as net:
         names = ("groups", "items", "work", "group", "total")
         net.apply(
-            {"a": net.coded(NESTED, *names, cpus=3)},
+            {"a": net.code_processor(NESTED, *names, concurrency=3)},
             [
                 "a.groups -> a.items",
                 "a.items -> a.work",
@@ -110,12 +110,12 @@ def test_gathers_nest_and_omit_failed_values(cluster: Cluster) -> None:
             ],
         )
         (sent,) = net.send("a.groups", [5])
-        (total,) = net.settled("a.total", 1)
+        (total,) = net.wait_for_finished("a.total", 1)
         assert total.run_id == sent
-        wanted = [[], [10], [20, 21], [30, 32], [40, 41, 42, 43]]
-        assert [g for g in net.value(total.id) if g] == wanted[1:]
+        expected = [[], [10], [20, 21], [30, 32], [40, 41, 42, 43]]
+        assert [g for g in net.value(total.id) if g] == expected[1:]
         (failed,) = net.calls("a.work", CallStatus.FAILED)
-        tree = net.say("trace", sent)
+        tree = net.command("trace", sent)
         assert "a.total" in tree
         assert "this one is bad" in tree
         assert failed.id[:12] in tree
@@ -125,36 +125,36 @@ def test_call_is_retried_with_delay_and_then_dead_lettered(cluster: Cluster) -> 
     with stage(cluster, "tries") as net:
         retry = {"max": 2, "backoff": "100ms"}
         names = ("flaky", "hopeless", "handled", "keep")
-        net.apply({"a": net.coded(FLAKY, *names, retry=retry)}, ["a.handled !> a.keep"])
+        net.apply({"a": net.code_processor(FLAKY, *names, retry=retry)}, ["a.handled !> a.keep"])
         assert net.values(net.send("a.flaky", [4])) == [[4, 3]]
         assert net.executions() == ["4"] * 3
 
         ids = net.send("a.hopeless", [1, 2])
-        ended = net.ended(ids)
+        ended = net.wait_for_end(ids)
         assert {(call.status, call.attempt) for call in ended.values()} == {(CallStatus.FAILED, 3)}
-        told = net.say("errors", "a", "--no-headers").splitlines()
-        assert {line.split()[0] for line in told} == {i[:12] for i in ids}
+        lines = net.command("errors", "a", "--no-headers").splitlines()
+        assert {line.split()[0] for line in lines} == {i[:12] for i in ids}
         until(lambda: net.ready("a.hopeless.dead") == 2, "two dead letters")
-        peeked = net.say("queue", "peek", "a.hopeless.dead", "-o", "json")
+        peeked = net.command("queue", "peek", "a.hopeless.dead", "-o", "json")
         assert {item["reason"] for item in json.loads(peeked)["items"]} == {"KeyError: 'mend me'"}
         net.open_gate()
-        net.say("queue", "retry", "a.hopeless")
+        net.command("queue", "retry", "a.hopeless")
         until(lambda: net.ready("a.hopeless.dead") == 0, "the dead letters are sent again")
-        again = net.settled("a.hopeless", 2)
+        again = net.wait_for_finished("a.hopeless", 2)
         assert sorted(net.value(call.id) for call in again) == [1, 2]
 
         net.send("a.handled", ["x"])
-        (kept,) = net.settled("a.keep", 1)
-        told = ["RuntimeError", "caught by a plug", "x", "a.handled"]
-        assert net.value(kept.id) == told
+        (kept,) = net.wait_for_finished("a.keep", 1)
+        lines = ["RuntimeError", "caught by a plug", "x", "a.handled"]
+        assert net.value(kept.id) == lines
         assert net.ready("a.handled.dead") == 0
 
 
 def test_rate_limit_applies_across_all_executors(cluster: Cluster) -> None:
     with stage(cluster, "rates") as net:
-        net.apply({"a": net.coded(STEPS, "step", rate="10/s", cpus=3)})
+        net.apply({"a": net.code_processor(STEPS, "step", rate="10/s", concurrency=3)})
         sent_at = datetime.now(UTC)
-        ended = net.ended(net.send("a.step", list(range(30)))).values()
+        ended = net.wait_for_end(net.send("a.step", list(range(30)))).values()
         last = max(call.started_at for call in ended)
         # After a burst of two, 28 starts take 2.8 s; with a rate for each executor they would take 0.8 s.
         assert (last - sent_at).total_seconds() > 2.7
@@ -163,13 +163,13 @@ def test_rate_limit_applies_across_all_executors(cluster: Cluster) -> None:
 def test_concurrency_scales_from_zero_with_the_load_and_back(cluster: Cluster) -> None:
     with stage(cluster, "load") as net:
         scale = {"min": 0, "max": 3, "queue": 5, "cooldown": "2s"}
-        net.apply({"a": net.coded(STEPS, "gated", scale=scale, cpus=0)})
+        net.apply({"a": net.code_processor(STEPS, "gated", scale=scale, concurrency=0)})
         assert not net.pids("a")
         ids = net.send("a.gated", list(range(40)))
-        net.until_processor("a", lambda a: a.running_cpus == 3, "has all it may have")
+        net.until_processor("a", lambda a: a.running_concurrency == 3, "has all it may have")
         net.open_gate()
         assert net.values(ids) == list(range(40))
-        net.until_processor("a", lambda a: a.deployed_cpus == 0, "has none any more")
+        net.until_processor("a", lambda a: a.deployed_concurrency == 0, "has none any more")
         until(lambda: not net.pids("a"), "its worker is gone")
 
 
@@ -197,23 +197,23 @@ def test_code_comes_from_git_with_its_requirements(cluster: Cluster, tmp_path: P
     recipe = {"a": {"source": source, "sockets": {"version": "version"}, "requirements": needed}}
     with stage(cluster, "gitted") as net:
         net.apply(recipe)
-        assert net.say("call", "a.version") == '[1,"tinypkg"]\n'
+        assert net.command("call", "a.version") == '[1,"tinypkg"]\n'
         (worker,) = net.control.store.fleet.workers("gitted")
         assert worker.commit == git(repository, "rev-parse", "HEAD")
         (repository / "shop.py").write_text("def version(_=None): return 2\n")
         commit(repository, "v2")
         for verb in ("stop", "start"):
-            net.say(verb, "a", "--wait", "--timeout", "120s")
-        assert net.say("call", "a.version") == '[1,"tinypkg"]\n'
-        net.say("restart", "a", "--wait", "--timeout", "120s")
-        assert net.say("call", "a.version") == "2\n"
+            net.command(verb, "a", "--wait", "--timeout", "120s")
+        assert net.command("call", "a.version") == '[1,"tinypkg"]\n'
+        net.command("restart", "a", "--wait", "--timeout", "120s")
+        assert net.command("call", "a.version") == "2\n"
         broken = {"a": {**recipe["a"], "source": {**source, "ref": "nowhere"}}}
         refused = cluster.invoke(
             "apply", str(net.write(broken)), "-y", "--wait", "--timeout", "120s"
         )
         assert refused.returncode == 5, refused.stderr
         assert "nowhere" in refused.stderr
-        assert net.say("call", "a.version") == "2\n"
+        assert net.command("call", "a.version") == "2\n"
 
 
 def test_each_attempt_to_repair_code_reports_its_own_outcome(cluster: Cluster) -> None:
@@ -244,11 +244,15 @@ def commit(folder: Path, message: str) -> None:
 def test_shell_pipes_carry_values(cluster: Cluster) -> None:
     with stage(cluster, "pipes") as net:
         net.apply(
-            {"a": net.coded("def up(s): return s.upper()\ndef hi(s): return s + '!'", "up", "hi")}
+            {
+                "a": net.code_processor(
+                    "def up(s): return s.upper()\ndef hi(s): return s + '!'", "up", "hi"
+                )
+            }
         )
-        loud = net.say("call", "a.up", "-", "--text", stdin="hi\n")
+        loud = net.command("call", "a.up", "-", "--text", stdin="hi\n")
         assert loud == '"HI"\n'
-        assert net.say("call", "a.hi", "-", stdin=loud) == '"HI!"\n'
+        assert net.command("call", "a.hi", "-", stdin=loud) == '"HI!"\n'
         first = net.send("a.up", ["x"], "--key", "order 7")
         assert net.send("a.up", ["x"], "--key", "order 7") == first
         assert net.values(first) == ["X"]
@@ -259,13 +263,13 @@ def test_thousands_of_messages_are_each_processed_once(cluster: Cluster) -> None
     with stage(cluster, "many") as net:
         net.apply(
             {
-                "a": net.coded(STEPS, "step", cpus=2),
-                "b": net.coded("def add(n): return n + 1", "add"),
+                "a": net.code_processor(STEPS, "step", concurrency=2),
+                "b": net.code_processor("def add(n): return n + 1", "add"),
             },
             ["a.step -> b.add"],
         )
         net.send("a.step", list(range(2000)))
-        found = net.settled("b.add", 2000)
+        found = net.wait_for_finished("b.add", 2000)
         assert Counter(net.executions()) == Counter(map(str, range(2000)))
         assert len({call.id for call in found}) == 2000
-        net.say("wait", "queue/a.step", "--for", "empty", "--timeout", "120s")
+        net.command("wait", "queue/a.step", "--for", "empty", "--timeout", "120s")

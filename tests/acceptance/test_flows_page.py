@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import PATIENCE, Cluster
-from tests.pages import patient
+from tests.cluster import TIMEOUT, Cluster
+from tests.pages import with_long_timeouts
 from tests.warm_cli import flowctl
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
@@ -25,7 +25,7 @@ EXIT = re.compile(r"^exit (\d+)\n\Z", re.MULTILINE)
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
-    made = Cluster(tmp_path, cpus=4).start()
+    made = Cluster(tmp_path, slots=4).start()
     try:
         for name, value in made.env.items():
             if name.startswith("FLOWCTL_"):
@@ -41,16 +41,16 @@ def shell(cluster: Cluster, line: str, expected: str) -> None:
     program = f'flowctl() {{ {shlex.join(flowctl())} "$@"; }}\n{line}'
     done = subprocess.run(
         ["sh", "-c", program], env=cluster.env, cwd=cluster.home, capture_output=True, text=True,
-        timeout=3 * PATIENCE, check=False,
+        timeout=3 * TIMEOUT, check=False,
     )  # fmt: skip
     found = EXIT.search(expected)
-    said = EXIT.sub("", expected)
+    expected_text = EXIT.sub("", expected)
     status = int(found[1]) if found else 0
-    assert (line, done.stdout, done.returncode) == (line, said, status), done.stderr
+    assert (line, done.stdout, done.returncode) == (line, expected_text, status), done.stderr
 
 
 def test_documented_examples_run(cluster: Cluster) -> None:
-    page = patient(PAGE.read_text())
+    page = with_long_timeouts(PAGE.read_text())
     names: dict[str, object] = {"__name__": "page"}
     parser, runner = doctest.DocTestParser(), doctest.DocTestRunner(verbose=False)
     commands = 0

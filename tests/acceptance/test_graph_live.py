@@ -19,7 +19,7 @@ SLOW = "import time\n\ndef score(n):\n    time.sleep(0.1)\n    return n\n"
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("physics"), cpus=4)
+    made = Cluster(tmp_path_factory.mktemp("physics"), slots=4)
     try:
         yield made.start()
     finally:
@@ -29,13 +29,16 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def test_the_processor_that_limits_a_flow_is_marked(cluster: Cluster) -> None:
     with stage(cluster, "physics") as net:
         net.apply(
-            {"first": net.coded(QUICK, "take"), "second": net.coded(SLOW, "score")},
+            {
+                "first": net.code_processor(QUICK, "take"),
+                "second": net.code_processor(SLOW, "score"),
+            },
             ["first.take -> second.score"],
         )
         net.send("first.take", list(range(2000)))
 
-        def marked() -> dict[str, Any]:
-            found = json.loads(net.say("graph", "-o", "json", "--live"))
+        def marked_live() -> dict[str, Any]:
+            found = json.loads(net.command("graph", "-o", "json", "--live"))
             live = {vertex["name"]: vertex["live"] for vertex in found["vertices"]}
             plug = found["edges"][0]["live"]
             # What waits grows and rates are those of the last seconds: both need a while to be so.
@@ -44,5 +47,5 @@ def test_the_processor_that_limits_a_flow_is_marked(cluster: Cluster) -> None:
             true = true and not live["first"]["limiting"]
             return live if true else {}
 
-        until(marked, "the slow processor is named, before it waits what it cannot take")
-        until(lambda: "b 1/1" in net.say("graph", "--live"), "the picture shows it too")
+        until(marked_live, "the slow processor is named, before it waits what it cannot take")
+        until(lambda: "b 1/1" in net.command("graph", "--live"), "the picture shows it too")

@@ -88,7 +88,7 @@ class Site:
         with self.cluster.control() as control:
             store, now = control.store, control.clock.now()
             lease = store.scheduling.lease()
-            with Load(self.hosts, name).running(self.cluster.env) as calls:
+            with Load(self.hosts, name).send_load(self.cluster.env) as calls:
                 until(lambda: all(a.heartbeat_at > now for a in store.fleet.agents()), "heartbeats")
                 until(lambda: store.scheduling.lease() != lease, "the scheduler renews its lease")
         calls.check(self.records)
@@ -96,7 +96,7 @@ class Site:
 
 @pytest.fixture(scope="module")
 def site(rabbit_server: RabbitServer, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    need(postgres.installed(), "Postgres")
+    need(postgres.is_installed(), "Postgres")
     folder = tmp_path_factory.mktemp("passwd")
     authority = Authority(folder / "authority")
     server, (own, key) = authority.issue("server"), authority.issue("client")
@@ -143,7 +143,7 @@ def is_refused(url: str, reason: str) -> bool:
     """Check that a connection fails; return whether the reason was known within a short time."""
     is_broker = url.startswith("amqp")
     with (
-        closing(open_broker(url, patience=0.3) if is_broker else open_store(url)) as server,
+        closing(open_broker(url, connect_timeout=0.3) if is_broker else open_store(url)) as server,
         within(None if is_broker else 0.3),
         pytest.raises(Unavailable) as caught,
     ):
@@ -207,7 +207,7 @@ def test_an_interrupted_change_is_completed_and_no_call_is_dropped(site: Site) -
         return [accepts(url) for url in old]
 
     workers = site.workers()
-    with Load(site.hosts, "half").running(cluster.env) as calls:
+    with Load(site.hosts, "half").send_load(cluster.env) as calls:
         # From now on, the worker of this host has outlived its agent.
         cluster.flowctl("host", "install", site.hosts.address("h2"), "--slots", "3")
         assert interrupt("passwords.offered") == [True, True]
@@ -215,14 +215,14 @@ def test_an_interrupted_change_is_completed_and_no_call_is_dropped(site: Site) -
     calls.check(site.records)
     site.cut()
     assert "was interrupted" in cluster.invoke("host", "upgrade", "@all").stderr
-    chosen = [passwords.listed(cluster.settings.paths.passwords, url)[-1] for url in old]
+    chosen = [passwords.read_passwords(cluster.settings.paths.passwords, url)[-1] for url in old]
 
-    with Load(site.hosts, "rest").running(cluster.env) as calls:
+    with Load(site.hosts, "rest").send_load(cluster.env) as calls:
         assert interrupt("passwords.changed") == [False, False]
     calls.check(site.records)
     site.cut()
 
-    with Load(site.hosts, "end").running(cluster.env) as calls:
+    with Load(site.hosts, "end").send_load(cluster.env) as calls:
         done = site.passwd()
     calls.check(site.records)
     assert (done.returncode, outcomes(done)) == (0, {"h1": "changed", "h2": "changed"})
@@ -274,7 +274,7 @@ def test_the_passwords_of_an_account_change_only_where_it_is_used(site: Site) ->
         order = json.loads(file.read_text())
         new = [order["state"], order["broker"]]
         assert [accepts(url) for url in (*old, *new, *own)] == [False] * 2 + [True] * 4
-        assert [passwords.renewed(place / "home/data/passwords.json", url) for url in old] == new
+        assert [passwords.renew_url(place / "home/data/passwords.json", url) for url in old] == new
         assert "host2" not in cluster.settings.paths.passwords.read_text()
     finally:
         file.write_text(before)

@@ -38,7 +38,7 @@ def broken(tmp_path: Path) -> Path:
 def later(broken: Path, tmp_path: Path) -> Path:
     """A broken version after this one, with a migration."""
     folder = shutil.copytree(broken, tmp_path / "later")
-    (folder / f"flowctl/state/migrations/{schema.wanted() + 1:04}_later.sql").write_text(
+    (folder / f"flowctl/state/migrations/{schema.required_version() + 1:04}_later.sql").write_text(
         "ALTER TABLE lease ADD COLUMN later BIGINT NOT NULL DEFAULT 0;\n"
         "ALTER TABLE call ADD COLUMN later BIGINT NOT NULL DEFAULT 0;\n"
     )
@@ -100,8 +100,8 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
     run(released, "apply", str(hosts.recipe), "--wait", "-y")
     with cluster.control() as control:
         store = control.store
-        assert store.schema()[0] < schema.wanted()
-        with Load(hosts, "upgrade").running(cluster.env, released) as load:
+        assert store.schema()[0] < schema.required_version()
+        with Load(hosts, "upgrade").send_load(cluster.env, released) as load:
             cluster.flowctl("db", "migrate")
             load.flows()
 

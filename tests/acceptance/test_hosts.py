@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.needs import need
 from tests.servers import sshd
 from tests.servers.ports import free_port
@@ -37,7 +37,7 @@ processors:
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[SshServer]:
-    need(sshd.installed(), "sshd")
+    need(sshd.is_installed(), "sshd")
     folder = tmp_path / "sshd"
     folder.mkdir()
     made = SshServer(folder)
@@ -61,7 +61,7 @@ def cluster(
     made.stop()
 
 
-def mentioned(place: Path) -> dict[int, list[str]]:
+def processes_of(place: Path) -> dict[int, list[str]]:
     """Return the processes that run something of an installation."""
     found = {}
     for file in Path("/proc").glob("[0-9]*/cmdline"):
@@ -88,7 +88,7 @@ def upgrade(cluster: Cluster, checkout: Path, host: str) -> subprocess.Completed
     return subprocess.run(
         [sys.executable, "-m", "flowctl", "host", "upgrade", host, "-o", "json"],
         cwd=checkout, env=cluster.env | {"PYTHONPATH": ""},
-        capture_output=True, text=True, timeout=PATIENCE * 2, check=False,
+        capture_output=True, text=True, timeout=TIMEOUT * 2, check=False,
     )  # fmt: skip
 
 
@@ -110,7 +110,7 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     assert f"{NOBODY}: error: cannot reach {NOBODY}" in done.stderr
     assert PASSWORD not in done.stderr + done.stdout
     assert (place / "order.json").stat().st_mode & 0o777 == 0o600
-    assert PASSWORD not in str(mentioned(place))
+    assert PASSWORD not in str(processes_of(place))
 
     (tmp_path / "far.yaml").write_text(RECIPE)
     cluster.flowctl("apply", str(tmp_path / "far.yaml"))
@@ -145,12 +145,12 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     assert renewed.returncode == 0, renewed.stderr
     (upgraded,) = json.loads(renewed.stdout)["items"]
     assert upgraded["done"] == "upgraded"
-    assert {each.name for each in place.iterdir() if each.name.startswith("0")} == {
+    assert {item.name for item in place.iterdir() if item.name.startswith("0")} == {
         here["release"], upgraded["release"],
     }  # fmt: skip
     with cluster.control() as control:
         (after,) = control.store.fleet.agents()
-        assert (after.cpus, after.labels) == (3, {"place": "far"})
+        assert (after.slots, after.labels) == (3, {"place": "far"})
         assert after.pid != agent.pid
         os.kill(worker.pid, 0)
     assert cluster.flowctl("-n", "far", "call", "sum.up", "1") == "1001\n"
@@ -162,8 +162,8 @@ def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     gone = cluster.invoke("host", "remove", name, "--purge", "-y")
     assert gone.returncode == 0, gone.stderr
     assert f"not removed: {place}/notes.txt" in gone.stderr
-    assert [each.name for each in place.iterdir()] == ["notes.txt"]
-    until(lambda: not mentioned(place), "nothing of it runs")
+    assert [item.name for item in place.iterdir()] == ["notes.txt"]
+    until(lambda: not processes_of(place), "nothing of it runs")
     assert cluster.json("ls", "agents")["items"] == []  # type: ignore[index]
     assert cluster.invoke("host", "status", server.address, *how[:4]).returncode == 4
 

@@ -39,7 +39,7 @@ def cluster(
     if request.param == "servers":
         urls["broker"] = request.getfixturevalue("rabbit_url")
         urls["state"] = request.getfixturevalue("postgres_module_url")
-    made = Cluster(tmp_path_factory.mktemp("idle"), cpus=8, **urls)
+    made = Cluster(tmp_path_factory.mktemp("idle"), slots=8, **urls)
     try:
         yield made.start()
     finally:
@@ -48,34 +48,36 @@ def cluster(
 
 def test_idle_processor_serves_the_next_call_and_reports_correct_status(cluster: Cluster) -> None:
     with stage(cluster, "rare") as net:
-        net.apply({"a": net.coded(STEPS, "step", idle_after="1s", concurrency=2)})
+        net.apply({"a": net.code_processor(STEPS, "step", idle_after="1s", concurrency=2)})
         until_idle(net)
         (deployment,) = net.control.store.fleet.deployments(net.name)
         assert deployment.status is DeploymentStatus.RUNNING
         (worker,) = net.control.store.fleet.workers(net.name)
         assert worker.status is WorkerStatus.RUNNING
-        found = net.until_processor("a", lambda p: p.running_cpus == 2, "has its concurrency")
+        found = net.until_processor(
+            "a", lambda p: p.running_concurrency == 2, "has its concurrency"
+        )
         assert found.status is ProcessorStatus.RUNNING
-        assert IDLE in net.say("ls", "workers")
-        assert IDLE in net.say("why", "a")
-        net.say("start", "a", "--wait")
-        net.say("scale", "a=3", "--wait")
+        assert IDLE in net.command("ls", "workers")
+        assert IDLE in net.command("why", "a")
+        net.command("start", "a", "--wait")
+        net.command("scale", "a=3", "--wait")
         assert not net.pids("a"), "neither needs a process"
         for number in range(3):
-            assert net.say("call", "a.step", str(number)) == f"{number}\n"
+            assert net.command("call", "a.step", str(number)) == f"{number}\n"
             until_idle(net)
         assert net.executions() == ["0", "1", "2"]
 
 
 def test_a_spare_worker_and_its_executor_serve_the_first_call(cluster: Cluster) -> None:
     with stage(cluster, "spare") as net:
-        net.apply({"a": net.coded(PIDS, "pids", idle_after="1s") | {"env": {}}})
+        net.apply({"a": net.code_processor(PIDS, "pids", idle_after="1s") | {"env": {}}})
         until_idle(net)
         worker, executor = until_spare(cluster)
         worker.kill()
         until(lambda: has_ended(executor), "its executor ends with it")
         pids = [process.pid for process in until_spare(cluster)]
-        assert json.loads(net.say("call", "a.pids", "1")) == pids
+        assert json.loads(net.command("call", "a.pids", "1")) == pids
         until_idle(net)
         worker, executor = until_spare(cluster)
     until(lambda: has_ended(worker) and has_ended(executor), "no deployment needs them")
@@ -83,13 +85,13 @@ def test_a_spare_worker_and_its_executor_serve_the_first_call(cluster: Cluster) 
 
 def test_messages_for_an_idle_processor_run_once_and_in_order(cluster: Cluster) -> None:
     with stage(cluster, "order") as net:
-        one = net.coded(STEPS, "step", idle_after="1s")
+        one = net.code_processor(STEPS, "step", idle_after="1s")
         net.apply({"a": one, "b": one}, ["a.step -> b.step"])
         until_idle(net, "a")
         until_idle(net, "b")
         numbers = list(range(30))
         assert net.values(net.send("a.step", numbers)) == numbers
-        net.settled("b.step", len(numbers))
+        net.wait_for_finished("b.step", len(numbers))
         seen = [int(word) for word in net.executions()]
         assert Counter(seen) == Counter(numbers * 2)
         assert list(dict.fromkeys(seen)) == numbers
@@ -97,20 +99,20 @@ def test_messages_for_an_idle_processor_run_once_and_in_order(cluster: Cluster) 
 
 def test_a_paused_processor_stays_without_process_until_it_resumes(cluster: Cluster) -> None:
     with stage(cluster, "paused") as net:
-        net.apply({"a": net.coded(STEPS, "step", idle_after="1s")})
+        net.apply({"a": net.code_processor(STEPS, "step", idle_after="1s")})
         until_idle(net)
-        net.say("pause", "a", "--wait")
+        net.command("pause", "a", "--wait")
         sent = net.send("a.step", [1])
         until(lambda: net.ready("a.step") == 1, "the message waits")
         assert not net.pids("a")
-        net.say("resume", "a")
+        net.command("resume", "a")
         assert net.values(sent) == [1]
         assert net.executions() == ["1"]
 
 
 def test_a_killed_agent_finds_its_idle_processors_again(cluster: Cluster) -> None:
     with stage(cluster, "agent") as net:
-        net.apply({"a": net.coded(STEPS, "step", idle_after="1s")})
+        net.apply({"a": net.code_processor(STEPS, "step", idle_after="1s")})
         agent = cluster.daemons["a1"]
         for number in range(3):
             until_idle(net)
@@ -125,7 +127,7 @@ def test_a_killed_agent_finds_its_idle_processors_again(cluster: Cluster) -> Non
 
 def test_a_restarted_agent_keeps_the_worker_that_a_message_started(cluster: Cluster) -> None:
     with stage(cluster, "adopted") as net:
-        net.apply({"a": net.coded(STEPS, "gated", idle_after="1s")})
+        net.apply({"a": net.code_processor(STEPS, "gated", idle_after="1s")})
         until_idle(net)
         sent = net.send("a.gated", [7])
         net.await_executions(1)
@@ -146,7 +148,7 @@ def test_a_restarted_agent_keeps_the_worker_that_a_message_started(cluster: Clus
 def test_a_worker_that_dies_while_it_starts_loses_nothing(cluster: Cluster) -> None:
     with stage(cluster, "killed") as net:
         env = {"START_SECONDS": "2"}
-        net.apply({"a": net.coded(SLOW_START, "step", idle_after="1s", env=env)})
+        net.apply({"a": net.code_processor(SLOW_START, "step", idle_after="1s", env=env)})
         until_idle(net)
         sent = net.send("a.step", [1, 2, 3])
         psutil.Process(net.pid("a")).kill()
@@ -162,7 +164,7 @@ def test_an_agent_that_dies_while_it_starts_a_worker_loses_nothing(
     cluster = Cluster(tmp_path, env={"FLOWCTL_FAILPOINT": f"{point}:{mark}"}).start()
     try:
         with stage(cluster, "shop") as net:
-            net.apply({"a": net.coded(STEPS, "step", idle_after="1s")})
+            net.apply({"a": net.code_processor(STEPS, "step", idle_after="1s")})
             until_idle(net)
             sent = net.send("a.step", [1, 2, 3])
             assert net.values(sent) == [1, 2, 3]
@@ -174,13 +176,13 @@ def test_an_agent_that_dies_while_it_starts_a_worker_loses_nothing(
 
 def test_a_change_of_the_code_is_tried_at_once(cluster: Cluster) -> None:
     with stage(cluster, "changed") as net:
-        net.apply({"a": net.coded(STEPS, "step", idle_after="1s")})
+        net.apply({"a": net.code_processor(STEPS, "step", idle_after="1s")})
         until_idle(net)
         file = net.write(
-            {"a": net.coded("import missing_module\n" + STEPS, "step", idle_after="1s")}
+            {"a": net.code_processor("import missing_module\n" + STEPS, "step", idle_after="1s")}
         )
         done = cluster.invoke("apply", str(file), "-y", "--wait")
         assert done.returncode != 0
         assert "missing_module" in done.stderr
-        deployments = json.loads(net.say("ls", "deployments", "-o", "json"))
+        deployments = json.loads(net.command("ls", "deployments", "-o", "json"))
         assert "error" in json.dumps(deployments)

@@ -147,7 +147,7 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    running = Cluster(tmp_path_factory.mktemp("import"), agents=2, cpus=6)
+    running = Cluster(tmp_path_factory.mktemp("import"), agents=2, slots=6)
     yield running.start()
     running.stop()
 
@@ -184,7 +184,7 @@ def test_an_argument_from_each_of_two_plugs(cluster: Cluster, repository: Path) 
         net = Stage(cluster, control, "labels")
         net.send("desk.parcel", [3, 4])
         net.send("desk.stamp", [3, 4])
-        calls = net.settled("printer.label", 2)
+        calls = net.wait_for_finished("printer.label", 2)
         found = sorted(value["number"] for value in net.values([call.id for call in calls]))
         assert found == [3, 4]
 
@@ -198,7 +198,7 @@ def test_values_for_single_plugs_errors_and_a_schedule(cluster: Cluster, reposit
     apply(cluster, file)
     with cluster.control() as control:
         net = Stage(cluster, control, "sorting")
-        box, *_ = net.settled("sorter.deliver", 1)  # the schedule has sent a parcel
+        box, *_ = net.wait_for_finished("sorter.deliver", 1)  # the schedule has sent a parcel
         assert (box.plug, net.value(box.id)) == ("box", 7)
 
 

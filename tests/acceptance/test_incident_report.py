@@ -43,7 +43,7 @@ def test_a_report_is_written_once_and_shown_elsewhere(
         terminal.until("report ", "shop")
         terminal.type("5")
         terminal.until("parse", "1 processor")
-        terminal.say(":stop parse")
+        terminal.type_line(":stop parse")
         terminal.until("read-only")
         assert list(copies.glob("flowctl-report-*"))
     finally:

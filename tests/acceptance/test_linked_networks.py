@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
 pytestmark = pytest.mark.process
@@ -38,7 +38,7 @@ def cluster(
     if request.param == "servers":
         urls["broker"] = request.getfixturevalue("rabbit_url")
         urls["state"] = request.getfixturevalue("shared_postgres").database()
-    running = Cluster(tmp_path_factory.mktemp("linked"), cpus=8, **urls)
+    running = Cluster(tmp_path_factory.mktemp("linked"), slots=8, **urls)
     yield running.start()
     running.stop()
 
@@ -48,8 +48,10 @@ def billing(cluster: Cluster) -> Iterator[Stage]:
     """The network that receives from another one."""
     with stage(cluster, "billing") as made:
         sockets = {"step": "step", "gated": {"task": "gated", "queue": {"max_length": 20}}}
-        price = {**made.coded(CODE), "sockets": {**sockets, "pair": "pair"}}
-        made.apply({"price": price, "log": made.coded(CODE, "step")}, ["price.step -> log.step"])
+        price = {**made.code_processor(CODE), "sockets": {**sockets, "pair": "pair"}}
+        made.apply(
+            {"price": price, "log": made.code_processor(CODE, "step")}, ["price.step -> log.step"]
+        )
         yield made
 
 
@@ -57,9 +59,9 @@ def billing(cluster: Cluster) -> Iterator[Stage]:
 def shop(cluster: Cluster, billing: Stage) -> Iterator[Stage]:
     """The network that sends, and receives what comes back."""
     with stage(cluster, "shop") as made:
-        till = made.coded(CODE, "step", "gated", "brittle")
+        till = made.code_processor(CODE, "step", "gated", "brittle")
         made.apply(
-            {"till": till, "mail": made.coded(CODE, "pair")},
+            {"till": till, "mail": made.code_processor(CODE, "pair")},
             [
                 "till.step -> billing/price.step",
                 {"from": "till.step", "to": "billing/price.pair", "argument": "left"},
@@ -71,42 +73,42 @@ def shop(cluster: Cluster, billing: Stage) -> Iterator[Stage]:
             ],
         )
         # Its workers learn about new plugs soon, and the first results must not be earlier.
-        cluster.flowctl("restart", "network", "billing", "--wait", "--timeout", f"{PATIENCE:.0f}s")
+        cluster.flowctl("restart", "network", "billing", "--wait", "--timeout", f"{TIMEOUT:.0f}s")
         yield made
 
 
 def test_each_message_runs_once_in_the_other_network(shop: Stage, billing: Stage) -> None:
     """This test is the first: it counts all executions."""
     sent = shop.send("till.step", list(range(COUNT)))
-    billing.settled("log.step", COUNT)
-    pairs = billing.settled("price.pair", COUNT)
+    billing.wait_for_finished("log.step", COUNT)
+    pairs = billing.wait_for_finished("price.pair", COUNT)
     assert sum(billing.values([call.id for call in pairs])) == COUNT * (COUNT - 1)
     # price.step and log.step note each number once, and price.pair notes each sum once.
     assert len(billing.executions()) == 3 * COUNT
     assert sum(map(int, billing.executions())) == 2 * COUNT * (COUNT - 1)
     # What comes back is joined by the receiver: the sum of all sums and numbers, each once.
-    back = shop.settled("mail.pair", COUNT)
+    back = shop.wait_for_finished("mail.pair", COUNT)
     assert sum(shop.values([call.id for call in back])) == 3 * COUNT * (COUNT - 1) // 2
     assert len(shop.executions()) == 2 * COUNT
     (first, *_) = billing.calls("price.step", CallStatus.FINISHED)
     assert first.plug == "till.step-billing.price.step"
     assert first.parent in sent
-    trace = shop.say("trace", first.parent)
+    trace = shop.command("trace", first.parent)
     for name in ("shop/till.step", "billing/price.step", "billing/log.step", "shop/mail.pair"):
         assert name in trace
-    assert "billing/" in shop.say("graph", "shop")
+    assert "billing/" in shop.command("graph", "shop")
 
 
 def test_failures_and_full_queues_propagate_across_networks(shop: Stage, billing: Stage) -> None:
     shop.send("till.brittle", [7])
     plug = "till.brittle-error-billing.log.step"
 
-    def failed() -> list[Call]:
+    def failed_calls() -> list[Call]:
         return [
             call for call in billing.calls("log.step", CallStatus.FINISHED) if call.plug == plug
         ]
 
-    (call,) = until(failed, "the failure arrives")
+    (call,) = until(failed_calls, "the failure arrives")
     assert billing.value(call.id)["type"] == "ValueError"
     shop.open_gate()
     sent = shop.send("till.gated", list(range(60)))
@@ -114,12 +116,12 @@ def test_failures_and_full_queues_propagate_across_networks(shop: Stage, billing
     until(lambda: billing.ready("price.gated") >= 20, "the queue of the target is full")
 
     # Its worker may take one more message, whose place is filled again a moment later.
-    def shown() -> bool:
-        return "the queue is full" in shop.say("ls", "queues", "-n", "billing", "-o", "wide")
+    def is_shown() -> bool:
+        return "the queue is full" in shop.command("ls", "queues", "-n", "billing", "-o", "wide")
 
-    until(shown, "the queue is shown as full")
+    until(is_shown, "the queue is shown as full")
     billing.open_gate()
-    billing.settled("price.gated", 60)
+    billing.wait_for_finished("price.gated", 60)
     assert sorted(map(int, billing.executions()[-60:])) == list(range(60))
     assert len(shop.values(sent)) == 60
 
@@ -131,7 +133,9 @@ def test_linked_network_must_exist_and_cannot_be_deleted(
     assert done.returncode
     assert "plug shop/" in done.stderr
     assert "flowctl delete plug shop/" in done.stderr
-    file = shop.write({"till": shop.coded(CODE, "step")}, ["till.step -> nowhere/price.step"])
+    file = shop.write(
+        {"till": shop.code_processor(CODE, "step")}, ["till.step -> nowhere/price.step"]
+    )
     done = cluster.invoke("apply", str(file), "-y")
     assert done.returncode
     assert "nowhere/price.step" in done.stderr

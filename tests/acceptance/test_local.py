@@ -22,7 +22,7 @@ from flowctl.model.local_run import SocketInputs
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import local, run_recipe
 from flowctl.services.networks import recipes
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.command import Command
 from tests.wheels import wheel
 
@@ -116,18 +116,18 @@ def leave(_):
 """
 
 
-def coded(code: str, *sockets: str, **more: Any) -> dict[str, Any]:
+def code_processor(code: str, *sockets: str, **more: Any) -> dict[str, Any]:
     return {"source": {"code": code}, "sockets": {name: name for name in sockets}, **more}
 
 
 FLOWS: dict[str, tuple[dict[str, Any], list[Any], list[str]]] = {
     "scatter": (
-        {"t": coded(SCATTER, "words", "upper"), "u": coded(SCATTER, "together")},
+        {"t": code_processor(SCATTER, "words", "upper"), "u": code_processor(SCATTER, "together")},
         ["t.words -> t.upper", {"from": "t.upper", "to": "u.together", "gather": "t.words"}],
         ['t.words="to be or not"', 't.words=""'],
     ),
     "join": (
-        {"j": coded(JOIN, "split", "left", "right", "pair")},
+        {"j": code_processor(JOIN, "split", "left", "right", "pair")},
         [
             "j.split -> j.left", "j.split -> j.right",
             {"from": "j.left", "to": "j.pair", "argument": "left"},
@@ -136,7 +136,7 @@ FLOWS: dict[str, tuple[dict[str, Any], list[Any], list[str]]] = {
         ['j.split=[["a", 1], ["b", 2], ["c", 3]]'],
     ),
     "byrun": (
-        {"j": {**coded(JOIN, "left", "right"), "sockets": {
+        {"j": {**code_processor(JOIN, "left", "right"), "sockets": {
             "left": "left", "right": "right", "pair": {"task": "pair", "join": {"by": "run"}},
         }}},
         [{"from": "j.left", "to": "j.pair", "argument": "left"}],
@@ -144,25 +144,25 @@ FLOWS: dict[str, tuple[dict[str, Any], list[Any], list[str]]] = {
     ),
     "errors": (
         {
-            "e": coded(ERRORS, "flaky", retry={"max": 3, "backoff": "10ms"}),
-            "s": coded(ERRORS, "strict", "told"),
-            "d": coded(ERRORS, "strict"),
+            "e": code_processor(ERRORS, "flaky", retry={"max": 3, "backoff": "10ms"}),
+            "s": code_processor(ERRORS, "strict", "told"),
+            "d": code_processor(ERRORS, "strict"),
         },
         [{"from": "s.strict", "to": "s.told", "on": "error"}, "e.flaky -> d.strict"],
         ["e.flaky=0", "e.flaky=1", "e.flaky=9", "s.strict=2", "s.strict=3"],
     ),
     "ways": (
         {
-            "w": coded(WAYS, "sort", "named", "routed"),
-            "even": coded(WAYS, "take"), "odd": coded(WAYS, "take"),
+            "w": code_processor(WAYS, "sort", "named", "routed"),
+            "even": code_processor(WAYS, "take"), "odd": code_processor(WAYS, "take"),
         },
         [f"w.{name} -> {target}.take" for name in ("sort", "named", "routed") for target in ("even", "odd")],
         ["w.sort=1", "w.sort=2", "w.named=3", "w.routed=4"],
     ),
     "kinds": (
         {
-            "k": coded(KINDS, "raw", "size", "slow", "env", "broken", "leave", env={"SHOP": "x"}),
-            "l": coded(KINDS, "loop", timeout="200ms"),
+            "k": code_processor(KINDS, "raw", "size", "slow", "env", "broken", "leave", env={"SHOP": "x"}),
+            "l": code_processor(KINDS, "loop", timeout="200ms"),
             "c": {
                 "source": {"command": ["python3", "-uc", "for l in __import__('sys').stdin: print(l.upper())"]},
                 "sockets": {"up": "up"},
@@ -172,7 +172,7 @@ FLOWS: dict[str, tuple[dict[str, Any], list[Any], list[str]]] = {
         ["k.raw=300", "k.slow=1", "k.env=null", "k.broken=null", "k.leave=null", "l.loop=1", 'c.up="\\u0020b"'],
     ),
     "cycle": (
-        {"n": coded("def down(n):\n    if n: yield n - 1\ndef same(n): return n\n", "down", "same")},
+        {"n": code_processor("def down(n):\n    if n: yield n - 1\ndef same(n): return n\n", "down", "same")},
         ["n.down -> n.same", {"from": "n.same", "to": "n.down", "allow_cycle": True}],
         ["n.down=5"],
     ),
@@ -186,7 +186,7 @@ FLOWS: dict[str, tuple[dict[str, Any], list[Any], list[str]]] = {
                 "type": "gate", "source": {"code": "def small(n): return n < 100\n"},
                 "sockets": {"in": "small"},
             },
-            "t": coded("def a(n): return n\ndef b(n): return n\ndef c(n): return n\ndef d(n): return n\n", *"abcd"),
+            "t": code_processor("def a(n): return n\ndef b(n): return n\ndef c(n): return n\ndef d(n): return n\n", *"abcd"),
         },
         [
             "r.in:big -> g.in", "r.in:odd -> t.a", "r.in:unmatched -> t.b", "g.in -> t.c",
@@ -199,7 +199,7 @@ FLOWS: dict[str, tuple[dict[str, Any], list[Any], list[str]]] = {
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("local"), cpus=16).start()
+    made = Cluster(tmp_path_factory.mktemp("local"), slots=16).start()
     yield made
     made.stop()
 
@@ -225,7 +225,7 @@ def by_daemons(
     cluster: Cluster, recipe: recipes.Recipe, given: list[SocketInputs]
 ) -> dict[str, Any]:
     with cluster.control() as control:
-        harvest = run_recipe.execute(control, recipe, given, timeout=PATIENCE)
+        harvest = run_recipe.execute(control, recipe, given, timeout=TIMEOUT)
         if "byrun" in recipe.spec.name:  # a value that waits is no end: nobody waits for it
             until(
                 lambda: control.store.traffic.calls.run_count(harvest.run_id).waiting,
@@ -260,7 +260,7 @@ def test_local_and_cluster_runs_give_the_same_results(cluster: Cluster, name: st
     cluster.flowctl("delete", "network", name, "-y", "--purge")
 
 
-def shipped(folder: Path, name: str) -> Path:
+def copy_shipped(folder: Path, name: str) -> Path:
     """Return a copy of a shipped recipe that writes into its own folder."""
     shutil.copytree(RECIPES / name, folder / name)
     file = folder / name / "recipe.yaml"
@@ -273,7 +273,7 @@ def test_shipped_recipes_give_the_same_results_locally(
     cluster: Cluster, tmp_path: Path, name: str
 ) -> None:
     code = json.dumps(str(RECIPES.parent / "agentd" / "worker"))
-    folder = shipped(tmp_path, name)
+    folder = copy_shipped(tmp_path, name)
     inputs = {
         "hello": ['greet.hello="you"'],
         "codestats": [f"find.packages={code}"],
@@ -308,7 +308,8 @@ def write(folder: Path, processors: dict[str, Any], plugs: list[Any] | None = No
 
 def test_delays_are_skipped_and_completion_is_reported(tmp_path: Path, flowctl: Command) -> None:
     file = write(
-        tmp_path, {"e": coded(ERRORS, "flaky", retry={"max": 4, "backoff": "1h", "cap": "9h"})}
+        tmp_path,
+        {"e": code_processor(ERRORS, "flaky", retry={"max": 4, "backoff": "1h", "cap": "9h"})},
     )
     done = flowctl("run", "--local", file, "-i", "e.flaky=1", "-i", "e.flaky=99", "-o", "jsonl")
     assert done.code == 1
@@ -319,7 +320,9 @@ def test_delays_are_skipped_and_completion_is_reported(tmp_path: Path, flowctl: 
 
 def test_prints_stay_out_of_the_results(tmp_path: Path, flowctl: Command) -> None:
     code = "import os\ndef f(x):\n    print('said')\n    os.system('echo shouted')\n    return x\n"
-    done = flowctl("run", "--local", write(tmp_path, {"a": coded(code, "f")}), "-i", "a.f=1")
+    done = flowctl(
+        "run", "--local", write(tmp_path, {"a": code_processor(code, "f")}), "-i", "a.f=1"
+    )
     assert (done.code, done.out) == (0, "1\n")
     assert "said" in done.err
     assert "shouted" in done.err
@@ -330,7 +333,7 @@ def test_package_installers_receive_their_environment_variables(
 ) -> None:
     packages = {"a": "tinyone", "b": "tinytwo"}
     processors = {
-        name: coded(
+        name: code_processor(
             f"import {package}\ndef f(x): return {package}.ANSWER\n", "f", requirements=[package]
         )
         for name, package in packages.items()
@@ -364,7 +367,7 @@ def test_same_named_modules_in_different_folders_are_separate(
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "said"),
+    ("words", "code", "expected"),
     [
         (["--local", "--here"], 2, "--local cannot be combined with --here"),
         (["--pdb"], 2, "add --local"),
@@ -372,17 +375,19 @@ def test_same_named_modules_in_different_folders_are_separate(
     ],
 )
 def test_invalid_local_runs_are_rejected(
-    tmp_path: Path, flowctl: Command, words: list[str], code: int, said: str
+    tmp_path: Path, flowctl: Command, words: list[str], code: int, expected: str
 ) -> None:
-    done = flowctl("run", write(tmp_path, {"a": coded("def f(x): return x\n", "f")}), *words)
-    assert (done.code, said in done.err) == (code, True), done
+    done = flowctl(
+        "run", write(tmp_path, {"a": code_processor("def f(x): return x\n", "f")}), *words
+    )
+    assert (done.code, expected in done.err) == (code, True), done
 
 
 def test_unloadable_code_is_reported(tmp_path: Path, flowctl: Command) -> None:
     done = flowctl(
         "run",
         "--local",
-        write(tmp_path, {"a": coded("import nothing_like_it\ndef f(x): return x\n", "f")}),
+        write(tmp_path, {"a": code_processor("import nothing_like_it\ndef f(x): return x\n", "f")}),
     )
     assert done.code == 5
     assert "No module named 'nothing_like_it'" in done.err
@@ -406,7 +411,7 @@ class Terminal:
     def see(self, words: str) -> None:
         """Read until these words are on the screen."""
         while words not in self.text:
-            ready, _, _ = select.select([self.fd], [], [], PATIENCE)
+            ready, _, _ = select.select([self.fd], [], [], TIMEOUT)
             assert ready, self.text
             try:
                 self.text += self._decoder.decode(os.read(self.fd, 4096))
@@ -426,12 +431,12 @@ class Terminal:
         except OSError:
             pass
         os.close(self.fd)
-        return self.process.wait(PATIENCE)
+        return self.process.wait(TIMEOUT)
 
 
 def test_breakpoints_and_post_mortem(tmp_path: Path, flowctl: Command) -> None:
     code = "def f(x):\n    y = x * 2\n    breakpoint()\n    return y\ndef g(x):\n    return 1 / x\n"
-    file = write(tmp_path, {"a": coded(code, "f", "g", timeout="1m")}, ["a.f -> a.g"])
+    file = write(tmp_path, {"a": code_processor(code, "f", "g", timeout="1m")}, ["a.f -> a.g"])
     screen = Terminal(flowctl, "run", "--local", file, "-i", "a.f=21", "--pdb")
     screen.see("(Pdb) ")
     screen.type("y")

@@ -79,7 +79,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory, collector: Collector) -> I
 @pytest.fixture(scope="module")
 def shop(cluster: Cluster) -> Iterator[Stage]:
     with stage(cluster, "shop") as net:
-        net.apply({"price": net.coded(CODE, "echo", "fail")})
+        net.apply({"price": net.code_processor(CODE, "echo", "fail")})
         yield net
 
 
@@ -100,7 +100,7 @@ def test_calls_of_the_cluster_appear_in_metrics_and_traces(
         exported = derived_id("adaptor", url)
         until(lambda: control.store.events.cursor(exported), "the leader exports calls")
 
-    def counted() -> dict[str, float]:
+    def read_counts() -> dict[str, float]:
         answer = api("GET", "/metrics", token)
         assert answer.headers["content-type"] == "text/plain; version=0.0.4; charset=utf-8"
         return {
@@ -111,12 +111,12 @@ def test_calls_of_the_cluster_appear_in_metrics_and_traces(
         }
 
     assert api("GET", "/metrics").status_code == 401
-    assert counted() == {"finished": 0, "failed": 0, "cancelled": 0}
+    assert read_counts() == {"finished": 0, "failed": 0, "cancelled": 0}
     place = "/v1/networks/shop/sockets/price."
     headers = {"traceparent": f"00-{TRACE}-{CALLER}-01"}
     assert api("POST", f"{place}echo", token, json=7, headers=headers).json() == 7
     assert api("POST", f"{place}fail", token, json=7).status_code == 500
-    until(lambda: counted() == {"finished": 1, "failed": 1, "cancelled": 0}, "both are counted")
+    until(lambda: read_counts() == {"finished": 1, "failed": 1, "cancelled": 0}, "both are counted")
     spans = until(
         lambda: len(collector.spans) == 2 and {span["name"]: span for span in collector.spans},
         "both calls are exported",

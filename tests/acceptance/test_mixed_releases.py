@@ -47,7 +47,7 @@ def net(
 ) -> Iterator[Stage]:
     """A network that only the previous release has served so far, with one executor on the agent `old`."""
     cluster = Cluster(
-        tmp_path / "home", state=postgres_empty_url, broker=rabbit_url, cpus=1,
+        tmp_path / "home", state=postgres_empty_url, broker=rabbit_url, slots=1,
         env={"FLOWCTL_CLAIM_AFTER": "1"},
     )  # fmt: skip
     previous.flowctl(cluster.env, "db", "migrate")
@@ -58,7 +58,7 @@ def net(
             log = cluster.settings.paths.logs / f"{name}.log"
             cluster.daemons[name] = Daemon(command, previous.env(cluster.env), log)
         with stage(cluster, "mixed") as made:
-            recipe = made.write({"p": made.coded(CODE, "held", cpus=2)})
+            recipe = made.write({"p": made.code_processor(CODE, "held", concurrency=2)})
             previous.flowctl(cluster.env, "apply", str(recipe), "-y")
             try:
                 yield made
@@ -101,18 +101,18 @@ def sources(lines: str) -> set[str]:
 def claim_of(net: Stage, call_id: CallId) -> Claim:
     """Return the claim of a call, as soon as it has one."""
 
-    def found() -> list[Claim]:
+    def expired_claims() -> list[Claim]:
         claims = net.control.store.traffic.owners.expired_claims(NOON.replace(year=9999), 9)
         return [claim for claim in claims if claim.call_id == call_id]
 
-    return until(found, "the call is claimed")[0]
+    return until(expired_claims, "the call is claimed")[0]
 
 
 def duplicate(net: Stage, call_id: CallId) -> str:
     """Deliver the message of a running call again; return the agent that has received it."""
     claim = claim_of(net, call_id)
-    net.control.broker.publish([Outgoing(queue=claim.queue, message=claim.message).repeated()])
-    (behind,) = net.ended(net.send("p.held", [0])).values()
+    net.control.broker.publish([Outgoing(queue=claim.queue, message=claim.message).as_repeat()])
+    (behind,) = net.wait_for_end(net.send("p.held", [0])).values()
     return behind.agent
 
 
@@ -139,10 +139,10 @@ def test_both_releases_serve_one_network(
 
     # Both workers confirm a cancellation and answer a backup.
     assert len(store.worker_reports.processes()) == 2
-    cancelled = json.loads(net.say("cancel", "0" * 32, "-o", "json"))
+    cancelled = json.loads(net.command("cancel", "0" * 32, "-o", "json"))
     assert cancelled["older_workers"] == []
     position = store.traffic.cancels.last_cancellation()
-    until(lambda: store.worker_reports.unconfirmed(position) == ([], []), "both confirm")
+    until(lambda: store.worker_reports.unconfirmed_workers(position) == ([], []), "both confirm")
     cluster.flowctl("backup", str(tmp_path / "backup"))
 
     # Commands of both releases get the logs of both agents.

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import Stage, stage
 
 pytestmark = pytest.mark.process
@@ -34,31 +34,31 @@ def cluster(
     if request.param == "servers":
         names = {"broker": "rabbit_url", "state": "postgres_module_url"}
         urls = {key: request.getfixturevalue(name) for key, name in names.items()}
-    made = Cluster(tmp_path_factory.mktemp(f"recipes-{request.param}"), cpus=16, **urls)
+    made = Cluster(tmp_path_factory.mktemp(f"recipes-{request.param}"), slots=16, **urls)
     try:
         yield made.start()
     finally:
         made.stop()
 
 
-def applied(net: Stage, old: str = "", new: str = "") -> None:
+def apply_recipe(net: Stage, old: str = "", new: str = "") -> None:
     """Apply the recipe of this name, with one text replaced by another."""
     folder = net.cluster.home / net.name
     shutil.copytree(RECIPES / net.name, folder)
     text = (folder / "recipe.yaml").read_text().replace(old or "\0", new)
     (folder / "recipe.yaml").write_text(text)
-    net.cluster.flowctl("apply", str(folder), "-y", "--wait", "--timeout", f"{PATIENCE:.0f}s")
+    net.cluster.flowctl("apply", str(folder), "-y", "--wait", "--timeout", f"{TIMEOUT:.0f}s")
 
 
 def test_etl(cluster: Cluster) -> None:
     database = cluster.home / "etl.db"
     with stage(cluster, "etl") as net:
-        applied(net, "/tmp/flowctl-etl.db", str(database))
-        (sent,) = net.say("data", "emit", "orders").split()
-        (report,) = net.settled("report.loaded", 1)
+        apply_recipe(net, "/tmp/flowctl-etl.db", str(database))
+        (sent,) = net.command("data", "emit", "orders").split()
+        (report,) = net.wait_for_finished("report.loaded", 1)
         assert report.run_id == sent
         loaded = net.value(report.id)
-        broken = net.settled("store.broken", 6)
+        broken = net.wait_for_finished("store.broken", 6)
         assert Counter(net.value(call.id)["place"] for call in broken) == Counter(
             ["/country", "/amount", "/euros", "/amount", "/id", "/euros"]
         )
@@ -89,8 +89,8 @@ def test_etl(cluster: Cluster) -> None:
 
 def test_sensors(cluster: Cluster) -> None:
     with stage(cluster, "sensors") as net:
-        applied(net)
-        pairs = [net.value(call.id)["of"] for call in net.settled("join.comfort", 3)]
+        apply_recipe(net)
+        pairs = [net.value(call.id)["of"] for call in net.wait_for_finished("join.comfort", 3)]
         once = Counter(reading for pair in pairs for reading in pair)
         assert set(once.values()) == {1}
         readings = {
@@ -100,18 +100,18 @@ def test_sensors(cluster: Cluster) -> None:
         for temperature, humidity in pairs:
             assert temperature in readings["temperature"]
             assert humidity in readings["humidity"]
-        said = [net.value(call.id) for call in net.settled("join.weather", 4)]
-        assert all(each["pressure"] > 1000 for each in said)
+        lines = [net.value(call.id) for call in net.wait_for_finished("join.weather", 4)]
+        assert all(item["pressure"] > 1000 for item in lines)
         rows = {row["socket"]: row for row in _schedules(net)}
         assert len(rows) == 3
         assert all(row["next"] for row in rows.values())
         assert rows["sense.pressure"]["timezone"] == "Europe/Berlin"
 
-        net.say("pause", "sense")
+        net.command("pause", "sense")
         assert not any(row["next"] for row in _schedules(net))
-        net.say("resume", "sense")
-        net.say("schedule", "set", "sense.pressure", "--every", "1h")
-        net.say("schedule", "rm", "sense.humidity")
+        net.command("resume", "sense")
+        net.command("schedule", "set", "sense.pressure", "--every", "1h")
+        net.command("schedule", "rm", "sense.humidity")
         rows = {row["socket"]: row for row in _schedules(net)}
         assert {name: row["schedule"] for name, row in rows.items()} == {
             "sense.temperature": "cron */2 * * * * * UTC", "sense.pressure": "every 1h",
@@ -120,7 +120,7 @@ def test_sensors(cluster: Cluster) -> None:
 
 
 def _schedules(net: Stage) -> list[dict[str, str]]:
-    found: list[dict[str, str]] = json.loads(net.say("ls", "schedules", "-o", "json"))["items"]
+    found: list[dict[str, str]] = json.loads(net.command("ls", "schedules", "-o", "json"))["items"]
     return found
 
 
@@ -134,9 +134,9 @@ def test_mapreduce(cluster: Cluster) -> None:
         (texts / f"{number}.txt").write_text(" ".join(words))
     (texts / "link.txt").symlink_to(texts / "9.txt")
     with stage(cluster, "mapreduce") as net:
-        applied(net)
+        apply_recipe(net)
         net.send("files.find", [str(texts)])
-        (report,) = net.settled("report.top", 1)
+        (report,) = net.wait_for_finished("report.top", 1)
         *rows, total = net.value(report.id)
         assert {row["word"]: row["count"] for row in rows} == counted
         assert total == {"word": "(10 words in 10 files)", "count": sum(counted.values())}
@@ -152,15 +152,15 @@ def test_canvas(cluster: Cluster) -> None:
         100_000: {"primes": 9592, "twins": 1224, "widest gap": 72, "after": 31397},
     }
     with stage(cluster, "canvas") as net:
-        applied(net)
+        apply_recipe(net)
         assert net.values(net.send("study.start", list(below))) == list(below.values())
         counted = Counter(call.socket for call in net.calls("", CallStatus.FINISHED))
         assert counted["numbers.primes"] == counted["numbers.twins"] == counted["numbers.gap"] == 4
         found = subprocess.run(
             [sys.executable, RECIPES / "canvas" / "study.py", *map(str, below)],
-            capture_output=True, text=True, check=False, env=cluster.env, timeout=PATIENCE * 2,
+            capture_output=True, text=True, check=False, env=cluster.env, timeout=TIMEOUT * 2,
         )  # fmt: skip
         assert found.returncode == 0, found.stderr
         lines = [line.partition(" ") for line in found.stdout.splitlines()]
         assert [json.loads(value) for _, _, value in lines] == list(below.values())
-        assert "numbers.twins" in net.say("trace", lines[-1][0])
+        assert "numbers.twins" in net.command("trace", lines[-1][0])

@@ -22,7 +22,7 @@ def crash(value):
 
 
 def test_containers_outlive_the_service_and_others_follow(tmp_path: Path) -> None:
-    need(podman.installed(), "podman for root")
+    need(podman.is_installed(), "podman for root")
     service = PodmanService()
     cluster = Cluster(tmp_path, env=service.environ)
 

@@ -44,7 +44,7 @@ def pair(left, right):
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("provenance"), cpus=8)
+    made = Cluster(tmp_path_factory.mktemp("provenance"), slots=8)
     try:
         yield made.start()
     finally:
@@ -53,13 +53,13 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 
 def items(net: Stage, *words: str) -> list[dict[str, Any]]:
     """What a command lists."""
-    return list(json.loads(net.say(*words, "-o", "json"))["items"])
+    return list(json.loads(net.command(*words, "-o", "json"))["items"])
 
 
 def test_calls_are_replayed_with_the_original_or_a_new_input(cluster: Cluster) -> None:
     with stage(cluster, "again") as net:
         net.apply(
-            {"a": net.coded(WORK, "half", "strict", "keep", "pair")},
+            {"a": net.code_processor(WORK, "half", "strict", "keep", "pair")},
             [
                 "a.half -> a.keep",
                 "a.half !> a.strict",
@@ -68,52 +68,54 @@ def test_calls_are_replayed_with_the_original_or_a_new_input(cluster: Cluster) -
         )
         (sent,) = net.send("a.half", [8])
         assert net.values([sent]) == [4]
-        (again,) = net.say("replay", sent).split()
-        (other,) = net.say("replay", sent[:12], "--input", "[1", "--text").split()
+        (again,) = net.command("replay", sent).split()
+        (other,) = net.command("replay", sent[:12], "--input", "[1", "--text").split()
         assert net.values([again]) == [4]
-        assert net.ended([other])[other].status is CallStatus.FAILED
+        assert net.wait_for_end([other])[other].status is CallStatus.FAILED
         assert net.call(again).run_id == again, "a replay is a run of its own"
-        assert f"replays {sent[:12]}" in net.say("trace", again)
-        net.say("wait", "run", sent, "--for", "done", "--timeout", "120s")
-        tree = json.loads(net.say("trace", sent, "-o", "json"))["calls"]
-        assert [each["socket"] for each in tree] == ["a.half", "a.keep"]
-        assert all(each["waited"] > 0 for each in tree), "the child waited since its parent ended"
-        assert f"replayed as {again[:12]} in run {again[:12]}" in net.say("trace", sent)
-        assert [load["call"] for load in json.loads(net.say("trace", sent, "-o", "json"))["again"]] == [
+        assert f"replays {sent[:12]}" in net.command("trace", again)
+        net.command("wait", "run", sent, "--for", "done", "--timeout", "120s")
+        tree = json.loads(net.command("trace", sent, "-o", "json"))["calls"]
+        assert [item["socket"] for item in tree] == ["a.half", "a.keep"]
+        assert all(item["waited"] > 0 for item in tree), "the child waited since its parent ended"
+        assert f"replayed as {again[:12]} in run {again[:12]}" in net.command("trace", sent)
+        assert [load["call"] for load in json.loads(net.command("trace", sent, "-o", "json"))["again"]] == [
             again, other,
         ]  # fmt: skip
-        shown = json.loads(net.say("show", "call", again, "-o", "json"))
+        shown = json.loads(net.command("show", "call", again, "-o", "json"))
         assert (shown["input"], shown["replays"]) == (8, sent)
 
         # What no error plug takes comes back as the same call, from the dead letters.
         bad = net.send("a.strict", ["bad", "bad", "bad"])
-        assert {call.status for call in net.ended(bad).values()} == {CallStatus.FAILED}
+        assert {call.status for call in net.wait_for_end(bad).values()} == {CallStatus.FAILED}
         until(lambda: net.ready("a.strict.dead") == 3, "three dead letters")
-        assert net.say("errors", "retry", bad[0], "--input", '"good"').split() == [bad[0]]
+        assert net.command("errors", "retry", bad[0], "--input", '"good"').split() == [bad[0]]
         assert net.values(bad[:1]) == [["good"]]
         assert net.ready("a.strict.dead") == 2
         cluster.env["EDITOR"] = "sed -i s/bad/fine/"
-        assert net.say("errors", "retry", bad[1][:10], "--edit").split() == [bad[1]]
+        assert net.command("errors", "retry", bad[1][:10], "--edit").split() == [bad[1]]
         assert net.values(bad[1:2]) == [["fine"]]
-        shown = json.loads(net.say("errors", "show", bad[2], "-o", "json"))
+        shown = json.loads(net.command("errors", "show", bad[2], "-o", "json"))
         assert (shown["input"], shown["failure"]["type"]) == ("bad", "KeyError")
-        net.say("errors", "rm", bad[2])
+        net.command("errors", "rm", bad[2])
         assert net.call(bad[2]) is None
         assert net.ready("a.strict.dead") == 0
 
         # What an error plug took runs again as a new call of the same run.
         odd = net.send("a.half", [3, 5])
-        net.ended(odd)
-        taken = [each["id"] for each in items(net, "errors", "a", "--type", "ValueError")]
+        net.wait_for_end(odd)
+        taken = [item["id"] for item in items(net, "errors", "a", "--type", "ValueError")]
         assert sorted(taken) == sorted(odd), "the text failed with a TypeError"
-        (mended,) = net.say("errors", "retry", odd[0], "--input", "10").split()
-        assert net.values([mended]) == [5]
-        assert net.call(mended).run_id == odd[0]
-        assert f"replayed as {mended[:12]}" in net.say("trace", odd[0])
-        left = net.say("errors", "retry", "--type", "ValueError", "--socket", "a.half").split()
-        assert [net.ended(left)[each].run_id for each in left] == odd[1:], "the other is mended"
-        assert {call.status for call in net.ended(left).values()} == {CallStatus.FAILED}
-        open_ones = [each["id"] for each in items(net, "errors", "a", "--type", "ValueError")]
+        (corrected,) = net.command("errors", "retry", odd[0], "--input", "10").split()
+        assert net.values([corrected]) == [5]
+        assert net.call(corrected).run_id == odd[0]
+        assert f"replayed as {corrected[:12]}" in net.command("trace", odd[0])
+        left = net.command("errors", "retry", "--type", "ValueError", "--socket", "a.half").split()
+        assert [net.wait_for_end(left)[item].run_id for item in left] == odd[1:], (
+            "the other is mended"
+        )
+        assert {call.status for call in net.wait_for_end(left).values()} == {CallStatus.FAILED}
+        open_ones = [item["id"] for item in items(net, "errors", "a", "--type", "ValueError")]
         assert open_ones == left, "what was run again is told by what came of it"
 
         # The value of a failure's path waits in a join, and is seen there.
@@ -123,7 +125,7 @@ def test_calls_are_replayed_with_the_original_or_a_new_input(cluster: Cluster) -
             "a.pair", ["right"], ["left"],
         )  # fmt: skip
         assert items(net, "ls", "calls", "--processor", "a")
-        net.say("delete", "calls", "--processor", "nobody", "-y")
+        net.command("delete", "calls", "--processor", "nobody", "-y")
         assert net.call(sent) is not None
         refused = cluster.invoke("-n", "again", "errors", "retry", sent)
         assert refused.returncode == 5
@@ -132,17 +134,17 @@ def test_calls_are_replayed_with_the_original_or_a_new_input(cluster: Cluster) -
 
 def test_joined_call_is_replayed_with_all_its_arguments(cluster: Cluster) -> None:
     with stage(cluster, "twins") as net:
-        net.apply({"a": net.coded(WORK, "pair")})
+        net.apply({"a": net.code_processor(WORK, "pair")})
         pairs = ("--arg", "left=1", "--arg", "right=1")
-        first, second = net.say("send", "a.pair", *pairs).split()
+        first, second = net.command("send", "a.pair", *pairs).split()
         (failed,) = until(lambda: net.calls("a.pair", CallStatus.FAILED), "the pair fails")
         until(lambda: net.ready("a.pair.dead") == 1, "it is in the dead letters")
-        (again,) = net.say(
+        (again,) = net.command(
             "errors", "retry", failed.id, "--input", '{"left": 1, "right": 2}'
         ).split()
         assert again == failed.id
         assert net.values([failed.id]) == [[1, 2]]
-        (replayed,) = net.say("replay", failed.id).split()
+        (replayed,) = net.command("replay", failed.id).split()
         assert net.values([replayed]) == [[1, 2]]
         assert items(net, "ls", "joins") == []
         assert {first, second} - {failed.id}, "the other value went into the call"
@@ -164,15 +166,15 @@ def gather(values):
 """
     with stage(cluster, "lists") as net:
         net.apply(
-            {"a": net.coded(work, "many", "double", "gather")},
+            {"a": net.code_processor(work, "many", "double", "gather")},
             ["a.many -> a.double", {"from": "a.double", "to": "a.gather", "gather": "a.many"}],
         )
         net.send("a.many", [3])
-        (whole,) = net.settled("a.gather", 1)
+        (whole,) = net.wait_for_finished("a.gather", 1)
         assert net.value(whole.id) == [0, 2, 4]
         member = net.calls("a.double", CallStatus.FINISHED)[0]
-        (again,) = net.say("replay", member.id, "--input", "8").split()
-        alone = net.settled("a.gather", 2)[-1]
+        (again,) = net.command("replay", member.id, "--input", "8").split()
+        alone = net.wait_for_finished("a.gather", 2)[-1]
         assert (alone.run_id, net.value(alone.id)) == (again, [16])
 
 
@@ -196,70 +198,71 @@ def slow(n, emit):
 def test_each_step_of_each_call_emits_one_event(cluster: Cluster) -> None:
     with stage(cluster, "lives") as net:
         retry = {"max": 1, "backoff": "100ms"}
-        net.apply({"a": net.coded(LIVES, "flaky", "slow", retry=retry, cpus=4)})
+        net.apply({"a": net.code_processor(LIVES, "flaky", "slow", retry=retry, concurrency=4)})
         before = str(net.control.store.events.mark())
         ids = net.send("a.flaky", list(range(40)))
         (late,) = net.send("a.slow", [1])
         until(lambda: net.calls("a.slow", CallStatus.RUNNING), "it is told when it has begun")
         net.open_gate()
-        net.ended([*ids, late])
+        net.wait_for_end([*ids, late])
 
-        with listening(net, "listen", "a.task", "--since", before) as heard:
-            told = [heard() for _ in range(3 * 41 + 3)]
-        assert {each["version"] for each in told} == {1}
-        assert {each["channel"] for each in told} == {"a.task"}
-        steps = Counter((each["name"], each["attempt"], each["action"]) for each in told)
+        with follow_events(net, "listen", "a.task", "--since", before) as next_event:
+            reported = [next_event() for _ in range(3 * 41 + 3)]
+        assert {item["version"] for item in reported} == {1}
+        assert {item["channel"] for item in reported} == {"a.task"}
+        steps = Counter((item["name"], item["attempt"], item["action"]) for item in reported)
         assert set(steps.values()) == {1}
         assert len(steps) == 3 * 42, "41 calls, and a second attempt at one"
-        ended = Counter(each["status"] for each in told if each["action"] == "postrun")
+        ended = Counter(item["status"] for item in reported if item["action"] == "postrun")
         assert ended == {"finished": 41, "retrying": 1}
-        mine = [each for each in told if each["name"] == late]
-        assert [each["action"] for each in mine] == ["received", "prerun", "postrun"]
-        assert len({each["id"].rpartition(".")[0] for each in mine}) == 2, "told when it began"
+        mine = [item for item in reported if item["name"] == late]
+        assert [item["action"] for item in mine] == ["received", "prerun", "postrun"]
+        assert len({item["id"].rpartition(".")[0] for item in mine}) == 2, "told when it began"
 
-        with listening(net, "listen", "a.data", "a.log", "--since", before) as heard:
-            said = [heard() for _ in range(2)]
-        assert [(each["channel"], each["data"]) for each in said] == [
+        with follow_events(net, "listen", "a.data", "a.log", "--since", before) as next_event:
+            lines = [next_event() for _ in range(2)]
+        assert [(item["channel"], item["data"]) for item in lines] == [
             ("a.data", {"at": "once"}),
             ("a.log", "1 is nearly done"),
         ]
-        assert {each["name"] for each in said} == {late}
+        assert {item["name"] for item in lines} == {late}
 
         # Whoever goes on after an id gets the rest, nothing twice.
-        half = told[len(told) // 2]
-        with listening(net, "listen", "task", "--since", half["id"]) as heard:
-            assert heard() == told[len(told) // 2 + 1]
-        with listening(net, "events", "-f", "network", "lives") as heard:
-            assert heard()["action"] == "added"
+        half = reported[len(reported) // 2]
+        with follow_events(net, "listen", "task", "--since", half["id"]) as next_event:
+            assert next_event() == reported[len(reported) // 2 + 1]
+        with follow_events(net, "events", "-f", "network", "lives") as next_event:
+            assert next_event()["action"] == "added"
 
 
 def test_renamed_plug_keeps_its_queued_messages(cluster: Cluster) -> None:
     with stage(cluster, "names") as net:
 
-        def waiting(plug: str) -> int:
-            return sum(queues.waiting(net.control, [f"names.{plug}"]).values())
+        def count_waiting(plug: str) -> int:
+            return sum(queues.count_waiting(net.control, [f"names.{plug}"]).values())
 
         net.apply(
-            {"a": net.coded(STEPS, "step"), "b": net.coded(STEPS, "step")}, ["a.step -> b.step"]
+            {"a": net.code_processor(STEPS, "step"), "b": net.code_processor(STEPS, "step")},
+            ["a.step -> b.step"],
         )
-        net.say("stop", "b", "--wait", "--timeout", "120s")
+        net.command("stop", "b", "--wait", "--timeout", "120s")
         net.values(net.send("a.step", list(range(20))))
         until(lambda: net.ready("a.step-b.step") == 20, "they wait before the stopped b")
-        said = cluster.invoke("-n", "names", "update", "plug", "a.step-b.step", "--name", "first")
-        assert said.returncode == 0, said.stderr
-        until(lambda: waiting("first") == 20, "they wait in the other queue")
+        result = cluster.invoke("-n", "names", "update", "plug", "a.step-b.step", "--name", "first")
+        assert result.returncode == 0, result.stderr
+        until(lambda: count_waiting("first") == 20, "they wait in the other queue")
 
         # Killed between the new name and the move, the scheduler does the rest.
         env = {**cluster.env, "FLOWCTL_FAILPOINT": "plug.renamed:kill"}
         line = [sys.executable, "-m", "flowctl", "-n", "names", "update", "plug", "first"]
         done = subprocess.run([*line, "--name", "second"], env=env, check=False)
         assert done.returncode == -signal.SIGKILL
-        until(lambda: waiting("second") == 20, "the scheduler moves what was left")
+        until(lambda: count_waiting("second") == 20, "the scheduler moves what was left")
         held = net.control.broker.peek("names.second", limit=30)
         assert [json.loads(message.body) for message in held] == list(range(20))
         net.values(net.send("a.step", [20]))
-        net.say("start", "b", "--wait", "--timeout", "120s")
-        assert len(net.settled("b.step", 21)) == 21
+        net.command("start", "b", "--wait", "--timeout", "120s")
+        assert len(net.wait_for_finished("b.step", 21)) == 21
 
         def takes_the_new_way() -> bool:
             net.values(net.send("a.step", [21]))
@@ -270,7 +273,7 @@ def test_renamed_plug_keeps_its_queued_messages(cluster: Cluster) -> None:
 
 
 @contextlib.contextmanager
-def listening(net: Stage, *words: str) -> Iterator[Callable[[], dict[str, Any]]]:
+def follow_events(net: Stage, *words: str) -> Iterator[Callable[[], dict[str, Any]]]:
     """Run a command that follows, and give what reads its next document."""
     line = [*flowctl(), "-n", net.name, *words]
     with subprocess.Popen(line, env=net.cluster.env, stdout=subprocess.PIPE, text=True) as process:

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import Cluster
-from tests.pages import patient
+from tests.pages import with_long_timeouts
 
 pytestmark = pytest.mark.process
 
@@ -21,14 +21,14 @@ BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 def blocks() -> list[tuple[str, str, int]]:
     """Return kind, text and line of every block of the page."""
-    page = patient(PAGE.read_text())
+    page = with_long_timeouts(PAGE.read_text())
     return [(m[1], m[2], page.count("\n", 0, m.start(2)) + 1) for m in BLOCK.finditer(page)]
 
 
 @pytest.fixture
 def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster]:
     """A cluster, and a program in its folder with its settings."""
-    made = Cluster(tmp_path, cpus=4).start()
+    made = Cluster(tmp_path, slots=4).start()
     try:
         for name, value in made.env.items():
             if name.startswith("FLOWCTL_"):
@@ -50,8 +50,8 @@ def write(text: str) -> None:
 def command(cluster: Cluster, text: str) -> None:
     """Run a command line, which must say what follows it."""
     line, _, expected = text.partition("\n")
-    said = cluster.flowctl(*line.removeprefix("$ flowctl ").split())
-    assert said == expected.replace("HERE", str(Path.cwd()))
+    result = cluster.flowctl(*line.removeprefix("$ flowctl ").split())
+    assert result == expected.replace("HERE", str(Path.cwd()))
 
 
 def test_documented_examples_run(cluster: Cluster) -> None:

@@ -45,6 +45,6 @@ def test_calls_behind_a_rate_limit_are_seen_and_purged(cluster: Cluster, tmp_pat
         assert "the rate limit of p allows 1/s" in reasons
         assert not any("scale" in remedy for remedy in reasons.values())
         purged = queues.purge(control, "w.p.f")
-        until(lambda: not queues.waiting(control, ["w.p.f"]), "nothing is left in the queue")
+        until(lambda: not queues.count_waiting(control, ["w.p.f"]), "nothing is left in the queue")
         until(lambda: len(ran.read_text().split()) + purged == SENT, "each call ran or was purged")
     assert purged > SENT // 2

@@ -18,7 +18,7 @@ import psutil
 import pytest
 
 from flowctl.model.states import CallStatus
-from tests.cluster import PATIENCE, Cluster, has_ended, until
+from tests.cluster import TIMEOUT, Cluster, has_ended, until
 from tests.network_driver import STEPS, Stage
 
 pytestmark = pytest.mark.process
@@ -40,7 +40,7 @@ def environment(home: Path) -> dict[str, str]:
 def flowctl(home: Path, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "flowctl", *words], env=environment(home), input=stdin, text=True,
-        capture_output=True, timeout=2 * PATIENCE, check=False,
+        capture_output=True, timeout=2 * TIMEOUT, check=False,
     )  # fmt: skip
 
 
@@ -122,7 +122,7 @@ def test_watch(tmp_path: Path) -> None:
         with cluster.control() as control:
             net = Stage(cluster, control, "watch")
             cluster.flowctl("apply", str(recipe.parent), "-y", "--wait", "--timeout", "120s")
-            net.settled("host.threshold", 2)
+            net.wait_for_finished("host.threshold", 2)
             (sample, *_) = net.calls("host.sample", CallStatus.FINISHED)
             assert set(net.value(sample.id)) == {"cpu", "memory", "disk"}
             low = {"disk": 50, "limits": {"disk": 40}}
@@ -141,7 +141,7 @@ def test_watch(tmp_path: Path) -> None:
 
 
 @contextlib.contextmanager
-def running(home: Path) -> Iterator[subprocess.Popen[str]]:
+def run_endless_recipe(home: Path) -> Iterator[subprocess.Popen[str]]:
     """Run a recipe whose only call never ends; wait until it runs."""
     journal = home / "journal"
     recipe = {
@@ -170,28 +170,28 @@ def processes_of(home: Path) -> list[psutil.Process]:
         with contextlib.suppress(psutil.Error):
             named = [*process.cmdline(), *process.environ().values()]
             if process.pid != os.getpid() and any(str(home) in word for word in named):
-                for each in [process, *process.children(recursive=True)]:
-                    found[each.pid] = each
+                for item in [process, *process.children(recursive=True)]:
+                    found[item.pid] = item
     return list(found.values())
 
 
-def gone(processes: list[psutil.Process]) -> bool:
+def are_gone(processes: list[psutil.Process]) -> bool:
     return all(has_ended(process) for process in processes)
 
 
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_terminated_run_leaves_no_process(tmp_path: Path, how: signal.Signals) -> None:
-    with running(tmp_path) as process:
+    with run_endless_recipe(tmp_path) as process:
         family = processes_of(tmp_path)
         assert len(family) >= 5  # flowctl, schedulerd, agentd, worker, executor
         process.send_signal(how)
         if how is signal.SIGKILL:  # nobody asked to cut the call off: it may end
             Path(f"{tmp_path / 'journal'}.open").touch()
-        _, said = process.communicate(timeout=PATIENCE)
-        until(lambda: gone(family) and gone(processes_of(tmp_path)), "everything is gone")
+        _, stderr = process.communicate(timeout=TIMEOUT)
+        until(lambda: are_gone(family) and are_gone(processes_of(tmp_path)), "everything is gone")
     if how is not signal.SIGKILL:
         assert process.returncode == 130
-        assert "Traceback" not in said
+        assert "Traceback" not in stderr
         assert not list(tmp_path.glob("flowctl-run-*"))
 
 
@@ -209,7 +209,7 @@ def test_up_and_down(tmp_path: Path) -> None:
     finally:
         down = flowctl(tmp_path, "down")
     assert down.returncode == 0, down.stderr
-    until(lambda: gone(family) and gone(processes_of(tmp_path)), "everything is gone")
+    until(lambda: are_gone(family) and are_gone(processes_of(tmp_path)), "everything is gone")
     status = flowctl(tmp_path, "status")
     assert status.returncode == 8
     assert "no active scheduler" in status.stdout + status.stderr

@@ -19,38 +19,38 @@ PAIR = "def pair(left, right): return left + right"
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    running = Cluster(tmp_path_factory.mktemp("renaming"), cpus=12)
+    running = Cluster(tmp_path_factory.mktemp("renaming"), slots=12)
     yield running.start()
     running.stop()
 
 
-def finished(net: Stage, *sockets: str) -> list[str]:
+def finished_calls(net: Stage, *sockets: str) -> list[str]:
     """Return the calls of sockets, by former and present names, that finished."""
     found = []
     for socket in sockets:
-        wanted = CallFilter(socket=socket, status=(CallStatus.FINISHED,), limit=5000)
-        found += [call.id for call in net.control.store.traffic.calls.page(wanted)[0]]
+        call_filter = CallFilter(socket=socket, status=(CallStatus.FINISHED,), limit=5000)
+        found += [call.id for call in net.control.store.traffic.calls.page(call_filter)[0]]
     return found
 
 
 def test_no_call_is_lost_while_names_change(cluster: Cluster) -> None:
     with cluster.control() as control:
         net = Stage(cluster, control, "shop")
-        steps = {"a": net.coded(STEPS, "step"), "b": net.coded(STEPS, "step")}
+        steps = {"a": net.code_processor(STEPS, "step"), "b": net.code_processor(STEPS, "step")}
         net.apply(steps, ["a.step -> b.step"])
         pid = net.pid("b")
         sent = net.send("a.step", list(range(COUNT)))
-        net.say("rename", "processor", "b", "c")
+        net.command("rename", "processor", "b", "c")
         sent += net.send("a.step", list(range(COUNT)))
-        until(lambda: len(finished(net, "b.step", "c.step")) == 2 * COUNT, "all calls finish")
+        until(lambda: len(finished_calls(net, "b.step", "c.step")) == 2 * COUNT, "all calls finish")
         assert net.pid("c") == pid  # the worker continues
-        net.say("stop", "network", "shop", "--wait", "--timeout", "120s")
+        net.command("stop", "network", "shop", "--wait", "--timeout", "120s")
         found = control.store.flows.processors("shop")
         assert {item.requested_status for item in found} == {Desired.STOPPED}
         waiting = net.send("a.step", list(range(COUNT)))
         cluster.flowctl("rename", "network", "shop", "store")
         cluster.flowctl("start", "network", "store", "--wait", "--timeout", "180s")
-        until(lambda: len(finished(net, "b.step", "c.step")) == 3 * COUNT, "all calls finish")
+        until(lambda: len(finished_calls(net, "b.step", "c.step")) == 3 * COUNT, "all calls finish")
         assert len({*sent, *waiting}) == 3 * COUNT
         assert len(net.executions()) == 6 * COUNT
 
@@ -58,7 +58,10 @@ def test_no_call_is_lost_while_names_change(cluster: Cluster) -> None:
 def test_values_wait_for_their_partners_under_the_new_name(cluster: Cluster) -> None:
     with cluster.control() as control:
         net = Stage(cluster, control, "joins")
-        steps = {"a": net.coded(STEPS, "step", "gated"), "b": net.coded(PAIR, "pair")}
+        steps = {
+            "a": net.code_processor(STEPS, "step", "gated"),
+            "b": net.code_processor(PAIR, "pair"),
+        }
         plugs = [
             {"from": "a.step", "to": "b.pair", "argument": "left"},
             {"from": "a.gated", "to": "b.pair", "argument": "right"},
@@ -70,11 +73,11 @@ def test_values_wait_for_their_partners_under_the_new_name(cluster: Cluster) -> 
             lambda: sum(pile.count for pile in control.store.traffic.joins.piles("joins")) == 3,
             "wait",
         )
-        net.say("rename", "processor", "b", "sum")
+        net.command("rename", "processor", "b", "sum")
         cluster.flowctl("rename", "network", "joins", "sums", "--wait", "--timeout", "180s")
         moved = Stage(cluster, control, "sums")
         moved.send("a.gated", [10, 20, 30])
-        calls = moved.settled("sum.pair", 3)
+        calls = moved.wait_for_finished("sum.pair", 3)
         assert sorted(moved.values([call.id for call in calls])) == [11, 22, 33]
 
 
@@ -83,14 +86,18 @@ def test_a_join_by_plug_loses_no_value_while_its_source_is_renamed(cluster: Clus
     code = "def pair(left, right): return left * 1000 + right"
     with cluster.control() as control:
         net = Stage(cluster, control, "pairs")
-        joined = {**net.coded(code), "sockets": {"pair": {"task": "pair", "wait": "all"}}}
-        steps = {"a": net.coded(STEPS, "step"), "b": net.coded(STEPS, "step"), "add": joined}
+        joined = {**net.code_processor(code), "sockets": {"pair": {"task": "pair", "wait": "all"}}}
+        steps = {
+            "a": net.code_processor(STEPS, "step"),
+            "b": net.code_processor(STEPS, "step"),
+            "add": joined,
+        }
         net.apply(steps, ["a.step -> add.pair", "b.step -> add.pair"])
         net.send("a.step", lefts)
         net.send("b.step", rights[:100])
-        net.say("rename", "processor", "a", "first")
+        net.command("rename", "processor", "a", "first")
         net.send("b.step", rights[100:])
-        found = net.values([call.id for call in net.settled("add.pair", COUNT)])
+        found = net.values([call.id for call in net.wait_for_finished("add.pair", COUNT)])
         assert sorted(value // 1000 for value in found) == lefts
         assert sorted(value % 1000 for value in found) == rights
 
@@ -98,7 +105,7 @@ def test_a_join_by_plug_loses_no_value_while_its_source_is_renamed(cluster: Clus
 def test_a_copied_network_runs_beside_the_first(cluster: Cluster) -> None:
     with cluster.control() as control:
         net = Stage(cluster, control, "first")
-        net.apply({"a": net.coded(STEPS, "step")})
+        net.apply({"a": net.code_processor(STEPS, "step")})
         cluster.flowctl("copy", "network", "first", "second", "--wait", "--timeout", "180s")
         copy = Stage(cluster, control, "second")
         assert copy.values(copy.send("a.step", [7])) == [7]

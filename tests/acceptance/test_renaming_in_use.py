@@ -39,7 +39,7 @@ def cluster(
     if request.param == "servers":
         urls["broker"] = request.getfixturevalue("rabbit_url")
         urls["state"] = request.getfixturevalue("shared_postgres").database()
-    running = Cluster(tmp_path_factory.mktemp("in_use"), cpus=8, **urls)
+    running = Cluster(tmp_path_factory.mktemp("in_use"), slots=8, **urls)
     yield running.start()
     running.stop()
 
@@ -47,12 +47,12 @@ def cluster(
 def test_plugs_and_canvases_of_another_network_lose_and_repeat_nothing(cluster: Cluster) -> None:
     """The other network sends messages, gets the results, and has canvases under way."""
     with stage(cluster, "stock") as stock, stage(cluster, "depot"), stage(cluster, "desk") as desk:
-        stock.apply({"price": stock.coded(CODE, "gated")})
+        stock.apply({"price": stock.code_processor(CODE, "gated")})
         pipeline = {"type": "pipeline", "steps": ["stock/price.gated", "bill.step"]}
         desk.apply(
             {
-                "order": desk.coded(CODE, "step"),
-                "bill": desk.coded(CODE, "step"),
+                "order": desk.code_processor(CODE, "step"),
+                "bill": desk.code_processor(CODE, "step"),
                 "both": pipeline,
             },
             ["order.step -> stock/price.gated", "stock/price.gated -> bill.step"],
@@ -68,7 +68,7 @@ def test_plugs_and_canvases_of_another_network_lose_and_repeat_nothing(cluster: 
         until(lambda: len(desk.executions()) >= 3 * COUNT, "all results arrive")
         assert sorted(map(int, stock.executions())) == list(range(2 * COUNT))
         assert len(desk.executions()) == 3 * COUNT
-        recipe = desk.say("export")
+        recipe = desk.command("export")
         assert "depot/cost.gated" in recipe
         assert "stock/" not in recipe
 
@@ -76,9 +76,9 @@ def test_plugs_and_canvases_of_another_network_lose_and_repeat_nothing(cluster: 
 def test_a_gather_gets_the_values_from_before_and_after_the_renaming(cluster: Cluster) -> None:
     with stage(cluster, "lists") as lists, stage(cluster, "sums"):
         steps = {
-            "read": lists.coded(CODE, "many"),
-            "do": lists.coded(CODE, "work"),
-            "add": lists.coded(CODE, "total"),
+            "read": lists.code_processor(CODE, "many"),
+            "do": lists.code_processor(CODE, "work"),
+            "add": lists.code_processor(CODE, "total"),
         }
         gather = {"from": "do.work", "to": "add.total", "gather": "read.many"}
         lists.apply(steps, ["read.many -> do.work", gather])
@@ -88,11 +88,11 @@ def test_a_gather_gets_the_values_from_before_and_after_the_renaming(cluster: Cl
             lambda: [found.arrived for found in traffic.joins.gatherings("lists")] == [5], "5 wait"
         )
         for old, new in (("read", "source"), ("do", "job"), ("add", "sum")):
-            lists.say("rename", "processor", old, new)
+            lists.command("rename", "processor", old, new)
         cluster.flowctl("rename", "network", "lists", "sums")
         lists.open_gate()
         renamed = Stage(cluster, lists.control, "sums")
-        (call,) = renamed.settled("sum.total", 1)
+        (call,) = renamed.wait_for_finished("sum.total", 1)
         assert renamed.value(call.id) == sum(range(COUNT))
         assert lists.executions().count("total") == 1
 
@@ -100,9 +100,9 @@ def test_a_gather_gets_the_values_from_before_and_after_the_renaming(cluster: Cl
 def test_copies_of_a_network_lose_and_repeat_nothing(cluster: Cluster) -> None:
     """Messages wait in a copy while the network, its processors, and the one that stands for it are renamed."""
     with stage(cluster, "tax") as tax, stage(cluster, "duty"), stage(cluster, "kiosk") as kiosk:
-        steps = {"rate": tax.coded(CODE, "gated"), "sum": tax.coded(CODE, "step")}
+        steps = {"rate": tax.code_processor(CODE, "gated"), "sum": tax.code_processor(CODE, "step")}
         tax.apply(steps, ["rate.gated -> sum.step"])
-        order, bill = (kiosk.coded(CODE, "step") for _ in range(2))
+        order, bill = (kiosk.code_processor(CODE, "step") for _ in range(2))
         plugs = ["order.step -> vat.gated", "vat.gated -> bill.step"]
         kiosk.apply({"order": order, "vat": {"network": "tax"}, "bill": bill}, plugs)
         kiosk.send("order.step", list(range(COUNT)))
@@ -127,12 +127,15 @@ def test_incomplete_gathers_and_joins_in_a_copy_lose_and_repeat_nothing(cluster:
         code += "\ndef start(n):\n    return n\n"
         sockets = {name: name for name in ("start", "many", "total")}
         sockets |= {"pair": {"task": "pair", "wait": "all"}}
-        steps = {"do": stats.coded(code, "work"), "main": stats.coded(code, sockets=sockets)}
+        steps = {
+            "do": stats.code_processor(code, "work"),
+            "main": stats.code_processor(code, sockets=sockets),
+        }
         plugs = ["main.start -> main.many", "main.many -> do.work"]
         plugs += ["main.start -> main.pair", "main.total -> main.pair"]
         gather = {"from": "do.work", "to": "main.total", "gather": "main.many"}
-        stats.say("apply", str(stats.write(steps, [*plugs, gather])), "-y")
-        stats.say("stop", "network", "stats")
+        stats.command("apply", str(stats.write(steps, [*plugs, gather])), "-y")
+        stats.command("stop", "network", "stats")
         office.apply({"sums": {"network": "stats"}})
         office.send("sums.start", [COUNT])
         traffic = office.control.store.traffic
@@ -145,7 +148,7 @@ def test_incomplete_gathers_and_joins_in_a_copy_lose_and_repeat_nothing(cluster:
         cluster.flowctl("rename", "processor", "stats/do", "job")
         cluster.flowctl("rename", "processor", "office/sums", "figures")
         stats.open_gate()
-        (call,) = office.settled("figures-main.pair", 1)
+        (call,) = office.wait_for_finished("figures-main.pair", 1)
         assert office.value(call.id) == [COUNT, sum(range(COUNT))]
         assert sorted(stats.executions()) == sorted(["pair", "total", *map(str, range(5, COUNT))])
         assert traffic.joins.gatherings("office") == traffic.joins.piles("office") == []

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 import psutil
 import pytest
 
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.gpus import nvidia_smi
 
 CODE = """
@@ -113,5 +113,5 @@ def test_the_reason_names_the_missing_memory_and_the_agent(cluster: Cluster) -> 
     until(lambda: re.search(reason, cluster.flowctl("why", "plain")), "the reason is shown")
     cluster.flowctl("update", "processor", "plain", "--reserve-memory", "1M")
     sent = cluster.flowctl("send", "plain.gpu", "1").strip()
-    answer = cluster.flowctl("result", sent, "--wait", "--timeout", f"{PATIENCE:.0f}s")
+    answer = cluster.flowctl("result", sent, "--wait", "--timeout", f"{TIMEOUT:.0f}s")
     assert json.loads(answer) is None

@@ -18,7 +18,7 @@ import pytest
 
 from agentd.execution.os_user import OsUser, check_access
 from flowctl.errors import Denied
-from tests.cluster import PATIENCE, Cluster, Daemon, until
+from tests.cluster import TIMEOUT, Cluster, Daemon, until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user")
 ROOT = Path(__file__).parents[2]
@@ -85,7 +85,7 @@ def test_code_runs_as_the_user_of_its_recipe(cluster: Cluster) -> None:
     assert json.loads(cluster.flowctl("call", "price.who", "1"))[0] == 0
     apply(cluster, "--wait", run_as="nobody")
     sent = cluster.flowctl("send", "price.who", "1").strip()
-    answer = cluster.flowctl("result", sent, "--wait", "--timeout", f"{PATIENCE:.0f}s")
+    answer = cluster.flowctl("result", sent, "--wait", "--timeout", f"{TIMEOUT:.0f}s")
     assert json.loads(answer) == [NOBODY.pw_uid, NOBODY.pw_gid, "nobody", NOBODY.pw_dir]
     output = cluster.flowctl("show", "call", sent)
     for line in ("called", "by a program", "from a program"):
@@ -129,7 +129,7 @@ def test_messages_wait_until_the_host_can_run_the_code(
     assert reason in until(error, "the user is refused")
     assert reason in cluster.flowctl("why", "price")
     apply(cluster, "--wait", run_as="nobody")
-    answer = cluster.flowctl("result", sent, "--wait", "--timeout", f"{PATIENCE:.0f}s")
+    answer = cluster.flowctl("result", sent, "--wait", "--timeout", f"{TIMEOUT:.0f}s")
     assert json.loads(answer)[0] == NOBODY.pw_uid
 
 

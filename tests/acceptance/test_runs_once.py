@@ -72,16 +72,16 @@ def cluster(
     if request.param == "servers":
         urls["broker"] = request.getfixturevalue("rabbit_url")
         urls["state"] = request.getfixturevalue("postgres_module_url")
-    made = Cluster(tmp_path_factory.mktemp("once"), agents=2, cpus=8, **urls)
+    made = Cluster(tmp_path_factory.mktemp("once"), agents=2, slots=8, **urls)
     try:
         yield made.start()
     finally:
         made.stop()
 
 
-def settle(net: Stage, socket: str) -> None:
+def wait_until_drained(net: Stage, socket: str) -> None:
     """Wait until all that was sent to a socket before is done, also what comes back after a second."""
-    net.ended(net.send(socket, ["end"], "--delay", "3s"))
+    net.wait_for_end(net.send(socket, ["end"], "--delay", "3s"))
     until(lambda: net.control.broker.depth([f"{net.name}.{socket}"]), "the queue answers")
 
 
@@ -93,25 +93,31 @@ def runs(net: Stage) -> Counter[str]:
 
 def test_keyed_call_runs_once_regardless_of_repeats_and_senders(cluster: Cluster) -> None:
     with stage(cluster, "keys") as net:
-        net.apply({"a": net.coded(CODE, "step", "fails", "second", cpus=2, retry={"max": 1})})
+        net.apply(
+            {
+                "a": net.code_processor(
+                    CODE, "step", "fails", "second", concurrency=2, retry={"max": 1}
+                )
+            }
+        )
         for _ in range(3):
             net.values(net.send("a.step", [1], "--key", "one"))
-        assert net.say("call", "a.step", "1", "--key", "one") == "1\n"
+        assert net.command("call", "a.step", "1", "--key", "one") == "1\n"
         for _ in range(2):
             net.values(net.send("a.step", [2, 3, 4], "--key", "each"))
             net.values(net.send("a.second", [5], "--key", "later"))
-            failed = net.ended(net.send("a.fails", [6], "--key", "failed"))
+            failed = net.wait_for_end(net.send("a.fails", [6], "--key", "failed"))
             assert [call.attempt for call in failed.values()] == [2]
-        settle(net, "a.step")
+        wait_until_drained(net, "a.step")
         assert runs(net) == Counter({"1": 1, "2": 1, "3": 1, "4": 1, "5": 2, "6": 2})
-        net.say("queue", "retry", "a.fails")
+        net.command("queue", "retry", "a.fails")
         until(lambda: runs(net)["6"] == 3, "the dead letter runs again")
 
 
 def test_a_key_that_is_sent_again_while_it_runs_runs_once(cluster: Cluster) -> None:
     """Repeats reach both workers, and hold up nothing else."""
     with stage(cluster, "meanwhile") as net:
-        net.apply({"a": net.coded(CODE, "gated", "step", cpus=2)})
+        net.apply({"a": net.code_processor(CODE, "gated", "step", concurrency=2)})
         (first,) = net.send("a.gated", ["x"], "--key", "one")
         net.await_executions(1)
         with ThreadPoolExecutor(4) as pool:
@@ -120,14 +126,14 @@ def test_a_key_that_is_sent_again_while_it_runs_runs_once(cluster: Cluster) -> N
         net.values(net.send("a.step", [1, 2, 3]))
         net.open_gate()
         net.values([first])
-        settle(net, "a.step")
+        wait_until_drained(net, "a.step")
         assert runs(net) == Counter({"x": 1, "1": 1, "2": 1, "3": 1})
 
 
 @pytest.mark.parametrize("track", ["errors", "none"])
 def test_a_key_runs_once_also_where_calls_are_not_recorded(cluster: Cluster, track: str) -> None:
     with stage(cluster, f"track-{track}") as net:
-        net.apply({"a": net.coded(CODE, "step", "fails", cpus=2, track=track)})
+        net.apply({"a": net.code_processor(CODE, "step", "fails", concurrency=2, track=track)})
         for _ in range(3):
             net.send("a.step", [1], "--key", "one")
             net.send("a.fails", [2], "--key", "one")
@@ -143,8 +149,8 @@ def test_downstream_calls_of_a_keyed_call_run_once(cluster: Cluster) -> None:
     with stage(cluster, "follows") as net:
         net.apply(
             {
-                "a": net.coded(CODE, "spread", "pair", cpus=2),
-                "b": net.coded(CODE, "step", "length", cpus=2),
+                "a": net.code_processor(CODE, "spread", "pair", concurrency=2),
+                "b": net.code_processor(CODE, "step", "length", concurrency=2),
             },
             ["a.spread -> b.step"],
         )
@@ -152,18 +158,18 @@ def test_downstream_calls_of_a_keyed_call_run_once(cluster: Cluster) -> None:
 
         def send(_: int) -> None:
             together.wait()
-            net.say("send", "a.spread", "4", "--key", "one")
-            net.say("send", "a.pair", "--arg", "a=8", "--arg", "b=9", "--key", "one")
-            net.say("send", "a.spread | b.length", "7", "--key", "canvas")
+            net.command("send", "a.spread", "4", "--key", "one")
+            net.command("send", "a.pair", "--arg", "a=8", "--arg", "b=9", "--key", "one")
+            net.command("send", "a.spread | b.length", "7", "--key", "canvas")
 
         with ThreadPoolExecutor(3) as pool:
             list(pool.map(send, range(3)))
-        send_again = net.say("call", "a.pair", "--arg", "a=8", "--arg", "b=9", "--key", "one")
+        send_again = net.command("call", "a.pair", "--arg", "a=8", "--arg", "b=9", "--key", "one")
         assert json.loads(send_again) == [8, 9]
-        net.settled("b.step", 4)
-        net.settled("b.length", 1)
-        settle(net, "b.step")
-        wanted = {
+        net.wait_for_finished("b.step", 4)
+        net.wait_for_finished("b.length", 1)
+        wait_until_drained(net, "b.step")
+        expected = {
             "0": 1,
             "1": 1,
             "2": 1,
@@ -173,20 +179,20 @@ def test_downstream_calls_of_a_keyed_call_run_once(cluster: Cluster) -> None:
             "7": 1,
             "of-7": 1,
         }
-        assert runs(net) == Counter(wanted)
+        assert runs(net) == Counter(expected)
 
 
 def test_a_key_runs_again_when_its_worker_was_killed(cluster: Cluster) -> None:
     with stage(cluster, "killed") as net:
-        net.apply({"a": net.coded(CODE, "gated", cpus=1)})
+        net.apply({"a": net.code_processor(CODE, "gated", concurrency=1)})
         (first,) = net.send("a.gated", ["x"], "--key", "one")
         net.await_executions(1)
         os.kill(net.pid("a"), signal.SIGKILL)
         net.send("a.gated", ["x"], "--key", "one")
         net.await_executions(2)
         net.open_gate()
-        assert net.ended([first])[first].status is CallStatus.FINISHED
-        settle(net, "a.gated")
+        assert net.wait_for_end([first])[first].status is CallStatus.FINISHED
+        wait_until_drained(net, "a.gated")
         assert runs(net) == Counter({"x": 2})
 
 
@@ -194,23 +200,31 @@ def test_output_long_blocked_by_a_full_queue_runs_once(cluster: Cluster) -> None
     """The scheduler sends what is left in the outbox, but not what a worker still holds."""
     with stage(cluster, "pressure") as net:
         net.apply(
-            {"a": net.coded(CODE, "spread", "step"), "b": net.coded(CODE, "gated", cpus=2)},
+            {
+                "a": net.code_processor(CODE, "spread", "step"),
+                "b": net.code_processor(CODE, "gated", concurrency=2),
+            },
             [{"from": "a.spread", "to": "b.gated", "queue": {"max_length": 5}}],
         )
         net.send("a.spread", [40])
         net.await_executions(3)
-        net.ended(net.send("a.step", ["end"], "--delay", "9s"))  # longer than the scheduler waits
+        net.wait_for_end(
+            net.send("a.step", ["end"], "--delay", "9s")
+        )  # longer than the scheduler waits
         assert len(net.executions()) < 9
         net.open_gate()
-        net.settled("b.gated", 40)
-        settle(net, "a.step")
+        net.wait_for_finished("b.gated", 40)
+        wait_until_drained(net, "a.step")
         assert runs(net) == Counter(map(str, range(41)))
 
 
 def test_values_are_gathered_while_every_executor_is_busy(cluster: Cluster) -> None:
     with stage(cluster, "gathered") as net:
         net.apply(
-            {"a": net.coded(CODE, "spread", "step"), "b": net.coded(CODE, "gated", "length")},
+            {
+                "a": net.code_processor(CODE, "spread", "step"),
+                "b": net.code_processor(CODE, "gated", "length"),
+            },
             ["a.spread -> a.step", {"from": "a.step", "to": "b.length", "gather": "a.spread"}],
         )
         (busy,) = net.send("b.gated", ["busy"])
@@ -221,42 +235,45 @@ def test_values_are_gathered_while_every_executor_is_busy(cluster: Cluster) -> N
         assert net.calls("b.length", CallStatus.FINISHED) == []
         net.open_gate()
         net.values([busy])
-        (call,) = net.settled("b.length", 1)
+        (call,) = net.wait_for_finished("b.length", 1)
         assert net.value(call.id) == 300
 
 
 def test_one_executor_takes_calls_in_the_order_in_which_they_were_sent(cluster: Cluster) -> None:
     with stage(cluster, "order") as net:
-        net.apply({"a": net.coded(CODE, "step")})
+        net.apply({"a": net.code_processor(CODE, "step")})
         net.values(net.send("a.step", list(range(300))))
         assert net.executions() == [str(n) for n in range(300)]
 
 
 def test_a_queued_call_that_was_cancelled_never_runs(cluster: Cluster) -> None:
     with stage(cluster, "cancelled") as net:
-        net.apply({"a": net.coded(CODE, "gated", "step")})
+        net.apply({"a": net.code_processor(CODE, "gated", "step")})
         (busy,) = net.send("a.gated", ["busy"])
         net.await_executions(1)
         ids = net.send("a.step", [1, 2, 3])
-        net.say("cancel", ids[1])
+        net.command("cancel", ids[1])
         net.open_gate()
         net.values([busy, ids[0], ids[2]])
-        assert net.ended([ids[1]])[ids[1]].status is CallStatus.CANCELLED
+        assert net.wait_for_end([ids[1]])[ids[1]].status is CallStatus.CANCELLED
         assert runs(net) == Counter({"busy": 1, "1": 1, "3": 1})
 
 
 def test_no_call_starts_after_cancel_returns(cluster: Cluster) -> None:
     """Two workers take these calls all the time."""
     with stage(cluster, "flood") as net:
-        net.apply({"a": net.coded(CODE + SLOW, "slow", "spread", cpus=4)}, ["a.spread -> a.slow"])
+        net.apply(
+            {"a": net.code_processor(CODE + SLOW, "slow", "spread", concurrency=4)},
+            ["a.spread -> a.slow"],
+        )
         (run,) = net.send("a.spread", [400])
         calls = net.send("a.slow", range(1000, 1040))
         net.await_executions(20)
         cluster.invoke("-n", net.name, "cancel", *reversed(calls))
         singles = {word for word in net.executions() if len(word) == 4}
-        net.say("cancel", "--run", run)
+        net.command("cancel", "--run", run)
         started = Counter(net.executions())
-        settle(net, "a.slow")
+        wait_until_drained(net, "a.slow")
         assert runs(net) == started
         assert {word for word in started if len(word) == 4} == singles
         assert len(started) < 441, "all had started before"
@@ -265,7 +282,7 @@ def test_no_call_starts_after_cancel_returns(cluster: Cluster) -> None:
 def test_a_call_is_found_by_its_id_from_its_send_to_its_end(cluster: Cluster) -> None:
     """A worker that is in a long call returns the messages that it has received for later."""
     with stage(cluster, "found") as net:
-        net.apply({"a": net.coded(CODE, "gated")})
+        net.apply({"a": net.code_processor(CODE, "gated")})
         gated = sockets.find(net.control, f"{net.name}/a.gated")
         # To one socket: the worker may begin with the messages of another.
         sent = [
@@ -284,7 +301,7 @@ def test_a_call_is_found_by_its_id_from_its_send_to_its_end(cluster: Cluster) ->
 
 def test_pausing_scaling_and_restarting_run_nothing_twice(cluster: Cluster) -> None:
     with stage(cluster, "acts") as net:
-        net.apply({"a": net.coded(CODE, "step", cpus=2)})
+        net.apply({"a": net.code_processor(CODE, "step", concurrency=2)})
         numbers = iter(range(1000))
         sent = []
         for act in (
@@ -295,6 +312,6 @@ def test_pausing_scaling_and_restarting_run_nothing_twice(cluster: Cluster) -> N
             ("scale", "a=3"),
         ):
             sent += net.send("a.step", [next(numbers) for _ in range(100)])
-            net.say(*act)
+            net.command(*act)
         net.values(sent)
         assert runs(net) == Counter(str(n) for n in range(500))

@@ -52,8 +52,8 @@ def shop(cluster: Cluster) -> Iterator[Stage]:
         env = {"API_KEY": {"secret": "api-key"}}
         file = net.write(
             {
-                "pay": net.coded(CODE, "digest", "reveal", env=env),
-                "other": net.coded("def step(n): return n", "step"),
+                "pay": net.code_processor(CODE, "digest", "reveal", env=env),
+                "other": net.code_processor("def step(n): return n", "step"),
             }
         )
         applied = cluster.invoke("apply", str(file), "-y")
@@ -66,7 +66,7 @@ def set_secret(shop: Stage, value: str) -> None:
 
 
 def digest(shop: Stage) -> object:
-    return json.loads(shop.say("call", "pay.digest", "null"))
+    return json.loads(shop.command("call", "pay.digest", "null"))
 
 
 def digest_of(value: str) -> str:
@@ -75,7 +75,7 @@ def digest_of(value: str) -> str:
 
 def await_error(shop: Stage, part: str) -> None:
     shop.until_processor("pay", lambda found: part in found.error, f"reports {part}")
-    assert part in shop.say("why", "pay")
+    assert part in shop.command("why", "pay")
 
 
 def test_calls_wait_until_the_secret_has_a_value(shop: Stage) -> None:
@@ -99,10 +99,10 @@ def test_secret_value_is_never_exposed(shop: Stage) -> None:
     for value in (FIRST, SECOND):
         set_secret(shop, value)
         (call_id,) = shop.send("pay.reveal", [None])
-        call = shop.ended([call_id])[call_id]
+        call = shop.wait_for_end([call_id])[call_id]
         assert call.failure is not None
         assert call.failure.message == "refused ***"
-        printed = shop.say("show", "call", call_id)
+        printed = shop.command("show", "call", call_id)
         for line in ("whole ***", "half ***", "logged ***", "child ***"):
             assert line in printed
     outputs = [
@@ -155,7 +155,7 @@ def test_a_host_without_the_key_reports_it(shop: Stage) -> None:
     shop.cluster.flowctl("secret", "set", "shop/api-key", stdin=SECOND)
     await_error(shop, f"{file} does not contain key")
     file.write_text(added)
-    shop.say("restart", "pay", "--wait")
+    shop.command("restart", "pay", "--wait")
     assert digest(shop) == digest_of(SECOND)
 
 

@@ -28,7 +28,7 @@ VALUE = "sk_live_moved"
 
 def value_in(home: Path, key_file: Path) -> str:
     with open_control(load({"FLOWCTL_HOME": str(home)})) as control:
-        (secret,) = control.store.secrets.listed("shop")
+        (secret,) = control.store.secrets.list_secrets("shop")
         return PrivateKeys(key_file).decrypt(secret)
 
 
@@ -60,7 +60,7 @@ def test_a_lock_protects_the_processors_that_use_a_secret(fresh: Command) -> Non
     fresh.ok("secret", "set", "api-key", stdin=VALUE)
     fresh.ok("lock", "processor", "pay")
     with open_control(load({"FLOWCTL_HOME": str(fresh.home)})) as control:
-        other = replace(control, author=Author(who="bo", face="cli"))
+        other = replace(control, author=Author(who="bo", interface="cli"))
         with pytest.raises(Refused, match="locked"):
             secret_values.set_value(other, "shop/api-key", "another value")
         with pytest.raises(Refused, match="locked"):

@@ -20,7 +20,7 @@ from flowctl.clock import SystemClock
 from flowctl.model.cluster.requests import FOR_AGENTS
 from flowctl.model.states import AgentStatus
 from tests.accounts import AccountCluster
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import PASSWORD
 
@@ -48,7 +48,7 @@ def cluster(
     rabbit_url: str, postgres_module_url: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Cluster]:
     made = AccountCluster(
-        tmp_path_factory.mktemp("servers"), state=postgres_module_url, broker=rabbit_url, agents=2, cpus=6,
+        tmp_path_factory.mktemp("servers"), state=postgres_module_url, broker=rabbit_url, agents=2, slots=6,
         schedulers=2,
         env={
             "FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1", "FLOWCTL_SUSPECT_AFTER": "6",
@@ -61,34 +61,37 @@ def cluster(
         made.stop()
 
 
-def placed(net: Stage) -> Counter[str]:
+def placement(net: Stage) -> Counter[str]:
     """Return how many cpus each agent serves."""
     found: Counter[str] = Counter()
     for deployment in net.control.store.fleet.deployments(net.name):
-        found[deployment.agent] += deployment.cpus
+        found[deployment.agent] += deployment.concurrency
     return found
 
 
 def test_a_flow_over_two_agents_scales_and_loses_nothing(cluster: Cluster) -> None:
     with stage(cluster, "wide") as net:
         net.apply(
-            {"a": net.coded(STEPS, "step", cpus=4), "b": net.coded(STEPS, "step", cpus=2)},
+            {
+                "a": net.code_processor(STEPS, "step", concurrency=4),
+                "b": net.code_processor(STEPS, "step", concurrency=2),
+            },
             ["a.step -> b.step"],
         )
-        assert set(placed(net)) == {"a1", "a2"}
+        assert set(placement(net)) == {"a1", "a2"}
         net.send("a.step", list(range(300)))
-        net.say("scale", "a=1", "b=4", "--wait", "--timeout", "120s")
+        net.command("scale", "a=1", "b=4", "--wait", "--timeout", "120s")
         net.send("a.step", list(range(300, 600)))
-        net.say("scale", "a=0", "--wait", "--timeout", "120s")
-        net.say("scale", "a=5", "--wait", "--timeout", "120s")
-        found = net.settled("b.step", 600)
+        net.command("scale", "a=0", "--wait", "--timeout", "120s")
+        net.command("scale", "a=5", "--wait", "--timeout", "120s")
+        found = net.wait_for_finished("b.step", 600)
         assert sorted(net.value(call.id) for call in found) == list(range(600))
         assert Counter(net.executions()) == Counter({str(n): 2 for n in range(600)})
 
 
 def test_kills_in_the_middle_of_calls(cluster: Cluster) -> None:
     with stage(cluster, "killed") as net:
-        net.apply({"a": net.coded(STEPS, "gated", cpus=2)})
+        net.apply({"a": net.code_processor(STEPS, "gated", concurrency=2)})
         ids = net.send("a.gated", [1, 2])
         net.await_executions(2)
         for pid in net.pids("a").values():
@@ -108,7 +111,11 @@ def test_kills_in_the_middle_of_calls(cluster: Cluster) -> None:
 def test_joins_and_gathers(cluster: Cluster) -> None:
     with stage(cluster, "met") as net:
         net.apply(
-            {"a": net.coded(STEPS + PAIR, "step", "gated", "pair", "spread", "gathered", cpus=2)},
+            {
+                "a": net.code_processor(
+                    STEPS + PAIR, "step", "gated", "pair", "spread", "gathered", concurrency=2
+                )
+            },
             [
                 {"from": "a.step", "to": "a.pair", "argument": "a"},
                 {"from": "a.gated", "to": "a.pair", "argument": "b"},
@@ -118,17 +125,17 @@ def test_joins_and_gathers(cluster: Cluster) -> None:
         net.open_gate()
         net.send("a.step", list(range(20)))
         net.send("a.gated", list(range(20)))
-        assert [net.value(call.id) for call in net.settled("a.pair", 20)]
-        assert len(net.settled("a.pair", 20)) == 20
+        assert [net.value(call.id) for call in net.wait_for_finished("a.pair", 20)]
+        assert len(net.wait_for_finished("a.pair", 20)) == 20
         net.send("a.spread", [50])
-        (gathered,) = net.settled("a.gathered", 1)
+        (gathered,) = net.wait_for_finished("a.gathered", 1)
         assert net.value(gathered.id) == list(range(50))
 
 
 def test_other_agent_takes_over_from_a_lost_agent(cluster: Cluster) -> None:
     with stage(cluster, "moved") as net:
-        net.apply({"a": net.coded(STEPS, "gated", cpus=1)})
-        (home,) = placed(net)
+        net.apply({"a": net.code_processor(STEPS, "gated", concurrency=1)})
+        (home,) = placement(net)
         ids = net.send("a.gated", [1])
         net.await_executions(1)
         pids = [cluster.daemons[home].process.pid, *net.pids("a").values()]
@@ -137,17 +144,17 @@ def test_other_agent_takes_over_from_a_lost_agent(cluster: Cluster) -> None:
             os.kill(pid, signal.SIGKILL)
         del cluster.daemons[home]
 
-        def lost() -> bool:
+        def is_lost() -> bool:
             return net.control.store.fleet.agent(home).status is AgentStatus.LOST
 
-        until(lost, "the agent counts as lost")
-        assert home in net.say("ls", "agents")
-        until(lambda: set(placed(net)) == {"a1", "a2"} - {home}, "its place is taken")
+        until(is_lost, "the agent counts as lost")
+        assert home in net.command("ls", "agents")
+        until(lambda: set(placement(net)) == {"a1", "a2"} - {home}, "its place is taken")
         net.await_executions(2)
         net.open_gate()
         assert net.values(ids) == [1]
         cluster.start_agent(home)
-        until(lambda: not lost(), "it is back")
+        until(lambda: not is_lost(), "it is back")
         assert net.values(net.send("a.gated", [3])) == [3]
 
 
@@ -165,22 +172,24 @@ def test_logs_of_other_hosts_are_merged(cluster: Cluster, tmp_path: Path) -> Non
     """Whoever reads them has a folder of logs elsewhere, as on another host."""
     elsewhere = cluster.env | {"FLOWCTL_LOGS": str(tmp_path)}
     with stage(cluster, "loud") as net:
-        net.apply({"a": net.coded("def cry(n): print('cry number', n)", "cry", cpus=2)})
-        net.ended(net.send("a.cry", [1, 2, 3]))
+        net.apply(
+            {"a": net.code_processor("def cry(n): print('cry number', n)", "cry", concurrency=2)}
+        )
+        net.wait_for_end(net.send("a.cry", [1, 2, 3]))
 
         def cries(env: dict[str, str]) -> list[str]:
             words = ["-n", "loud", "logs", "--grep", "cry number", "-o", "jsonl"]
             lines = cluster.invoke(*words, env=env).stdout.splitlines()
             return sorted(json.loads(line)["text"] for line in lines)
 
-        wanted = [f"cry number {n}" for n in (1, 2, 3)]
-        assert cries(cluster.env) == wanted
+        expected = [f"cry number {n}" for n in (1, 2, 3)]
+        assert cries(cluster.env) == expected
         # A host that does not answer within a few seconds is left out.
-        until(lambda: cries(elsewhere) == wanted, "the logs of the other hosts")
+        until(lambda: cries(elsewhere) == expected, "the logs of the other hosts")
 
         def sources() -> set[str]:
-            said = cluster.invoke("logs", "--limit", "0", "-o", "jsonl", env=elsewhere).stdout
-            return {json.loads(line)["source"] for line in said.splitlines()}
+            result = cluster.invoke("logs", "--limit", "0", "-o", "jsonl", env=elsewhere).stdout
+            return {json.loads(line)["source"] for line in result.splitlines()}
 
         until(lambda: {"a1", "a2"} <= sources(), "the logs of both agents")
 
@@ -200,7 +209,7 @@ def test_logs_of_other_hosts_are_merged(cluster: Cluster, tmp_path: Path) -> Non
             until(lambda: select.select([follower.stdout], [], [], 0)[0], "a line comes")
             assert json.loads(follower.stdout.readline())["source"] in {"s1", "s2"}
             follower.terminate()
-            follower.communicate(timeout=PATIENCE)
+            follower.communicate(timeout=TIMEOUT)
         until(
             lambda: not net.control.store.requests.open(FOR_AGENTS, SystemClock().now()),
             "nobody asks any more",

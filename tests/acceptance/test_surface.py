@@ -12,8 +12,8 @@ import pytest
 
 from flowctl.cli.app import run
 from tests.command import Command
-from tests.surface.listing import json_keys, options, released
-from tests.surface.running import started
+from tests.surface.listing import json_keys, options, released_names
+from tests.surface.running import start_sample
 
 NODES = """
 network: nodes
@@ -155,14 +155,14 @@ OTHER = {
 
 @pytest.fixture(scope="module")
 def surface(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Command]:
-    with started(tmp_path_factory.mktemp("home")) as command:
+    with start_sample(tmp_path_factory.mktemp("home")) as command:
         command.ok("apply", "-", "--wait", stdin=NODES)
         yield command
 
 
 def test_no_released_json_key_is_missing(surface: Command) -> None:
     found = set(json_keys(lambda *words: surface(*words).out))
-    assert set(released()["json"]) - found == set()
+    assert set(released_names()["json"]) - found == set()
 
 
 def test_every_command_is_listed_here() -> None:

@@ -92,7 +92,7 @@ NAMES = (
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    made = Cluster(tmp_path_factory.mktemp("code"), cpus=16)
+    made = Cluster(tmp_path_factory.mktemp("code"), slots=16)
     try:
         yield made.start()
     finally:
@@ -104,8 +104,8 @@ def net(cluster: Cluster) -> Iterator[Stage]:
     with stage(cluster, "code") as made:
         # Only what never ends has a short limit: the others may take long on a busy machine.
         processors = {
-            "a": made.coded(MISCHIEF, *NAMES, timeout="5m", memory="1G", cpus=2),
-            "late": made.coded(MISCHIEF, "loops", "fine", timeout="4s"),
+            "a": made.code_processor(MISCHIEF, *NAMES, timeout="5m", memory="1G", concurrency=2),
+            "late": made.code_processor(MISCHIEF, "loops", "fine", timeout="4s"),
         }
         made.apply(processors)
         workers = {name: made.pids(name) for name in processors}
@@ -115,7 +115,7 @@ def net(cluster: Cluster) -> Iterator[Stage]:
 
 def outcome(net: Stage, socket: str) -> Call:
     processor = "late" if socket == "loops" else "a"
-    (call,) = net.ended(net.send(f"{processor}.{socket}", [7])).values()
+    (call,) = net.wait_for_end(net.send(f"{processor}.{socket}", [7])).values()
     assert net.values(net.send(f"{processor}.fine", [1])) == [1]
     return call
 
@@ -154,7 +154,7 @@ def test_a_traceback_shows_the_line_of_the_user(net: Stage) -> None:
     assert 'raise ValueError(f"no {n}")' in failed.stderr
     assert "executor.py" not in failed.stderr
     assert "a.raises failed: ValueError: no 8" in failed.stderr
-    assert "no 8" in net.say("errors", "a", "--full")
+    assert "no 8" in net.command("errors", "a", "--full")
 
 
 def test_200_megabytes_of_output_are_truncated_with_a_notice(net: Stage) -> None:
@@ -163,7 +163,7 @@ def test_200_megabytes_of_output_are_truncated_with_a_notice(net: Stage) -> None
     printed = net.control.store.traffic.calls.get(call.id).output
     assert 60_000 < len(printed) < 200_000
     assert "omitted" in printed
-    assert "omitted" in net.say("show", "call", call.id)
+    assert "omitted" in net.command("show", "call", call.id)
     assert outcome(net, "floods").status is CallStatus.FINISHED
 
 
@@ -186,7 +186,7 @@ def test_non_json_value_is_rejected_before_sending(net: Stage) -> None:
 def test_import_error_consumes_no_message(cluster: Cluster) -> None:
     with stage(cluster, "imports") as net:
         file = net.write(
-            {"a": net.coded("import nothing_of_this_name\ndef f(n):\n    return n", "f")}
+            {"a": net.code_processor("import nothing_of_this_name\ndef f(n):\n    return n", "f")}
         )
         refused = cluster.invoke("apply", str(file), "-y", "--wait", "--timeout", "120s")
         assert refused.returncode == 5, refused.stderr
@@ -202,12 +202,12 @@ def test_import_error_consumes_no_message(cluster: Cluster) -> None:
             "a", lambda a: a.status is ProcessorStatus.ERROR, "is in error"
         )
         assert "nothing_of_this_name" in broken.error
-        assert "ModuleNotFoundError" in net.say("ls", "deployments")
-        why = net.say("why", "a")
+        assert "ModuleNotFoundError" in net.command("ls", "deployments")
+        why = net.command("why", "a")
         assert "No module named 'nothing_of_this_name'" in why
         assert cluster.invoke("status").returncode == 8
         assert net.ready("a.f") == 3
-        net.apply({"a": net.coded("def f(n):\n    return n * 2", "f")})
+        net.apply({"a": net.code_processor("def f(n):\n    return n * 2", "f")})
         assert net.values(ids) == [2, 4, 6]
         assert {call.attempt for call in net.calls("a.f")} == {1}
 
@@ -224,12 +224,12 @@ def test_a_function_that_is_missing_is_named(cluster: Cluster) -> None:
 
 def test_code_change_keeps_queued_messages(cluster: Cluster) -> None:
     with stage(cluster, "change") as net:
-        net.apply({"a": net.coded("def f(n):\n    return [n, 1]", "f")})
+        net.apply({"a": net.code_processor("def f(n):\n    return [n, 1]", "f")})
         before = net.send("a.f", [0, 1])
         assert net.values(before) == [[0, 1], [1, 1]]
-        net.apply({"a": net.coded("def f(n):\n    return [n, 2]", "f")})
+        net.apply({"a": net.code_processor("def f(n):\n    return [n, 2]", "f")})
         assert net.values(net.send("a.f", [2])) == [[2, 2]]
-        plan = net.say(
-            "plan", str(net.write({"a": net.coded("def f(n):\n    return [n, 2]", "f")}))
+        plan = net.command(
+            "plan", str(net.write({"a": net.code_processor("def f(n):\n    return [n, 2]", "f")}))
         )
         assert "change" in plan

@@ -21,7 +21,7 @@ from tests.bench.options import Options
 from tests.bench.parts import PARTS
 from tests.bench.report import PAGES, limits, report
 from tests.bench.run import run
-from tests.bench.tables import everything
+from tests.bench.tables import all_tables
 
 TITLES = {
     "goals": "Goals", "hops": "Beside others", "fairness": "Fairness, growth, canvases",
@@ -39,13 +39,13 @@ def main() -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     options = _parser().parse_args()
     try:
-        return _obeyed(options)
+        return _run_options(options)
     except KeyboardInterrupt:
         print("stopped; everything is put away", file=sys.stderr)
         return 130
 
 
-def _obeyed(options: argparse.Namespace) -> int:
+def _run_options(options: argparse.Namespace) -> int:
     if options.part:
         PARTS[options.part].measure(
             options.home, Notes(options.home / "notes", options.part), Options(**json.loads(options.chosen))
@@ -92,14 +92,14 @@ def _measure(given: argparse.Namespace) -> int:
     options = Options(
         given.seconds, given.rounds, given.calls, given.backlog, given.unused, given.endurance
     )
-    told = run(names, options, given.json)
-    tables = everything(told)
+    record = run(names, options, given.json)
+    tables = all_tables(record)
     for name, title in TITLES.items():
         if tables[name]:
             print(f"\n{title}\n\n{tables[name]}")
-    for number, words in limits(PAGES[0].read_text(), told).items():
+    for number, words in limits(PAGES[0].read_text(), record).items():
         print(f"\n{number} is not met. {words}")
-    return 1 if told["failures"] else 0
+    return 1 if record["failures"] else 0
 
 
 def _report(record: Path) -> int:

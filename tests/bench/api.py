@@ -15,7 +15,7 @@ from flowctl import Flow
 from tests.api import Api
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
-from tests.bench.idle import started
+from tests.bench.idle import start_cluster
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 
@@ -29,11 +29,11 @@ def measure(home: Path, notes: Notes, options: Options) -> None:
     """Measure calls that wait for their result, one connection and several, on both pairs."""
     for number, name in enumerate((EMBEDDED, OURS)):
         with ExitStack() as stack:
-            cluster = started(stack, home / str(number), name)
-            notes.take(name, partial(compared, cluster, options.seconds))
+            cluster = start_cluster(stack, home / str(number), name)
+            notes.take(name, partial(compare, cluster, options.seconds))
 
 
-def compared(cluster: Cluster, seconds: float) -> dict[str, float]:
+def compare(cluster: Cluster, seconds: float) -> dict[str, float]:
     """Return calls per second over HTTP and from Python, in turns."""
     token = cluster.flowctl("token", "add", "bench", "--role", "operator").strip()
     api, found = Api(cluster), {}

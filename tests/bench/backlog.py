@@ -74,10 +74,10 @@ class Deep:
         """Return calls a second while so many drain, and what each costs the processes, in µs of cpu."""
         self.hold()
         self.marks.clear()
-        before = self._spent()
+        before = self._cpu_seconds()
         self.cluster.flowctl("resume", "deep/p")
         until(lambda: self.marks.path.stat().st_size >= 8 * DRAINED, "calls drain", timeout=300)
-        after = self._spent()
+        after = self._cpu_seconds()
         costs = {
             f"cpu of {who}, µs a call": 1e6 * (after[who] - before[who]) / DRAINED for who in after
         }
@@ -86,13 +86,13 @@ class Deep:
     def memory(self) -> dict[str, float]:
         """Return the memory of everything that runs, in MB, shared pages divided."""
         return {
-            who: sum(each.memory_full_info().pss for each in group) / 1e6
+            who: sum(item.memory_full_info().pss for item in group) / 1e6
             for who, group in self._groups().items()
         }
 
-    def _spent(self) -> dict[str, float]:
+    def _cpu_seconds(self) -> dict[str, float]:
         return {
-            who: sum(sum(each.cpu_times()[:2]) for each in group)
+            who: sum(sum(item.cpu_times()[:2]) for item in group)
             for who, group in self._groups().items()
         }
 
@@ -110,19 +110,19 @@ def measure(home: Path, notes: Notes, options: Options) -> None:
     home.chmod(0o755)
     for number, name in enumerate((EMBEDDED, OURS)):
         with ExitStack() as stack:
-            deep = _started(stack, name, home / str(number))
-            notes.take(name, partial(drained, deep, options.backlog))
+            deep = _start(stack, name, home / str(number))
+            notes.take(name, partial(measure_drain, deep, options.backlog))
 
 
-def _started(stack: ExitStack, name: str, home: Path) -> Deep:
+def _start(stack: ExitStack, name: str, home: Path) -> Deep:
     home.mkdir()
     urls: dict[str, str] = {}
     server: RabbitServer | None = None
     if name == OURS:
         server, postgres = RabbitServer(), PostgresServer(careful=True)
-        for each in (server, postgres):
-            stack.callback(each.close)
-            each.start()
+        for item in (server, postgres):
+            stack.callback(item.close)
+            item.start()
         urls = {"broker": server.url, "state": postgres.url}
     cluster = Cluster(home, env={"FLOWCTL_NETWORK": "deep"}, **urls)
     stack.callback(cluster.stop)
@@ -135,11 +135,11 @@ def _started(stack: ExitStack, name: str, home: Path) -> Deep:
     return Deep(cluster, control, marks, server)
 
 
-def drained(deep: Deep, large: int) -> dict[str, float]:
+def measure_drain(deep: Deep, large: int) -> dict[str, float]:
     """Return what drains of a few and of many, and the memory before, while they wait, and after."""
     deep.fill(DRAINED)
     deep.drain()
-    few = _best([_refilled(deep) for _ in range(GOES)])
+    few = _best([_measure_refill(deep) for _ in range(GOES)])
     memory = {"nothing queued": deep.memory()}
     deep.hold()
     began = time.perf_counter()
@@ -160,7 +160,7 @@ def drained(deep: Deep, large: int) -> dict[str, float]:
     return found
 
 
-def _refilled(deep: Deep) -> dict[str, float]:
+def _measure_refill(deep: Deep) -> dict[str, float]:
     alone: dict[str, float] = {}
     if deep.server is not None:
         deep.fill(DRAINED)

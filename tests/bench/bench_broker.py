@@ -31,8 +31,8 @@ BODY = json.dumps({"order": 12345, "items": ["a", "b", "c"], "note": "x" * 160})
 class Counter:
     """Acknowledges what comes and says when all is there."""
 
-    def __init__(self, wanted: int) -> None:
-        self.wanted = wanted
+    def __init__(self, expected: int) -> None:
+        self.expected = expected
         self.count = 0
         self.done = threading.Event()
         self.acknowledge: Callable[[Sequence[tuple[int, int]]], None] = lambda _: None
@@ -42,12 +42,12 @@ class Counter:
         self.attached.wait()
         self.acknowledge([one.tag for one in batch])
         self.count += len(batch)
-        if self.count >= self.wanted:
+        if self.count >= self.expected:
             self.done.set()
 
 
-def consume(broker: Broker, queue: str, wanted: int) -> Counter:
-    counter = Counter(wanted)
+def consume(broker: Broker, queue: str, expected: int) -> Counter:
+    counter = Counter(expected)
     subscription = broker.consume([queue], prefetch=BATCH, on_delivery=counter.on_delivery)
     counter.acknowledge = subscription.ack
     counter.attached.set()
@@ -71,7 +71,7 @@ def publisher(url: str, queue: str, messages: int, batch: int) -> None:
     broker.close()
 
 
-def timed(act: Callable[[], object]) -> float:
+def time_action(act: Callable[[], object]) -> float:
     start = time.monotonic()
     act()
     return time.monotonic() - start
@@ -88,7 +88,7 @@ def one_process(url: str, messages: int) -> float:
         counter.done.wait()
         broker.close()
 
-    return messages / timed(run)
+    return messages / time_action(run)
 
 
 def two_processes(url: str, messages: int, batch: int) -> float:
@@ -106,20 +106,20 @@ def two_processes(url: str, messages: int, batch: int) -> float:
         child.join()
         broker.close()
 
-    return messages / timed(run)
+    return messages / time_action(run)
 
 
 def backlog(url: str, messages: int) -> tuple[float, float]:
     """Publish everything first, then take everything."""
     broker, queue = open_broker(url, name="bench"), new_id()
     broker.declare([QueueSpec(name=queue)])
-    put = timed(lambda: publish_all(broker, queue, messages, BATCH))
+    put = time_action(lambda: publish_all(broker, queue, messages, BATCH))
 
     def take() -> None:
         consume(broker, queue, messages).done.wait()
         broker.close()
 
-    return messages / put, messages / timed(take)
+    return messages / put, messages / time_action(take)
 
 
 def hops(url: str, count: int) -> list[float]:

@@ -17,7 +17,7 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 from flowctl.graph.build import Graph
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Orient
-from flowctl.graph.picture import Options, draw, text
+from flowctl.graph.picture import PictureOptions, draw, text
 from tests.drawings import R1, graph, overlay
 
 
@@ -63,16 +63,16 @@ def size(drawing):
     return f"{layout.width} x {layout.height} cells, {layout.crossings} crossings"
 
 
-def moved(vertices, rng, tries=20):
+def moved_share(vertices, rng, tries=20):
     """Return the part of pairs of a layer that change their order when a vertex is added."""
     flips = pairs = 0
     for _ in range(tries):
         before = flow(vertices, rng)
-        old = draw(before, Options(orient=Orient.LR)).layout
+        old = draw(before, PictureOptions(orient=Orient.LR)).layout
         arrows = [f"{edge.source}>{edge.target}" for edge in before.edges]
         near = rng.randrange(vertices)
         after = graph(*arrows, f"v{near}>new", f"new>v{min(vertices - 1, near + 5)}")
-        new = draw(after, Options(orient=Orient.LR), seed=old.order).layout
+        new = draw(after, PictureOptions(orient=Orient.LR), seed=old.order).layout
         for one in old.boxes:
             for two in old.boxes:
                 if one < two and old.boxes[one].x == old.boxes[two].x:
@@ -86,9 +86,9 @@ def main():
     rng = random.Random(int(sys.argv[1]) if len(sys.argv) > 1 else 1)
     reference = graph(*R1)
     for name, options in (
-        ("reference, as it likes", Options(live=True)),
-        ("reference in 60 x 24", Options(width=60, height=24, live=True)),
-        ("reference in 160", Options(width=160)),
+        ("reference, as it likes", PictureOptions(live=True)),
+        ("reference in 60 x 24", PictureOptions(width=60, height=24, live=True)),
+        ("reference in 160", PictureOptions(width=160)),
     ):
         spent, drawing = best(lambda options=options: draw(reference, options))
         report(name, spent, f"{size(drawing)}, {drawing.level}")
@@ -97,14 +97,14 @@ def main():
             big = make(count, rng)
             numbers = overlay(big)
             for orient in Orient:
-                options = Options(orient=orient, live=True, level=Level.RATE)
+                options = PictureOptions(orient=orient, live=True, level=Level.RATE)
                 spent, drawing = best(lambda big=big, options=options: draw(big, options), 3)
                 name = f"{count} vertices, {len(big.edges)} edges, {make.__name__}, {orient}"
                 report(name, spent, size(drawing))
                 again, _ = best(lambda drawing=drawing, numbers=numbers: text(drawing, numbers))
                 report("  all numbers again", again)
     for count in (12, 30, 100):
-        flips, pairs = moved(count, rng)
+        flips, pairs = moved_share(count, rng)
         print(f"{count} vertices and one more: {flips} of {pairs} pairs in a layer change order")
 
 

@@ -22,11 +22,11 @@ BATCH = 64
 PREFETCH = 500
 
 
-def pipelined(url: str, messages: int) -> tuple[float, float]:
+def measure_pipelined(url: str, messages: int) -> tuple[float, float]:
     """Publish everything, then take everything; return both rates."""
     broker, queue = open_broker(url, name="bench"), new_id()
     broker.declare([QueueSpec(name=queue)])
-    out = bench_broker.timed(
+    out = bench_broker.time_action(
         lambda: bench_broker.publish_all(broker, queue, messages, BATCH, ahead=1000)
     )
     counter = bench_broker.Counter(messages)
@@ -37,7 +37,7 @@ def pipelined(url: str, messages: int) -> tuple[float, float]:
         counter.attached.set()
         counter.done.wait()
 
-    into = bench_broker.timed(take)
+    into = bench_broker.time_action(take)
     broker.close()
     return messages / out, messages / into
 
@@ -49,7 +49,7 @@ def main() -> None:
     server = RabbitServer()
     try:
         server.start()
-        out, into = pipelined(server.url, options.messages)
+        out, into = measure_pipelined(server.url, options.messages)
         figures = {"publish_per_s": round(out), "consume_ack_per_s": round(into)}
         figures |= bench_broker.measure(server.url, options.messages)
     finally:

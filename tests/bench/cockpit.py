@@ -97,12 +97,12 @@ def network() -> NetworkSpec:
         PlugSpec(source=f"{names[left]}.do", target=f"{names[right]}.do", allow_cycle=True)
         for left, right in ends
     )
-    processors = tuple(stores.processor(name, "do", cpus=4) for name in names)
+    processors = tuple(stores.processor(name, "do", concurrency=4) for name in names)
     return NetworkSpec(name="big", processors=processors, plugs=plugs)
 
 
 @contextmanager
-def filled() -> Iterator[tuple[Path, Control]]:
+def filled_home() -> Iterator[tuple[Path, Control]]:
     """Give a home with that flow."""
     with tempfile.TemporaryDirectory() as folder:
         home = Path(folder)
@@ -128,7 +128,7 @@ def stir(control: Control, stop: threading.Event) -> None:
             )
             for n in range(PROCESSORS)
         }
-        control.store.flows.settle(seen)
+        control.store.flows.record_health(seen)
         control.broker.publish(
             [stores.outgoing(f"{n}-{number}", plug.queue) for n, plug in enumerate(plugs)]
         )
@@ -144,20 +144,20 @@ def measure(terminal: Terminal, seconds: float) -> tuple[float, float]:
     return (terminal.count - before) / seconds, used / seconds
 
 
-def report(say: Callable[[str], None], seconds: float = 20.0) -> None:
+def report(log: Callable[[str], None], seconds: float = 20.0) -> None:
     """Measure all of it."""
-    with filled() as (home, control):
+    with filled_home() as (home, control):
         first = Terminal(home, (80, 24), "-c", ":processors")
         framed = first.read(30.0, until=b"opening")
         shown = first.read(30.0, until=b"step00")
-        say(
+        log(
             f"start to the frame: {framed - first.begun:.2f} s,"
             f" to first picture: {shown - first.begun:.2f} s"
         )
         traffic, cpu = measure(first, seconds)
-        say(f"idle, processors 80x24: {traffic:.0f} B/s, {100 * cpu:.1f}% of a cpu")
+        log(f"idle, processors 80x24: {traffic:.0f} B/s, {100 * cpu:.1f}% of a cpu")
         waits = sorted(first.press("jk"[n % 2]) for n in range(200))
-        say(f"key to picture: p50 {1000 * waits[100]:.0f} ms, p99 {1000 * waits[197]:.0f} ms")
+        log(f"key to picture: p50 {1000 * waits[100]:.0f} ms, p99 {1000 * waits[197]:.0f} ms")
         first.close()
         stop = threading.Event()
         stirrer = threading.Thread(target=stir, args=(control, stop))
@@ -167,7 +167,7 @@ def report(say: Callable[[str], None], seconds: float = 20.0) -> None:
                 live = Terminal(home, size, "-c", f":{view}")
                 live.read(30.0, until=b"connect")
                 traffic, cpu = measure(live, seconds)
-                say(
+                log(
                     f"live, {view} {size[0]}x{size[1]}: {traffic:.0f} B/s,"
                     f" {100 * cpu:.1f}% of a cpu"
                 )
@@ -176,7 +176,7 @@ def report(say: Callable[[str], None], seconds: float = 20.0) -> None:
         stirrer.join()
 
 
-def many(say: Callable[[str], None], keys: int = 300) -> None:
+def many(log: Callable[[str], None], keys: int = 300) -> None:
     """Measure keys where there is much: each waits for whatever holds the screen up."""
     with tempfile.TemporaryDirectory() as folder:
         settings = load({"FLOWCTL_HOME": folder})
@@ -196,7 +196,7 @@ def many(say: Callable[[str], None], keys: int = 300) -> None:
             terminal.press("\x1b")
             waits += [terminal.press("Gkgj"[n % 4]) for n in range(keys)]
             waits.sort()
-            say(
+            log(
                 f"{view}, {CALLS if view == 'calls' else QUEUES:,}: key to picture"
                 f" p50 {1000 * waits[len(waits) // 2]:.0f} ms, p99 {1000 * waits[-len(waits) // 100]:.0f} ms,"
                 f" worst {1000 * waits[-1]:.0f} ms"

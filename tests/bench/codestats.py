@@ -24,15 +24,15 @@ RECIPE = Path(__file__).parents[2] / "recipes" / "codestats"
 def measure(home: Path, notes: Notes, _options: Options) -> None:
     """Run both with one and with two processes, in turns; the quicker of two goes counts."""
     for count in (1, 2):
-        notes.take(f"{count}", lambda count=count: compared(home / str(count), count))
+        notes.take(f"{count}", lambda count=count: compare(home / str(count), count))
 
 
-def compared(home: Path, count: int) -> dict[str, float]:
+def compare(home: Path, count: int) -> dict[str, float]:
     """Return the seconds of both, without start-up, and what flowctl needs more."""
     plain, flow, whole = [], [], []
     for go in range(2):
-        plain.append(pooled(count))
-        alone, with_all = flowed(home / str(go), count)
+        plain.append(time_pool(count))
+        alone, with_all = time_flow(home / str(go), count)
         flow.append(alone)
         whole.append(with_all)
     return {
@@ -59,7 +59,7 @@ def measure_chunk(chunk: dict[str, Any]) -> dict[str, Any]:
     return found
 
 
-def pooled(count: int) -> float:
+def time_pool(count: int) -> float:
     """Return the seconds that a plain pool takes."""
     module = load_module()
     began = time.perf_counter()
@@ -76,11 +76,11 @@ def pooled(count: int) -> float:
     return time.perf_counter() - began
 
 
-def flowed(home: Path, count: int) -> tuple[float, float]:
+def time_flow(home: Path, count: int) -> tuple[float, float]:
     """Return the seconds of the flow itself, and with everything around it."""
     (recipe,) = read(str(RECIPE))
     processors = tuple(
-        msgspec.structs.replace(p, cpus=count) if p.name == "parse" else p
+        msgspec.structs.replace(p, concurrency=count) if p.name == "parse" else p
         for p in recipe.spec.processors
     )
     spec = msgspec.structs.replace(recipe.spec, processors=processors)
@@ -90,7 +90,7 @@ def flowed(home: Path, count: int) -> tuple[float, float]:
     with open_control(settings) as control:
         settings.paths.make()
         control.store.migrate()
-        with run_recipe.running_daemons(settings, control, cpus=count + 2):
+        with run_recipe.running_daemons(settings, control, slots=count + 2):
             harvest = run_recipe.execute(control, recipe, [])
             calls = control.store.traffic.calls.run(harvest.run_id)
     starts = [c.started_at for c in calls if c.started_at]

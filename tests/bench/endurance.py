@@ -10,7 +10,7 @@ import psutil
 from flowctl.services.calls import calls
 from flowctl.services.networks import sockets
 from tests.bench.figures import Notes
-from tests.bench.idle import started
+from tests.bench.idle import start_cluster
 from tests.bench.names import OURS
 from tests.bench.options import Options
 from tests.cluster import until
@@ -24,7 +24,7 @@ PORTION = 25_000
 def measure(home: Path, notes: Notes, options: Options) -> None:
     """Keep one worker busy."""
     with ExitStack() as stack:
-        cluster = started(stack, home / "servers", OURS)
+        cluster = start_cluster(stack, home / "servers", OURS)
         control = stack.enter_context(cluster.control())
         socket, (worker,) = sockets.find(control, "p.f"), cluster.workers(control)
         watched = {

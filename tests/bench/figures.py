@@ -44,7 +44,7 @@ class Notes:
     def keep(self, name: str, value: float) -> None:
         """Keep one figure."""
         self._write({"name": f"{self._part}/{name}", "value": value})
-        say(f"{name}: {shown(value)}")
+        log(f"{name}: {format_figure(value)}")
 
     def take(self, name: str, act: Callable[[], Found]) -> None:
         """Keep what `act` finds: one figure, or several with names of their own.
@@ -54,16 +54,16 @@ class Notes:
         try:
             found = act()
         except Exception as error:  # noqa: BLE001 - the other figures must be measured
-            self.failed(name, error)
+            self.record_failure(name, error)
         else:
             several = found if isinstance(found, Mapping) else {"": found}
             for what, value in several.items():
                 self.keep(f"{name}/{what}" if what else name, value)
 
-    def failed(self, name: str, error: BaseException) -> None:
+    def record_failure(self, name: str, error: BaseException) -> None:
         """Keep that something could not be measured, and say why."""
         self._write({"name": f"{self._part}/{name}", "failure": reason(error)})
-        say(f"{name}: FAILED")
+        log(f"{name}: FAILED")
         traceback.print_exception(error, file=sys.stderr)
 
     def _write(self, line: dict[str, object]) -> None:
@@ -71,7 +71,7 @@ class Notes:
             file.write(json.dumps(line) + "\n")
 
 
-def collected(path: Path) -> Figures:
+def collect(path: Path) -> Figures:
     """Return the middle of every figure in a file of notes, and the failures."""
     lines = [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
     values: dict[str, list[float]] = {}
@@ -88,13 +88,13 @@ def reason(error: BaseException) -> str:
     return f"{type(error).__name__}: {first}"[:200]
 
 
-def shown(value: float) -> str:
+def format_figure(value: float) -> str:
     """Return a figure with three digits that mean something."""
     if value and abs(value) < 1000:
         return f"{value:.3g}"
     return f"{value:,.0f}"
 
 
-def say(text: str) -> None:
+def log(text: str) -> None:
     """Tell how far it is, beside the tables."""
     print(f"    {text}", file=sys.stderr, flush=True)

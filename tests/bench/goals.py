@@ -77,7 +77,7 @@ def worst(*names: str) -> Value:
 
     def value(figures: Figures) -> float | None:
         found = [figures.get(name) for name in names]
-        known = [each for each in found if each is not None]
+        known = [item for item in found if item is not None]
         return max(known) if known and len(known) == len(found) else None
 
     return value
@@ -91,7 +91,7 @@ def _growth(name: str, who: str) -> Value:
             figures.get(f"backlog/{name}/{when}: memory of {who}, MB")
             for when in ("nothing queued", f"{_MILLION} queued", f"{_MILLION} queued, draining")
         )
-        known = [each for each in later if each is not None]
+        known = [item for item in later if item is not None]
         return 100 * (max(known) / before - 1) if before and known else None
 
     return value
@@ -134,7 +134,7 @@ def _scheduler_growth(figures: Figures) -> float | None:
     return 100 * (max(memory) / memory[0] - 1) if memory else None
 
 
-def _unused(what: str) -> Value:
+def _unused_figure(what: str) -> Value:
     """The worse figure of both pairs, if it was measured with 1,000 processors or more."""
     count, value = (
         worst(*(f"unused/{name}/{figure}" for name in (EMBEDDED, OURS)))
@@ -143,9 +143,9 @@ def _unused(what: str) -> Value:
     return lambda figures: value(figures) if (count(figures) or 0) >= 1000 else None
 
 
-def _large(what: str, size: int, *asked: str) -> Value:
+def _large(what: str, size: int, *operation: str) -> Value:
     return worst(
-        *(f"large/{db}/{what}/{size}/{each}" for db in ("SQLite", "Postgres") for each in asked)
+        *(f"large/{db}/{what}/{size}/{item}" for db in ("SQLite", "Postgres") for item in operation)
     )
 
 
@@ -183,9 +183,9 @@ GOALS = (
     Goal("7c", "CPU use of an idle schedulerd, of one core", worst(*(f"idle/{n}/schedulerd, % of a cpu" for n in (EMBEDDED, OURS))), 0.5, unit="%"),
     Goal("7d", "memory of an idle worker, agentd or schedulerd, the largest", worst(*(f"idle/{n}/{who}, MB" for n in (EMBEDDED, OURS) for who in ("worker", "agentd", "schedulerd"))), 45, unit="MB"),
     Goal("7e", "time from entering `flowctl scale price=+1` to the first call of the new executor", worst(_race(OURS, "grown"), _race(EMBEDDED, "grown")), 0.5, unit="s"),
-    Goal("7f", "memory of an agent with 1,000 processors that nobody calls (`idle_after`)", _unused("MB"), 1000, unit="MB"),
-    Goal("7g", "CPU use of this agent, of one core", _unused("% of a cpu"), 2, unit="%"),
-    Goal("7h", "time from the first call of such a processor to its result", _unused("first call, ms"), 150, unit="ms"),
+    Goal("7f", "memory of an agent with 1,000 processors that nobody calls (`idle_after`)", _unused_figure("MB"), 1000, unit="MB"),
+    Goal("7g", "CPU use of this agent, of one core", _unused_figure("% of a cpu"), 2, unit="%"),
+    Goal("7h", "time from the first call of such a processor to its result", _unused_figure("first call, ms"), 150, unit="ms"),
     Goal("7i", "additional memory of schedulerd after the first tenth of 5,000,000 calls", _scheduler_growth, FLAT, unit="%"),
     Goal("8a", "run time of `flowctl ls`, compared with starting Python", of("startup/commands/ls, times bare Python"), 12, unit="x"),
     Goal("8b", "run time of `flowctl --help`, compared with starting Python", of("startup/commands/--help, times bare Python"), 12, unit="x"),
@@ -197,7 +197,7 @@ GOALS = (
     Goal("9c", "one planning cycle of the scheduler with 1,000 processors", _large("processors", 1000, *_PASS), 1, unit="s"),
     Goal("9d", "planning 10,000 deployments on 1,000 agents", worst("planner/BALANCED/plan, s", "planner/EFFICIENT/plan, s"), 1, unit="s"),
     Goal("9e", "storing a plan of 10,000 deployments on 1,000 agents", worst("planner/SQLite/commit, s", "planner/Postgres/commit, s"), 3, unit="s"),
-    Goal("9f", "overloaded agents after planning 10,000 deployments on 1,000 agents", worst(*(f"planner/{each}/overfilled" for each in ("BALANCED", "EFFICIENT", "SQLite", "Postgres"))), 0),
+    Goal("9f", "overloaded agents after planning 10,000 deployments on 1,000 agents", worst(*(f"planner/{item}/overfilled" for item in ("BALANCED", "EFFICIENT", "SQLite", "Postgres"))), 0),
     Goal("9g", "listing the latest of 10,000,000 recorded calls", _large("calls", _TEN, "ls calls", "ls calls of a network that has few"), 1, unit="s"),
     Goal("9h", "reading the trace of one of 10,000,000 recorded calls", _large("calls", _TEN, "trace"), 1, unit="s"),
     Goal("9i", "deleting 500 of 10,000,000 recorded calls", _large("calls", _TEN, "retention, one transaction"), 1, unit="s"),

@@ -25,8 +25,8 @@ import psutil
 
 from flowctl.services.control import Control
 from flowctl.tui.core.view_history import History, ViewPlace
-from tests.bench.cockpit import Terminal, filled, stir
-from tests.growth import VIEWS, Afternoon, hire, kept, watch
+from tests.bench.cockpit import Terminal, filled_home, stir
+from tests.growth import VIEWS, Afternoon, count_objects, hire, watch
 from tests.screen import Screen, home, shop
 
 HOURS, SECONDS, CLERKS, LINES = 8.0, 8, 6, 8
@@ -54,10 +54,10 @@ class _MallInfo(ctypes.Structure):
 
 def malloc_holds() -> int:
     """Return how many bytes of malloc are in use in this process (glibc 2.33 and later)."""
-    ask = ctypes.CDLL(None).mallinfo2
-    ask.restype = _MallInfo
-    told = ask()
-    return int(told.uordblks + told.hblkhd)
+    mallinfo = ctypes.CDLL(None).mallinfo2
+    mallinfo.restype = _MallInfo
+    info = mallinfo()
+    return int(info.uordblks + info.hblkhd)
 
 
 def report(hours: float) -> None:
@@ -70,18 +70,18 @@ def report(hours: float) -> None:
         async def play(screen: Screen) -> None:
             hire(screen, CLERKS)
             await watch(screen, afternoon, 2, SECONDS)
-            tell(screen, afternoon)
+            print_usage(screen, afternoon)
             for _ in range(LINES):
                 await watch(screen, afternoon, rounds // LINES, SECONDS)
-                tell(screen, afternoon)
+                print_usage(screen, afternoon)
 
         here.play(play, size=(80, 24))
 
 
-def tell(screen: Screen, afternoon: Afternoon) -> None:
+def print_usage(screen: Screen, afternoon: Afternoon) -> None:
     """Print what is held now, but for where one was: that has a bound."""
     screen.main_screen.history = History(ViewPlace("pulse"))
-    objects, memory = sum(kept().values()), psutil.Process().memory_info()
+    objects, memory = sum(count_objects().values()), psutil.Process().memory_info()
     print(
         f"after {afternoon.seconds:6,} readings: {objects:,} objects, {sys.getallocatedblocks():,} blocks,"
         f" {malloc_holds() >> 10:,} KiB of malloc, of which SQLite {sqlite_holds() >> 10:,};"
@@ -92,7 +92,7 @@ def tell(screen: Screen, afternoon: Afternoon) -> None:
 
 def real(minutes: float) -> None:
     """Leave a real cockpit open for so long, on a terminal of its own, and print its memory once a minute."""
-    with filled() as (folder, control):
+    with filled_home() as (folder, control):
         stop = threading.Event()
         acts = [threading.Thread(target=act, args=(control, stop)) for act in (stir, _clear)]
         for act in acts:

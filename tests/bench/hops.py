@@ -53,13 +53,13 @@ def throughput(control: Control) -> tuple[float, float]:
         Outgoing(queue="idle.p.f", message=Message(id=CallId(i), run_id=RunId(i), body=b"1"))
         for i in (new_id() for _ in range(CALLS))
     ]
-    before = ended(control)
+    before = count_ended(control)
     began = time.perf_counter()
     sender = threading.Thread(target=control.broker.publish, args=(batch,), kwargs={"timeout": 120})
     sender.start()
     sender.join()
     published = time.perf_counter() - began
-    until(lambda: ended(control) >= before + CALLS, "all calls end", timeout=300)
+    until(lambda: count_ended(control) >= before + CALLS, "all calls end", timeout=300)
     rows, _ = control.store.traffic.calls.page(
         CallFilter(limit=CALLS, status=(CallStatus.FINISHED,))
     )
@@ -67,6 +67,6 @@ def throughput(control: Control) -> tuple[float, float]:
     return CALLS / published, len(times) / (times[-1] - times[0]).total_seconds()
 
 
-def ended(control: Control) -> int:
+def count_ended(control: Control) -> int:
     """Return how many calls ended."""
     return control.store.traffic.calls.page(CallFilter(limit=1, status=(CallStatus.FINISHED,)))[1]

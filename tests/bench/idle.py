@@ -19,7 +19,7 @@ from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
 SECONDS = 30.0
-SETTLED = 5.0
+WARM_UP = 5.0
 """Seconds after the last command in which a worker still has something to tell."""
 RECIPE = """
 version: 1
@@ -35,12 +35,12 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
     """Watch a cluster of one worker with one executor for a while, on both pairs."""
     for number, name in enumerate((EMBEDDED, OURS)):
         with ExitStack() as stack:
-            cluster = started(stack, home / str(number), name)
-            notes.take(name, lambda cluster=cluster: watched(cluster))
-            notes.take(f"{name}/scale 1 to 4 --wait", lambda cluster=cluster: scaled(cluster))
+            cluster = start_cluster(stack, home / str(number), name)
+            notes.take(name, lambda cluster=cluster: measure_daemons(cluster))
+            notes.take(f"{name}/scale 1 to 4 --wait", lambda cluster=cluster: time_scaling(cluster))
 
 
-def started(stack: ExitStack, home: Path, name: str) -> Cluster:
+def start_cluster(stack: ExitStack, home: Path, name: str) -> Cluster:
     """Start flowctl on a pair of broker and database, with one worker that has run a call."""
     home.mkdir()
     urls: dict[str, str] = {}
@@ -50,7 +50,7 @@ def started(stack: ExitStack, home: Path, name: str) -> Cluster:
             stack.callback(server.close)
             server.start()
         urls = {"broker": rabbit.url, "state": postgres.url}
-    cluster = Cluster(home, cpus=4, **urls)
+    cluster = Cluster(home, slots=4, **urls)
     stack.callback(cluster.stop)
     (home / "recipe.yaml").write_text(RECIPE)
     cluster.start()
@@ -59,7 +59,7 @@ def started(stack: ExitStack, home: Path, name: str) -> Cluster:
     return cluster
 
 
-def watched(cluster: Cluster) -> dict[str, float]:
+def measure_daemons(cluster: Cluster) -> dict[str, float]:
     """Return cpu (percent of one) and memory (MB, shared pages divided) of each daemon."""
     with cluster.control() as control:
         worker = until(lambda: cluster.workers(control), "a worker")[0]
@@ -69,13 +69,13 @@ def watched(cluster: Cluster) -> dict[str, float]:
         "worker": family(worker.pid),
     }
     pause = threading.Event()
-    pause.wait(SETTLED)
-    before = {who: _used(group) for who, group in groups.items()}
+    pause.wait(WARM_UP)
+    before = {who: _cpu_seconds(group) for who, group in groups.items()}
     pause.wait(SECONDS)
     found = {}
     for who, group in groups.items():
-        found[f"{who}, % of a cpu"] = 100 * (_used(group) - before[who]) / SECONDS
-        found[f"{who}, MB"] = sum(each.memory_full_info().pss for each in group) / 1e6
+        found[f"{who}, % of a cpu"] = 100 * (_cpu_seconds(group) - before[who]) / SECONDS
+        found[f"{who}, MB"] = sum(item.memory_full_info().pss for item in group) / 1e6
     return found
 
 
@@ -85,11 +85,11 @@ def family(pid: int) -> list[psutil.Process]:
     return [leader, *leader.children(recursive=True)]
 
 
-def _used(group: list[psutil.Process]) -> float:
+def _cpu_seconds(group: list[psutil.Process]) -> float:
     return sum(sum(process.cpu_times()[:2]) for process in group)
 
 
-def scaled(cluster: Cluster) -> float:
+def time_scaling(cluster: Cluster) -> float:
     """Return the seconds of `flowctl scale p=4 --wait`, the middle of three."""
     took = []
     for _ in range(3):

@@ -53,18 +53,18 @@ def measure(home: Path, notes: Notes, options: Options) -> None:
                 label, there = f"{name}/{what}/{size}", home / f"{name}-{what}-{size}"
                 notes.take(
                     label,
-                    lambda there=there, url=url, what=what, size=size: _asked(
+                    lambda there=there, url=url, what=what, size=size: _measure_size(
                         there, url(), what, size
                     ),
                 )
                 shutil.rmtree(there, ignore_errors=True)
 
 
-def _asked(home: Path, url: str, what: str, size: int) -> dict[str, float]:
-    with _opened(home, url) as control:
+def _measure_size(home: Path, url: str, what: str, size: int) -> dict[str, float]:
+    with _open(home, url) as control:
         if what == "processors":
             fill(control, size, AGENTS)
-            return wanted(control)
+            return measure_desired_state(control)
         if what == "agents":
             fill(control, 100, size)
             return fleet(control)
@@ -101,10 +101,10 @@ def fill(control: Control, processors: int, agents: int) -> None:
     control.store.flows.apply(diff(None, network(processors)), expect=None)
 
 
-def _beat(name: str, cpus: int) -> AgentBeat:
+def _beat(name: str, slots: int) -> AgentBeat:
     return AgentBeat(
-        name=name, hostname=name, boot_id="b", pid=1, version="0", cpus=cpus, labels={}, port=0,
-        sentence="", resources=Resources(cpus=cpus), status=AgentStatus.RUNNING,
+        name=name, hostname=name, boot_id="b", pid=1, version="0", slots=slots, labels={}, port=0,
+        sentence="", resources=Resources(cores=slots), status=AgentStatus.RUNNING,
     )  # fmt: skip
 
 
@@ -116,7 +116,7 @@ def history(control: Control, count: int) -> None:
     """
     postgres = control.settings.state.startswith("postgres")
     began = int(control.clock.now().timestamp() * 1_000_000) - count * 6000
-    with _connected(control.settings.state) as connection:
+    with _connect(control.settings.state) as connection:
         for first in range(1, count + 1, SLICE):
             last = min(first + SLICE - 1, count)
             connection.cursor().execute(_calls(postgres, first, last, began))
@@ -150,7 +150,7 @@ def _calls(postgres: bool, first: int, last: int, began: int) -> str:
 
 
 @contextmanager
-def _connected(url: str) -> Iterator[Any]:
+def _connect(url: str) -> Iterator[Any]:
     """Connect beside the store, with every statement a transaction."""
     if url.startswith("postgres"):
         import psycopg2
@@ -170,15 +170,15 @@ def _connected(url: str) -> Iterator[Any]:
 # What is asked
 
 
-def wanted(control: Control) -> dict[str, float]:
+def measure_desired_state(control: Control) -> dict[str, float]:
     """Time listings, the change of one processor, and passes of the scheduler."""
     planner = Planner(control, Policy(), _lead(control), observe=False)
-    found = {"first pass, everything placed": timed(planner.look)}
+    found = {"first pass, everything placed": time_action(planner.look)}
     found["a pass with nothing to do"] = best(planner.look)
     for kind in ("processor", "plug", "socket", "deployment"):
         found[f"ls {kind}s"] = best(lambda kind=kind: kinds.page(control, kind))
     found["apply of one change"] = best(lambda: change(control))
-    found["a pass after it"] = timed(planner.look)
+    found["a pass after it"] = time_action(planner.look)
     return found
 
 
@@ -186,7 +186,7 @@ def fleet(control: Control) -> dict[str, float]:
     """Time what grows with hosts."""
     planner = Planner(control, Policy(), _lead(control), observe=False)
     return {
-        "first pass, everything placed": timed(planner.look),
+        "first pass, everything placed": time_action(planner.look),
         "a pass with nothing to do": best(planner.look),
         "ls agents": best(lambda: kinds.page(control, "agent")),
         "one beat": best(lambda: control.store.fleet.beat(_beat("h0000", 8))),
@@ -217,7 +217,7 @@ def traffic(control: Control) -> dict[str, float]:
             lambda: control.store.traffic.calls.pace("large", now - timedelta(seconds=30))
         ),
     }
-    found["retention, one transaction"] = timed(
+    found["retention, one transaction"] = time_action(
         lambda: control.store.traffic.calls.expire(now, 500)
     )
     return found
@@ -232,7 +232,7 @@ def change(control: Control) -> None:
     control.store.flows.apply(diff(before, after), expect=None)
 
 
-def timed(act: Callable[[], Any]) -> float:
+def time_action(act: Callable[[], Any]) -> float:
     """Return the seconds of one go."""
     began = time.perf_counter()
     act()
@@ -241,7 +241,7 @@ def timed(act: Callable[[], Any]) -> float:
 
 def best(act: Callable[[], Any]) -> float:
     """Return the seconds of the middle one of three goes."""
-    return sorted(timed(act) for _ in range(3))[1]
+    return sorted(time_action(act) for _ in range(3))[1]
 
 
 def _lead(control: Control) -> int:
@@ -251,7 +251,7 @@ def _lead(control: Control) -> int:
 
 
 @contextmanager
-def _opened(home: Path, url: str) -> Iterator[Control]:
+def _open(home: Path, url: str) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(home), **({"FLOWCTL_STATE": url} if url else {})})
     settings.paths.make()
     with open_control(settings) as control:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from flowctl import Flow
 from tests.bench.figures import Notes
-from tests.bench.idle import started
+from tests.bench.idle import start_cluster
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 
@@ -23,7 +23,7 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
     """Measure on both pairs of broker and database."""
     for number, name in enumerate((EMBEDDED, OURS)):
         with ExitStack() as stack:
-            settings = started(stack, home / str(number), name).settings
+            settings = start_cluster(stack, home / str(number), name).settings
             with Flow("idle", state=settings.state, broker=settings.broker) as flow:
                 for size in SIZES:
                     notes.take(f"{name}/{size}", partial(_milliseconds, flow, size))

@@ -19,10 +19,10 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
 from tests.bench.figures import Notes
 from tests.bench.options import Options
-from tests.fleets import SOURCE, agent, fleet, processor, taken
+from tests.fleets import SOURCE, agent, apply_steps, fleet, processor
 from tests.servers.postgres import PostgresServer
 
-AGENTS, CPUS, DEPLOYMENTS = 1_000, 16, 10_000
+AGENTS, SLOTS, DEPLOYMENTS = 1_000, 16, 10_000
 GIB = 2**30
 PROCESSORS = 100
 """In the commit: a hundred each of so many processors, on a hundred hosts each."""
@@ -32,52 +32,54 @@ T = TypeVar("T")
 def measure(home: Path, notes: Notes, _options: Options) -> None:
     """Plan from nothing by both strategies; then plan and commit on both databases."""
     for strategy in ("BALANCED", "EFFICIENT"):
-        notes.take(strategy, partial(planned, strategy))
-        notes.take(f"{strategy}, memory and GPUs", partial(planned, strategy, reserves=True))
-    notes.take("SQLite", lambda: committed(f"sqlite:///{home / 'state.db'}"))
+        notes.take(strategy, partial(measure_plan, strategy))
+        notes.take(f"{strategy}, memory and GPUs", partial(measure_plan, strategy, reserves=True))
+    notes.take("SQLite", lambda: measure_commit(f"sqlite:///{home / 'state.db'}"))
     server = PostgresServer(careful=True)
     try:
         server.start()
-        notes.take("Postgres", lambda: committed(server.database()))
+        notes.take("Postgres", lambda: measure_commit(server.database()))
     finally:
         server.close()
 
 
-def planned(strategy: str, *, reserves: bool = False) -> dict[str, float]:
+def measure_plan(strategy: str, *, reserves: bool = False) -> dict[str, float]:
     """Return the seconds of one plan, and how many agents it overfills."""
-    offered = Resources(offer=Offer(memory=CPUS * GIB, gpus=CPUS // 4))
-    agents = [agent(f"h{n}", CPUS, resources=offered) for n in range(AGENTS)]
+    offered = Resources(offer=Offer(memory=SLOTS * GIB, gpus=SLOTS // 4))
+    agents = [agent(f"h{n}", SLOTS, resources=offered) for n in range(AGENTS)]
     needs = [
         Reservation(memory=n % 2 * GIB, gpu=n % 8 == 0) if reserves else NOTHING
         for n in range(DEPLOYMENTS)
     ]
-    wanted = [processor(f"p{n}", cpus=1, age=n, resources=needs[n]) for n in range(DEPLOYMENTS)]
-    snapshot = fleet(wanted, agents, strategy=strategy)
-    took, found = _timed(lambda: plan(snapshot))
+    expected = [
+        processor(f"p{n}", concurrency=1, age=n, resources=needs[n]) for n in range(DEPLOYMENTS)
+    ]
+    snapshot = fleet(expected, agents, strategy=strategy)
+    took, found = _time_action(lambda: plan(snapshot))
     held: Counter[str] = Counter()
-    for claim in taken(snapshot, found.steps).deployments:
-        held[claim.agent] += claim.cpus
-    return {"plan, s": took, "overfilled": sum(held[each.name] > each.cpus for each in agents)}
+    for claim in apply_steps(snapshot, found.steps).deployments:
+        held[claim.agent] += claim.concurrency
+    return {"plan, s": took, "overfilled": sum(held[item.name] > item.slots for item in agents)}
 
 
-def committed(url: str) -> dict[str, float]:
+def measure_commit(url: str) -> dict[str, float]:
     """Return the seconds of a plan and of its commit, and how many agents were overfilled."""
     store = open_store(url)
     try:
         _fill(store)
-        _, before = _timed(store.fleet.snapshot)
-        _, wanted = _timed(lambda: plan(before))
-        took, rejected = _timed(lambda: store.fleet.place(wanted.steps, term=None))
-        assert not rejected, f"{len(rejected)} of {len(wanted.steps)} steps were rejected"
-        read, after = _timed(store.fleet.snapshot)
-        again, more = _timed(lambda: plan(after))
+        _, before = _time_action(store.fleet.snapshot)
+        _, placement = _time_action(lambda: plan(before))
+        took, rejected = _time_action(lambda: store.fleet.place(placement.steps, term=None))
+        assert not rejected, f"{len(rejected)} of {len(placement.steps)} steps were rejected"
+        read, after = _time_action(store.fleet.snapshot)
+        again, more = _time_action(lambda: plan(after))
         assert not more.steps, f"{len(more.steps)} steps are left"
     finally:
         store.close()
     held: Counter[str] = Counter()
     for claim in after.deployments:
-        held[claim.agent] += claim.cpus
-    over = sum(cpus > CPUS for cpus in held.values())
+        held[claim.agent] += claim.concurrency
+    over = sum(slots > SLOTS for slots in held.values())
     return {
         "commit, s": took,
         "overfilled": over,
@@ -90,19 +92,21 @@ def _fill(store: Store) -> None:
     store.migrate()
     for number in range(AGENTS):
         store.fleet.beat(_beat(f"h{number}"))
-    each = DEPLOYMENTS // PROCESSORS
-    specs = tuple(ProcessorSpec(name=f"p{n}", source=SOURCE, cpus=each) for n in range(PROCESSORS))
+    item = DEPLOYMENTS // PROCESSORS
+    specs = tuple(
+        ProcessorSpec(name=f"p{n}", source=SOURCE, concurrency=item) for n in range(PROCESSORS)
+    )
     store.flows.apply(diff(None, NetworkSpec(name="shop", processors=specs)), expect=None)
 
 
 def _beat(name: str) -> AgentBeat:
     return AgentBeat(
-        name=name, hostname=name, boot_id="b", pid=1, version="0", cpus=CPUS, labels={}, port=0,
-        sentence="", resources=Resources(cpus=CPUS), status=AgentStatus.RUNNING,
+        name=name, hostname=name, boot_id="b", pid=1, version="0", slots=SLOTS, labels={}, port=0,
+        sentence="", resources=Resources(cores=SLOTS), status=AgentStatus.RUNNING,
     )  # fmt: skip
 
 
-def _timed(act: Callable[[], T]) -> tuple[float, T]:
+def _time_action(act: Callable[[], T]) -> tuple[float, T]:
     began = time.perf_counter()
     value = act()
     return time.perf_counter() - began, value

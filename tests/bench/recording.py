@@ -13,7 +13,7 @@ from flowctl.state.store import open_store
 from tests.bench.figures import Notes
 from tests.bench.options import Options
 from tests.servers.postgres import PostgresServer
-from tests.stores import NOON, finished, outgoing
+from tests.stores import NOON, finished_commit, outgoing
 
 BATCH, BATCHES = 64, 150
 BODY = b'{"row": [1, 2, 3], "name": "abcdefgh", "price": 12.5}'
@@ -51,7 +51,7 @@ def _on(url: str) -> dict[str, float]:
 
 def _item(events: int) -> Finished:
     call_id = new_id()
-    made = finished(
+    made = finished_commit(
         call_id, outgoing(new_id(), parent=call_id, body=BODY), result=BODY, run_id=RunId(new_id())
     )
     made.events = tuple(

@@ -19,7 +19,7 @@ from typing import Any
 
 import psutil
 
-from tests.bench.figures import Figures, Notes, collected
+from tests.bench.figures import Figures, Notes, collect
 from tests.bench.options import Options
 from tests.bench.parts import PARTS
 
@@ -37,29 +37,29 @@ def run(names: Sequence[str], options: Options, record: Path | None) -> dict[str
     Parts that are measured alone replace those of an existing record.
     """
     began = time.monotonic()
-    told = _new_record(options)
+    results = _new_record(options)
     own: dict[str, object] = {}
     if record and record.exists():
         earlier = _without(json.loads(record.read_text()), names)
         if any(PARTS[name].by_default for name in PARTS.keys() - names):
-            own = {"date": told["date"], "machine": told["machine"], "rounds": options.rounds}
-            told = earlier
+            own = {"date": results["date"], "machine": results["machine"], "rounds": options.rounds}
+            results = earlier
         else:  # parts that only run when they are named stay on record
-            told |= {kind: earlier[kind] for kind in _BY_PART}
+            results |= {kind: earlier[kind] for kind in _BY_PART}
     for number, name in enumerate(names, 1):
-        _say(began, f"{name} ({number} of {len(names)}): {PARTS[name].about}")
+        _log(began, f"{name} ({number} of {len(names)}): {PARTS[name].about}")
         busy, since = psutil.cpu_percent(QUIET), time.monotonic()
-        found = measured(name, options)
+        found = measure_part(name, options)
         took = time.monotonic() - since
-        told["parts"][name] = {"seconds": round(took), "others, % of all cpus": busy} | own
-        told["figures"] |= found.values
-        told["failures"] |= found.failures
+        results["parts"][name] = {"seconds": round(took), "others, % of all cpus": busy} | own
+        results["figures"] |= found.values
+        results["failures"] |= found.failures
         if not own:
-            told["minutes"] = round((time.monotonic() - began) / 60, 1)
+            results["minutes"] = round((time.monotonic() - began) / 60, 1)
         if record:
-            record.write_text(json.dumps(told, indent=1) + "\n")
-    _say(began, "done")
-    return told
+            record.write_text(json.dumps(results, indent=1) + "\n")
+    _log(began, "done")
+    return results
 
 
 def _new_record(options: Options) -> dict[str, Any]:
@@ -73,16 +73,16 @@ def _new_record(options: Options) -> dict[str, Any]:
     }
 
 
-def _without(told: dict[str, Any], names: Sequence[str]) -> dict[str, Any]:
+def _without(record: dict[str, Any], names: Sequence[str]) -> dict[str, Any]:
     """Return a record without what it tells of these parts."""
     for kind in _BY_PART:
-        told[kind] = {
-            key: value for key, value in told[kind].items() if key.partition("/")[0] not in names
+        record[kind] = {
+            key: value for key, value in record[kind].items() if key.partition("/")[0] not in names
         }
-    return told
+    return record
 
 
-def measured(name: str, options: Options) -> Figures:
+def measure_part(name: str, options: Options) -> Figures:
     """Measure one part in a process of its own and return what it found, whatever becomes of it."""
     home = Path(tempfile.mkdtemp(prefix="flowctl-bench-"))
     home.chmod(0o755)
@@ -91,9 +91,9 @@ def measured(name: str, options: Options) -> Figures:
     notes = home / "notes"
     try:
         _end_of(name, home, notes, options)
-        return collected(notes)
+        return collect(notes)
     finally:
-        left_behind(home)
+        end_leftovers(home)
         shutil.rmtree(home, ignore_errors=True)
 
 
@@ -107,16 +107,16 @@ def _end_of(name: str, home: Path, notes: Path, options: Options) -> None:
     try:
         code = child.wait(PARTS[name].limit)
         if code:
-            Notes(notes, name).failed("the part", RuntimeError(f"it ended with {code}"))
+            Notes(notes, name).record_failure("the part", RuntimeError(f"it ended with {code}"))
     except subprocess.TimeoutExpired as error:
-        Notes(notes, name).failed("the part", error)
-        _ended(child)
+        Notes(notes, name).record_failure("the part", error)
+        _stop(child)
     except BaseException:
-        _ended(child)
+        _stop(child)
         raise
 
 
-def _ended(child: subprocess.Popen[bytes]) -> None:
+def _stop(child: subprocess.Popen[bytes]) -> None:
     child.send_signal(signal.SIGINT)
     try:
         child.wait(GRACE)
@@ -125,7 +125,7 @@ def _ended(child: subprocess.Popen[bytes]) -> None:
         child.wait()
 
 
-def left_behind(home: Path) -> None:
+def end_leftovers(home: Path) -> None:
     """End every process that was started with this folder: only a part that died leaves any."""
     for process in psutil.process_iter():
         with contextlib.suppress(psutil.Error):
@@ -150,6 +150,6 @@ def _processor() -> str:
     return platform.machine()
 
 
-def _say(began: float, text: str) -> None:
+def _log(began: float, text: str) -> None:
     minutes, seconds = divmod(int(time.monotonic() - began), 60)
     print(f"[{minutes:3}:{seconds:02}] {text}", file=sys.stderr, flush=True)

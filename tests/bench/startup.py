@@ -16,7 +16,7 @@ from tests.bench.options import Options
 
 ROUNDS = 60
 GOES = 3
-PATIENCE = 120.0
+TIMEOUT = 120.0
 
 
 def measure(home: Path, notes: Notes, _options: Options) -> None:
@@ -46,7 +46,7 @@ def commands(home: Path) -> dict[str, float]:
         for name, command in ways.items():
             env = _env(home) | (completing if name == "completion" else {})
             began = time.perf_counter()
-            subprocess.run(command, env=env, check=True, capture_output=True, timeout=PATIENCE)
+            subprocess.run(command, env=env, check=True, capture_output=True, timeout=TIMEOUT)
             best[name] = min(best[name], time.perf_counter() - began)
     bare = best.pop("bare Python, ms")
     ratios = {f"{name}, times bare Python": took / bare for name, took in best.items()}
@@ -73,7 +73,7 @@ def first_result(home: Path) -> float:
 def _run(home: Path, *words: str) -> str:
     done = subprocess.run(
         [FLOWCTL, *words],
-        env=_env(home), capture_output=True, text=True, timeout=PATIENCE, check=False,
+        env=_env(home), capture_output=True, text=True, timeout=TIMEOUT, check=False,
     )  # fmt: skip
     assert done.returncode == 0, f"flowctl {' '.join(words)}: {done.stderr}"
     return done.stdout

@@ -7,7 +7,7 @@ from typing import Any
 
 from tabulate import tabulate
 
-from tests.bench.figures import Figures, shown
+from tests.bench.figures import Figures, format_figure
 from tests.bench.goals import Verdict, series, verdicts
 from tests.bench.names import (
     BARE_DRAMATIQ,
@@ -86,11 +86,11 @@ BACKLOG = {
 """Parts of the names of figures, and what tables show instead."""
 
 
-def everything(told: dict[str, Any]) -> dict[str, str]:
+def all_tables(record: dict[str, Any]) -> dict[str, str]:
     """Return every table of a run by its name."""
-    figures = Figures(told["figures"], told["failures"])
+    figures = Figures(record["figures"], record["failures"])
     return {
-        "run": run(told),
+        "run": run(record),
         "goals": goals(verdicts(figures)),
         "main": main(figures),
         "hops": racers(figures, LAP),
@@ -104,19 +104,19 @@ def everything(told: dict[str, Any]) -> dict[str, str]:
         "api": api(figures),
         "idle": idle(figures),
         "start": start(figures),
-        "editing": editing(figures),
+        "editing": editor_table(figures),
         "large": large(figures),
         "backlog": by_pair(figures, "backlog", "what is measured", _backlog_text),
     }
 
 
-def run(told: dict[str, Any]) -> str:
+def run(record: dict[str, Any]) -> str:
     """Say when and where the figures were taken, and what could not be measured."""
-    parts, words = told["parts"], "others, % of all cpus"
+    parts, words = record["parts"], "others, % of all cpus"
     busy = max((part[words] for part in parts.values() if "date" not in part), default=0)
-    rounds, seconds = told["options"]["rounds"], told["options"]["seconds"]
+    rounds, seconds = record["options"]["rounds"], record["options"]["seconds"]
     lines = [
-        f"Measured in {told['minutes']:.0f} minutes on {told['date']}; {told['machine']}.",
+        f"Measured in {record['minutes']:.0f} minutes on {record['date']}; {record['machine']}.",
         f"Runs of about {seconds:g} s each; rounds: {rounds}.",
         f"Before each part, other programs used at most {busy:.0f} % of the CPU time{_doubt(busy)}.",
     ]
@@ -134,9 +134,9 @@ def run(told: dict[str, Any]) -> str:
     ]
     failed = [
         f"- {name} failed in some rounds; the others count."
-        if name in told["figures"]
+        if name in record["figures"]
         else f"- Not measured: {name} ({why})."
-        for name, why in sorted(told["failures"].items())
+        for name, why in sorted(record["failures"].items())
     ]
     return "\n".join([*lines, *([""] if failed else []), *failed])
 
@@ -152,8 +152,8 @@ def goals(found: Sequence[Verdict]) -> str:
         goal, value = verdict
         sign = "at most" if goal.at_most else "at least"
         unit = f" {goal.unit}" if goal.unit else ""
-        measured = UNKNOWN if value is None else f"{shown(value)}{unit}"
-        bound = f"{sign} {shown(goal.bound)}{unit}"
+        measured = UNKNOWN if value is None else f"{format_figure(value)}{unit}"
+        bound = f"{sign} {format_figure(goal.bound)}{unit}"
         rows.append([goal.number, goal.text, bound, measured, verdict.word])
     return _table(rows, ["", "what is measured", "goal", "measured", ""])
 
@@ -161,16 +161,16 @@ def goals(found: Sequence[Verdict]) -> str:
 def main(figures: Figures) -> str:
     """The goals that say most, and how many of all are met."""
     found = verdicts(figures)
-    measured = [each for each in found if each.value is not None]
-    met = sum(each.is_met for each in measured)
-    table = goals([each for each in found if each.goal.number in MAIN])
+    measured = [verdict for verdict in found if verdict.value is not None]
+    met = sum(verdict.is_met for verdict in measured)
+    table = goals([verdict for verdict in found if verdict.goal.number in MAIN])
     return f"{table}\n\n{met} of the {len(measured)} measured goals are met."
 
 
 def racers(figures: Figures, columns: Sequence[tuple[str, str]]) -> str:
     """All systems side by side, those that were measured."""
     rows = [[who, *(_cell(figures, f"race/{who}/{what}") for _, what in columns)] for who in RACERS]
-    return _table(_known(rows), ["system", *(title for title, _ in columns)])
+    return _table(_known_rows(rows), ["system", *(title for title, _ in columns)])
 
 
 def guarantees(figures: Figures) -> str:
@@ -181,7 +181,7 @@ def guarantees(figures: Figures) -> str:
 
 def alone(figures: Figures) -> str:
     """What only flowctl is asked."""
-    asked = [
+    measures = [
         ("calls/s with `track: all`", "one"),
         ("messages/s of a program that only receives, records and acknowledges", "bare"),
         ("calls/s with `track: errors`", "track errors"),
@@ -204,7 +204,7 @@ def alone(figures: Figures) -> str:
         ("calls/s that compute for 20 ms, one executor", "20 ms of cpu, 1"),
         ("calls/s that compute for 20 ms, two executors", "20 ms of cpu, 2"),
     ]
-    rows = [[text, _cell(figures, f"race/{OURS}/{what}")] for text, what in asked]
+    rows = [[text, _cell(figures, f"race/{OURS}/{what}")] for text, what in measures]
     for count, cores in ((1, "one core"), (2, "two cores")):
         demo = [
             (f"`make demo` with `multiprocessing.Pool`, {cores}, s", "pool, s"),
@@ -212,7 +212,7 @@ def alone(figures: Figures) -> str:
             (f"`make demo` with flowctl, {cores}, with its start and end, s", "up, apply, run and down, s"),
         ]  # fmt: skip
         rows += [[text, _cell(figures, f"codestats/{count}/{name}")] for text, name in demo]
-    return _table(_known(rows), ["what is measured", "value"])
+    return _table(_known_rows(rows), ["what is measured", "value"])
 
 
 def api(figures: Figures) -> str:
@@ -226,7 +226,7 @@ def api(figures: Figures) -> str:
             ("calls/s of the Python client, 8 threads", "Python, 8"),
         )
     ]
-    return _table(_known(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
+    return _table(_known_rows(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
 
 
 def idle(figures: Figures) -> str:
@@ -238,20 +238,20 @@ def idle(figures: Figures) -> str:
     ]  # fmt: skip
     scaled = (_cell(figures, f"idle/{name}/scale 1 to 4 --wait") for name in (EMBEDDED, OURS))
     rows.append(["`flowctl scale --wait` from 1 to 4, s", *scaled])
-    return _table(_known(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
+    return _table(_known_rows(rows), ["what is measured", "SQLite", "RabbitMQ + Postgres"])
 
 
 def start(figures: Figures) -> str:
     """How long commands take before they have done anything."""
     rows = [
-        [_start_text(what), shown(value)]
+        [_start_text(what), format_figure(value)]
         for what, value in figures.below("startup/commands/").items()
     ]
     first = "from up to the first result, s"
     rows.append(
         ["`flowctl up -d`, `apply` and a first `call`, s", _cell(figures, f"startup/{first}")]
     )
-    return _table(_known(rows), ["run time", "value"])
+    return _table(_known_rows(rows), ["run time", "value"])
 
 
 def _start_text(figure: str) -> str:
@@ -262,7 +262,7 @@ def _start_text(figure: str) -> str:
     return f"{named}, times `python -c pass`"
 
 
-def editing(figures: Figures) -> str:
+def editor_table(figures: Figures) -> str:
     """What a key press costs in the graph editor."""
     keys = {
         "move": "follow a plug and go back (arrows)",
@@ -278,38 +278,38 @@ def editing(figures: Figures) -> str:
         for what in ("CPU time, ms", "until the picture, ms")
         for size in EDITED
     )
-    return _table(_known(rows), ["key", *titles])
+    return _table(_known_rows(rows), ["key", *titles])
 
 
 def large(figures: Figures) -> str:
     """How cost grows with processors, agents and calls."""
-    tables = (_grown(figures, what) for what in ("processors", "agents", "calls"))
+    tables = (_growth_table(figures, what) for what in ("processors", "agents", "calls"))
     return "\n\n".join(table for table in tables if table)
 
 
-def _grown(figures: Figures, what: str) -> str:
+def _growth_table(figures: Figures, what: str) -> str:
     databases = ("SQLite", "Postgres")
     found = {
-        name: sorted({int(each.partition("/")[0]) for each in figures.below(f"large/{name}/{what}/")})
+        name: sorted({int(item.partition("/")[0]) for item in figures.below(f"large/{name}/{what}/")})
         for name in databases
     }  # fmt: skip
-    asked = list(
+    measures = list(
         dict.fromkeys(
-            each.split("/", 1)[1]
+            item.split("/", 1)[1]
             for name in databases
-            for each in figures.below(f"large/{name}/{what}/")
+            for item in figures.below(f"large/{name}/{what}/")
         )
     )
     rows = [
         [
-            f"{LARGE.get(each, f'`{each}`')}, s",
+            f"{LARGE.get(item, f'`{item}`')}, s",
             *(
-                _cell(figures, f"large/{name}/{what}/{size}/{each}")
+                _cell(figures, f"large/{name}/{what}/{size}/{item}")
                 for name in databases
                 for size in found[name]
             ),
         ]
-        for each in asked
+        for item in measures
     ]
     titles = [f"{name}, {size:,} {what}" for name in databases for size in found[name]]
     return _table(rows, ["duration", *titles])
@@ -318,10 +318,10 @@ def _grown(figures: Figures, what: str) -> str:
 def by_pair(figures: Figures, part: str, title: str, label: Callable[[str], str] = str) -> str:
     """All figures of a part, for both pairs of broker and database."""
     names = (EMBEDDED, OURS)
-    asked = dict.fromkeys(what for name in names for what in figures.below(f"{part}/{name}/"))
+    measures = dict.fromkeys(what for name in names for what in figures.below(f"{part}/{name}/"))
     rows = [
         [label(what), *(_cell(figures, f"{part}/{name}/{what}") for name in names)]
-        for what in asked
+        for what in measures
     ]
     return _table(rows, [title, "SQLite", "RabbitMQ + Postgres"])
 
@@ -334,7 +334,7 @@ def payloads(figures: Figures) -> str:
 def endurance(figures: Figures) -> str:
     """The memory of the daemons by the number of calls so far."""
     rows = [
-        [f"{calls:,}", shown(memory), _cell(figures, f"endurance/worker/{calls}")]
+        [f"{calls:,}", format_figure(memory), _cell(figures, f"endurance/worker/{calls}")]
         for calls, memory in series(figures, "endurance/schedulerd/").items()
     ]
     return _table(rows, ["calls", "resident memory of schedulerd, MB", "of the worker, MB"])
@@ -348,10 +348,10 @@ def _backlog_text(figure: str) -> str:
 
 def _cell(figures: Figures, name: str) -> str:
     value = figures.get(name)
-    return UNKNOWN if value is None else shown(value)
+    return UNKNOWN if value is None else format_figure(value)
 
 
-def _known(rows: Sequence[list[str]]) -> list[list[str]]:
+def _known_rows(rows: Sequence[list[str]]) -> list[list[str]]:
     return [row for row in rows if any(cell != UNKNOWN for cell in row[1:])]
 
 

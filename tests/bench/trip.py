@@ -16,7 +16,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
-from tests.bench.idle import family, started
+from tests.bench.idle import family, start_cluster
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 
@@ -28,13 +28,13 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
     """Measure on both pairs of broker and database."""
     for number, name in enumerate((EMBEDDED, OURS)):
         with ExitStack() as stack:
-            cluster = started(stack, home / str(number), name)
+            cluster = start_cluster(stack, home / str(number), name)
             with cluster.control() as control:
                 trips = Trips(control, "p.f")
                 trips.take(WARM)
-                before = used(cluster, control)
+                before = cpu_seconds(cluster, control)
                 notes.take(name, lambda trips=trips: medians(trips.take(TRIPS)))
-                after = used(cluster, control)
+                after = cpu_seconds(cluster, control)
             for program, seconds in after.items():
                 notes.keep(
                     f"{name}/cpu time of {program}, ms", 1000 * (seconds - before[program]) / TRIPS
@@ -70,7 +70,7 @@ def medians(trips: list[dict[str, float]]) -> dict[str, float]:
     }
 
 
-def used(cluster: Cluster, control: Control) -> dict[str, float]:
+def cpu_seconds(cluster: Cluster, control: Control) -> dict[str, float]:
     """Return the cpu seconds so far of each program that a call passes."""
     (worker,) = cluster.workers(control)
     groups = {"client": [psutil.Process()], "worker": [psutil.Process(worker.pid)]}

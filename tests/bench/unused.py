@@ -21,7 +21,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from tests.bench.cluster import Cluster
 from tests.bench.figures import Notes
-from tests.bench.idle import SECONDS, SETTLED, family
+from tests.bench.idle import SECONDS, WARM_UP, family
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 from tests.cluster import until
@@ -36,7 +36,7 @@ def measure(home: Path, notes: Notes, options: Options) -> None:
     """Measure on both pairs of broker and database."""
     for number, name in enumerate((EMBEDDED, OURS)):
         with ExitStack() as stack:
-            cluster = _started(stack, home / str(number), name, options.unused)
+            cluster = _start(stack, home / str(number), name, options.unused)
             with cluster.control() as control:
                 for first in range(0, options.unused, PORTION):
                     _add(cluster, control, first, min(PORTION, options.unused - first))
@@ -45,7 +45,7 @@ def measure(home: Path, notes: Notes, options: Options) -> None:
                 notes.take(name, lambda control=control: _first_calls(control))
 
 
-def _started(stack: ExitStack, home: Path, name: str, slots: int) -> Cluster:
+def _start(stack: ExitStack, home: Path, name: str, slots: int) -> Cluster:
     home.mkdir()
     urls: dict[str, str] = {}
     if name == OURS:
@@ -54,7 +54,7 @@ def _started(stack: ExitStack, home: Path, name: str, slots: int) -> Cluster:
             stack.callback(server.close)
             server.start()
         urls = {"broker": rabbit.url, "state": postgres.url}
-    cluster = Cluster(home, cpus=slots, **urls)
+    cluster = Cluster(home, slots=slots, **urls)
     stack.callback(cluster.stop)
     return cluster.start()
 
@@ -82,14 +82,14 @@ def _cost(cluster: Cluster) -> dict[str, float]:
     """Return the memory and the cpu use of the agent with all its processes, and of the scheduler."""
     group, scheduler = (family(cluster.daemons[name].process.pid) for name in ("a1", "s1"))
     pause = threading.Event()
-    pause.wait(SETTLED)
-    before = _used(group), _used(scheduler)
+    pause.wait(WARM_UP)
+    before = _cpu_seconds(group), _cpu_seconds(scheduler)
     pause.wait(SECONDS)
     return {
         "processes": len(group),
-        "% of a cpu": 100 * (_used(group) - before[0]) / SECONDS,
+        "% of a cpu": 100 * (_cpu_seconds(group) - before[0]) / SECONDS,
         "MB": _megabytes(group),
-        "schedulerd, % of a cpu": 100 * (_used(scheduler) - before[1]) / SECONDS,
+        "schedulerd, % of a cpu": 100 * (_cpu_seconds(scheduler) - before[1]) / SECONDS,
         "schedulerd, MB": _megabytes(scheduler),
     }
 
@@ -98,7 +98,7 @@ def _megabytes(group: list[psutil.Process]) -> float:
     return sum(process.memory_full_info().pss for process in group) / 1e6
 
 
-def _used(group: list[psutil.Process]) -> float:
+def _cpu_seconds(group: list[psutil.Process]) -> float:
     return sum(sum(process.cpu_times()[:2]) for process in group)
 
 

@@ -39,7 +39,7 @@ def main() -> int:
         with tempfile.TemporaryDirectory() as home, pair(name, Path(home)) as (cluster, outages):
             verdict = wreak(
                 MODES[options.mode], cluster, seconds=seconds, count=options.count, seed=options.seed, rate=options.rate,
-                pause=options.pause, outages=outages, say=lambda line: print("  " + line, flush=True),
+                pause=options.pause, outages=outages, log=lambda line: print("  " + line, flush=True),
             )  # fmt: skip
         print(f"{name}: {verdict.sentence()}", flush=True)
         print(json.dumps({"pair": name, "seed": options.seed, "lost": len(verdict.lost),

@@ -14,9 +14,9 @@ from flowctl.services.networks import sockets
 from tests.chaos import messages
 
 
-def recipe(journal: Path, cpus: int) -> str:
+def recipe(journal: Path, concurrency: int) -> str:
     """Return the three stages of messages, the first one with a single worker."""
-    return messages.recipe(journal, cpus).replace("  one:\n", "  one:\n    host: a1\n")
+    return messages.recipe(journal, concurrency).replace("  one:\n", "  one:\n    host: a1\n")
 
 
 class Calls(messages.Batches):

@@ -60,10 +60,10 @@ def right(number: int) -> int:
     return 5 * WIDE * 2 * (number + 3) + 10 + 1
 
 
-def recipe(journal: Path, cpus: int) -> str:
+def recipe(journal: Path, concurrency: int) -> str:
     """Three processors with the same functions."""
     one = {
-        "source": {"code": CODE}, "cpus": cpus, "env": {"JOURNAL": str(journal)},
+        "source": {"code": CODE}, "cpus": concurrency, "env": {"JOURNAL": str(journal)},
         "sockets": {name: name for name in SOCKETS},
     }  # fmt: skip
     return json.dumps({"version": 1, "network": "chaos", "processors": dict.fromkeys(STAGES, one)})
@@ -89,12 +89,12 @@ class Canvases(Producer):
         else:
             self.sent[root] = turn
 
-    def accepted(self) -> int:
+    def count_accepted(self) -> int:
         """Return how many canvases were accepted."""
         return len(self.sent)
 
 
-def ended(control: Control, producer: Canvases) -> bool:
+def has_ended(control: Control, producer: Canvases) -> bool:
     """Tell whether every canvas that was accepted has finished."""
     return all(status(control, root) is CallStatus.FINISHED for root in producer.sent)
 
@@ -109,7 +109,7 @@ def status(control: Control, root: CallId) -> CallStatus | None:
 
 def judge(control: Control, producer: Canvases, journal: Path) -> Verdict:
     """Look at every canvas: its value, and its calls."""
-    verdict = Verdict(accepted=producer.accepted(), unknown=producer.unknown)
+    verdict = Verdict(accepted=producer.count_accepted(), unknown=producer.unknown)
     for root, number in producer.sent.items():
         if status(control, root) is not CallStatus.FINISHED:
             verdict.lost.append(root)
@@ -127,8 +127,8 @@ def judge(control: Control, producer: Canvases, journal: Path) -> Verdict:
     return verdict
 
 
-def settle(_control: Control) -> None:
+def drain(_control: Control) -> None:
     """A canvas that has ended leaves nothing on its way: its calls are counted by their ids."""
 
 
-CANVASES = Trial(set(STAGES), 4.0, recipe, Canvases, ended, settle, judge)
+CANVASES = Trial(set(STAGES), 4.0, recipe, Canvases, has_ended, drain, judge)

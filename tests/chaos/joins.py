@@ -45,12 +45,12 @@ Value = tuple[str, int, int]
 Pair = tuple[Value, Value]
 
 
-def recipe(journal: Path, cpus: int) -> str:
+def recipe(journal: Path, concurrency: int) -> str:
     """Two sources, and all joins in a processor whose workers are on several hosts."""
 
-    def made(side: str, sockets: dict[str, Any]) -> dict[str, Any]:
+    def side_processor(side: str, sockets: dict[str, Any]) -> dict[str, Any]:
         return {
-            "source": {"code": CODE.replace("SIZE", str(SIZE))}, "cpus": cpus, "sockets": sockets,
+            "source": {"code": CODE.replace("SIZE", str(SIZE))}, "cpus": concurrency, "sockets": sockets,
             "env": {"JOURNAL": str(journal), "SIDE": side},
         }  # fmt: skip
 
@@ -59,14 +59,14 @@ def recipe(journal: Path, cpus: int) -> str:
         "run": {"task": "both", "join": {"mode": "zip", "by": "run"}},
         "all": {"task": "both", "wait": "all"},
     }
-    processors = {side: made(side, {"give": "give"}) for side in SIDES}
+    processors = {side: side_processor(side, {"give": "give"}) for side in SIDES}
     plugs = [
         {"from": f"{side}.give", "to": join, "name": side + join.partition(".")[2]}
         | ({} if join == "pair.all" else {"argument": side})
         for side in SIDES
         for join in JOINS
     ]
-    whole = {"processors": processors | {"pair": made("", pair)}, "plugs": plugs}
+    whole = {"processors": processors | {"pair": side_processor("", pair)}, "plugs": plugs}
     return json.dumps({"version": 1, "network": "chaos", **whole})
 
 
@@ -104,40 +104,40 @@ class Numbers(Producer):
         messages = [
             Outgoing(
                 queue=f"chaos.{side}.give",
-                message=Message(id=id_, run_id=each.run, body=str(first + offset).encode()),
+                message=Message(id=id_, run_id=sent.run, body=str(first + offset).encode()),
             )
-            for offset, each in enumerate(some)
-            for side, id_ in zip(SIDES, each.ids, strict=True)
+            for offset, sent in enumerate(some)
+            for side, id_ in zip(SIDES, sent.ids, strict=True)
         ]
         try:
             self.control.broker.publish(messages, timeout=60)
         except PublishFailed as error:
-            for each in some:
-                each.accepted |= set(each.ids) - error.reasons.keys()
+            for sent in some:
+                sent.accepted |= set(sent.ids) - error.reasons.keys()
         except Unavailable:
-            for each in some:
-                each.is_unknown = True
+            for sent in some:
+                sent.is_unknown = True
         else:
-            for each in some:
-                each.accepted |= set(each.ids)
+            for sent in some:
+                sent.accepted |= set(sent.ids)
 
-    def accepted(self) -> int:
+    def count_accepted(self) -> int:
         """Return how many pairs may be made of the numbers that both sources accepted."""
-        return SIZE * sum(each.is_whole() for each in self.sent)
+        return SIZE * sum(sent.is_whole() for sent in self.sent)
 
 
-def met(control: Control, producer: Numbers) -> bool:
+def are_joined(control: Control, producer: Numbers) -> bool:
     """Tell whether there are as many pairs as must be."""
-    return all(finished(control, socket) >= producer.accepted() for socket in JOINS)
+    return all(count_finished(control, socket) >= producer.count_accepted() for socket in JOINS)
 
 
-def finished(control: Control, socket: str) -> int:
+def count_finished(control: Control, socket: str) -> int:
     """Return how many calls of a socket ended well."""
-    wanted = CallFilter(socket=socket, status=(CallStatus.FINISHED,), limit=1)
-    return control.store.traffic.calls.page(wanted)[1]
+    call_filter = CallFilter(socket=socket, status=(CallStatus.FINISHED,), limit=1)
+    return control.store.traffic.calls.page(call_filter)[1]
 
 
-def settle(control: Control) -> None:
+def drain(control: Control) -> None:
     """Wait until nothing is on its way any more: repeats that come late must be counted, too."""
     sockets = [*(f"{side}.give" for side in SIDES), *JOINS]
     plugs = [side + join.partition(".")[2] for side in SIDES for join in JOINS]
@@ -146,18 +146,18 @@ def settle(control: Control) -> None:
 
 def judge(control: Control, producer: Numbers, journal: Path) -> Verdict:
     """Look at every pair of each join: what was used twice, what never, what must not meet."""
-    given = [whole_sides(control, each) for each in producer.sent]
-    verdict = Verdict(accepted=producer.accepted())
-    verdict.unknown = SIZE * sum(each.is_unknown for each in producer.sent)
-    for number, each in enumerate(producer.sent):
-        verdict.lost += [f"{i} ({number})" for i in each.accepted - given[number]]
+    given = [whole_sides(control, sent) for sent in producer.sent]
+    verdict = Verdict(accepted=producer.count_accepted())
+    verdict.unknown = SIZE * sum(sent.is_unknown for sent in producer.sent)
+    for number, sent in enumerate(producer.sent):
+        verdict.lost += [f"{i} ({number})" for i in sent.accepted - given[number]]
     for join in JOINS:
         pairs = pairs_of(control, producer, join)
         strange = [pair for pair in pairs if not fits(join, pair)]
         verdict.wrong += [f"{join}: {pair}" for pair in strange]
         used = Counter(value for pair in pairs for value in pair)
         verdict.doubled += [f"{join}: {value}" for value, times in used.items() if times > 1]
-        missing = expected(join, producer.sent, given) - len(pairs)
+        missing = expected_pairs(join, producer.sent, given) - len(pairs)
         verdict.lost += [f"{join}: a pair"] * missing
     executed = Counter(journal.read_text().split()) if journal.exists() else Counter()
     verdict.executions = executed.total()
@@ -171,12 +171,12 @@ def whole_sides(control: Control, sent: Sent) -> set[CallId]:
     return {call.id for call, _ in found if call.status is CallStatus.FINISHED}
 
 
-def expected(join: str, sent: Sequence[Sent], given: Sequence[set[CallId]]) -> int:
+def expected_pairs(join: str, sent: Sequence[Sent], given: Sequence[set[CallId]]) -> int:
     """Return how many pairs there must be: by run where both sides are there, else as many as fit."""
     if join == "pair.run":
         return SIZE * sum(len(sides) == len(SIDES) for sides in given)
-    lefts = sum(each.ids[0] in sides for each, sides in zip(sent, given, strict=True))
-    rights = sum(each.ids[1] in sides for each, sides in zip(sent, given, strict=True))
+    lefts = sum(sent.ids[0] in sides for sent, sides in zip(sent, given, strict=True))
+    rights = sum(sent.ids[1] in sides for sent, sides in zip(sent, given, strict=True))
     return SIZE * min(lefts, rights)
 
 
@@ -184,8 +184,8 @@ def pairs_of(control: Control, producer: Numbers, join: str) -> list[Pair]:
     """Return the pairs that a join made; each is in one of the runs that were sent."""
     return [
         (tuple(left), tuple(right))
-        for each in producer.sent
-        for _, result in control.store.traffic.calls.results_of(each.run, [join])
+        for sent in producer.sent
+        for _, result in control.store.traffic.calls.results_of(sent.run, [join])
         for left, right in [json.loads(result.body)]
     ]
 
@@ -196,4 +196,4 @@ def fits(join: str, pair: Pair) -> bool:
     return (left, right) == SIDES and (join != "pair.run" or one == other)
 
 
-JOINED = Trial({*SIDES, "pair"}, 100.0, recipe, Numbers, met, settle, judge)
+JOINED = Trial({*SIDES, "pair"}, 100.0, recipe, Numbers, are_joined, drain, judge)

@@ -30,11 +30,11 @@ def step(n, context=None):
 """
 
 
-def recipe(journal: Path, cpus: int) -> str:
+def recipe(journal: Path, concurrency: int) -> str:
     """Return three stages in a row whose function notes each execution in `journal`."""
     code = "\n".join("        " + line for line in SOURCE.strip().splitlines())
     parts = [
-        f"  {name}:\n    source:\n      code: |\n{code}\n    cpus: {cpus}\n"
+        f"  {name}:\n    source:\n      code: |\n{code}\n    cpus: {concurrency}\n"
         f"    env: {{JOURNAL: '{journal}'}}\n    sockets: {{step: step}}\n"
         for name in STAGES
     ]
@@ -80,20 +80,20 @@ class Batches(Producer):
         else:
             self.sent.accepted |= numbers
 
-    def accepted(self) -> int:
+    def count_accepted(self) -> int:
         """Return how many messages the broker confirmed."""
         return len(self.sent.accepted)
 
 
-def finished(control: Control) -> int:
+def count_finished(control: Control) -> int:
     """Return how many calls of the last stage ended well."""
     with contextlib.suppress(Unavailable):
-        wanted = CallFilter(socket="three.step", status=(CallStatus.FINISHED,), limit=1)
-        return control.store.traffic.calls.page(wanted)[1]
+        call_filter = CallFilter(socket="three.step", status=(CallStatus.FINISHED,), limit=1)
+        return control.store.traffic.calls.page(call_filter)[1]
     return 0
 
 
-def settle(control: Control) -> None:
+def drain(control: Control) -> None:
     """Wait until nothing is on its way any more: repeats that come late must be counted, too."""
     queues = [f"chaos.{s}.step" for s in STAGES] + [f"chaos.{p}" for p in PLUGS]
     until(lambda: idle(control, queues), "the queues are empty")
@@ -119,7 +119,7 @@ def results(control: Control) -> list[tuple[str, int]]:
 
 def has_ended(control: Control, producer: Batches) -> bool:
     """Tell whether there are as many results as messages were accepted."""
-    return finished(control) >= producer.accepted()
+    return count_finished(control) >= producer.count_accepted()
 
 
 def judge(control: Control, producer: Batches, journal: Path) -> Verdict:
@@ -128,4 +128,4 @@ def judge(control: Control, producer: Batches, journal: Path) -> Verdict:
     return checker.judge(sent.accepted, sent.unknown, results(control), PLUGS, journal)
 
 
-MESSAGES = Trial(set(STAGES), 100.0, recipe, Batches, has_ended, settle, judge)
+MESSAGES = Trial(set(STAGES), 100.0, recipe, Batches, has_ended, drain, judge)

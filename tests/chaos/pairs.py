@@ -28,7 +28,7 @@ def pair(
             rabbit, postgres = servers or stack.enter_context(_servers())
             urls = {"broker": rabbit.url, "state": postgres.database()}
             outages = [broker_killed(rabbit), database_killed(postgres)]
-        cluster = Cluster(home, agents=2, cpus=6, schedulers=2, **urls)
+        cluster = Cluster(home, agents=2, slots=6, schedulers=2, **urls)
         stack.callback(cluster.stop)
         yield cluster.start(), outages
 

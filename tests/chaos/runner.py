@@ -49,7 +49,7 @@ class Producer(threading.Thread, ABC):
         """Send once, and note what became of that; turns count from 0."""
 
     @abstractmethod
-    def accepted(self) -> int:
+    def count_accepted(self) -> int:
         """Return how much was accepted until now."""
 
 
@@ -70,7 +70,7 @@ class Trial(Generic[P]):
     """What sends so much a second."""
     has_ended: Callable[[Control, P], bool]
     """Whether all that was accepted has come to its end."""
-    settle: Callable[[Control], None]
+    drain: Callable[[Control], None]
     """Waits until nothing is on its way any more: repeats that come late must be counted, too."""
     judge: Callable[[Control, P, Path], Verdict]
     """Looks at everything that was sent."""
@@ -146,29 +146,33 @@ def wreak(
     rate: float | None = None,
     pause: float = 2.0,
     outages: list[Callable[[], None]] | None = None,
-    say: Callable[[str], None] = lambda _line: None,
+    log: Callable[[str], None] = lambda _line: None,
 ) -> Verdict:
     """Run a trial for `seconds`, or until `count` were accepted or `kills` done; drain, and judge."""
     journal = cluster.home / "journal"
     (cluster.home / "recipe.yaml").write_text(trial.recipe(journal, 2))
     cluster.flowctl("apply", str(cluster.home / "recipe.yaml"), "-y")
     with cluster.control() as control:
-        until(lambda: serving(control) == trial.processors, "all processors serve")
+        until(lambda: running_processors(control) == trial.processors, "all processors serve")
         producer = trial.producer(control, rate or trial.rate)
         killer = Killer(cluster, seed, pause, outages or [])
         enough = math.inf if count is None else count
         under_fire(
             producer,
             killer,
-            lambda gone: gone < seconds and producer.accepted() < enough and killer.turns < kills,
-            say,
+            lambda gone: (
+                gone < seconds and producer.count_accepted() < enough and killer.turns < kills
+            ),
+            log,
         )
         drained = time.monotonic()
-        patience = 300 + producer.accepted() / 100
+        timeout = 300 + producer.count_accepted() / 100
         with contextlib.suppress(AssertionError):  # the verdict says what is missing
-            until(lambda: ended(trial, control, producer), "all ends", timeout=patience, pause=0.5)
-        trial.settle(control)
-        say(f"drained in {time.monotonic() - drained:.1f} s after {dict(killer.kills)}")
+            until(
+                lambda: has_ended(trial, control, producer), "all ends", timeout=timeout, pause=0.5
+            )
+        trial.drain(control)
+        log(f"drained in {time.monotonic() - drained:.1f} s after {dict(killer.kills)}")
         return last_word(lambda: trial.judge(control, producer, journal))
 
 
@@ -188,7 +192,7 @@ def last_word(judge: Callable[[], Verdict]) -> Verdict:
     return judge()
 
 
-def ended(trial: Trial[P], control: Control, producer: P) -> bool:
+def has_ended(trial: Trial[P], control: Control, producer: P) -> bool:
     """Tell whether a trial has come to its end; nobody knows while the database is away."""
     with contextlib.suppress(Unavailable):
         return trial.has_ended(control, producer)
@@ -199,32 +203,32 @@ def under_fire(
     producer: Producer,
     killer: Killer,
     goes_on: Callable[[float], bool],
-    say: Callable[[str], None],
+    log: Callable[[str], None],
 ) -> None:
     """Let a producer work while `goes_on(seconds)` and things are killed; say how far it is."""
     began = time.monotonic()
-    for each in (producer, killer):
-        each.start()
-    told = 0.0
+    for item in (producer, killer):
+        item.start()
+    logged_at = 0.0
     while goes_on(gone := time.monotonic() - began):
         threading.Event().wait(0.5)
-        if gone - told >= 10:
-            told = gone
-            say(
-                f"{gone:.0f} s: {producer.accepted()} {producer.noun} accepted, {dict(killer.kills)}"
+        if gone - logged_at >= 10:
+            logged_at = gone
+            log(
+                f"{gone:.0f} s: {producer.count_accepted()} {producer.noun} accepted, {dict(killer.kills)}"
             )
-    for each in (killer, producer):
-        each.stopping.set()
-        each.join()
+    for item in (killer, producer):
+        item.stopping.set()
+        item.join()
 
 
-def serving(control: Control) -> set[str]:
+def running_processors(control: Control) -> set[str]:
     """Return the processors that run."""
     with contextlib.suppress(Unavailable):
-        return {p.name for p in control.store.flows.processors() if p.running_cpus > 0}
+        return {p.name for p in control.store.flows.processors() if p.running_concurrency > 0}
     return set()
 
 
 def idle(control: Control, queues: list[str]) -> bool:
     """Tell whether nothing is in these queues, nor in the hands of workers."""
-    return all(each.ready + each.unacked == 0 for each in control.broker.depth(queues).values())
+    return all(depth.ready + depth.unacked == 0 for depth in control.broker.depth(queues).values())

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.chaos.canvases import CANVASES, Canvases, ended, judge, recipe
+from tests.chaos.canvases import CANVASES, Canvases, has_ended, judge, recipe
 from tests.chaos.pairs import Servers, pair
 from tests.chaos.runner import wreak
 from tests.cluster import Cluster, until
@@ -32,8 +32,8 @@ def test_a_crash_window_loses_no_branch(point: str, tmp_path: Path) -> None:
     """The worker that passes the window for the fifth time ends there, with canvases in its hands."""
     mark = tmp_path / "killed"
     env = {"FLOWCTL_FAILPOINT": f"{point}:kill:5:{mark}"}
-    cluster = Cluster(tmp_path, cpus=8, env=env)
-    (tmp_path / "recipe.yaml").write_text(recipe(tmp_path / "journal", cpus=1))
+    cluster = Cluster(tmp_path, slots=8, env=env)
+    (tmp_path / "recipe.yaml").write_text(recipe(tmp_path / "journal", concurrency=1))
     try:
         cluster.start()
         cluster.flowctl("apply", str(tmp_path / "recipe.yaml"), "-y", "--wait")
@@ -42,7 +42,7 @@ def test_a_crash_window_loses_no_branch(point: str, tmp_path: Path) -> None:
             for number in range(12):
                 producer.send(number)
             until(mark.exists, f"{point} is reached")
-            until(lambda: ended(control, producer), "canvases end")
+            until(lambda: has_ended(control, producer), "canvases end")
             verdict = judge(control, producer, tmp_path / "journal")
     finally:
         cluster.stop()

@@ -8,8 +8,8 @@ from flowctl.failpoints import POINTS
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId, RunId, new_id
 from tests.chaos.checker import judge
-from tests.chaos.messages import PLUGS, STAGES, finished, recipe, results, settle
-from tests.chaos.runner import serving
+from tests.chaos.messages import PLUGS, STAGES, count_finished, drain, recipe, results
+from tests.chaos.runner import running_processors
 from tests.cluster import Cluster, until
 
 CALLS = 200
@@ -43,9 +43,9 @@ def send(cluster: Cluster) -> dict[str, int]:
 def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path) -> None:
     mark = tmp_path / "killed"
     env = {"FLOWCTL_FAILPOINT": f"{point}:kill:1:{mark}", "FLOWCTL_CLAIM_AFTER": "1"}
-    cluster = Cluster(tmp_path, agents=1, cpus=8, env=env)
+    cluster = Cluster(tmp_path, agents=1, slots=8, env=env)
     journal = tmp_path / "journal"
-    text = recipe(journal, cpus=1)
+    text = recipe(journal, concurrency=1)
     if point == "worker.claimed":
         text = with_long_call(text)
     if point == "worker.joined":
@@ -55,11 +55,11 @@ def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path
         cluster.start()
         cluster.flowctl("apply", str(tmp_path / "recipe.yaml"), "-y")
         with cluster.control() as control:
-            until(lambda: serving(control) >= set(STAGES), "all stages serve")
+            until(lambda: running_processors(control) >= set(STAGES), "all stages serve")
             numbers = send(cluster)
             until(mark.exists, f"{point} is reached")
-            until(lambda: finished(control) >= CALLS, "all calls end")
-            settle(control)
+            until(lambda: count_finished(control) >= CALLS, "all calls end")
+            drain(control)
             verdict = judge(numbers, {}, results(control), PLUGS, journal)
     finally:
         cluster.stop()

@@ -49,7 +49,7 @@ class Network:
         (cluster.home / "recipe.yaml").write_text(json.dumps(recipe))
         cluster.flowctl("apply", str(cluster.home / "recipe.yaml"), "-y", "--wait")
 
-    def started(self):
+    def started_steps(self):
         return [int(line) for line in self.journal.read_text().split()]
 
     def let_pass(self, number):
@@ -62,8 +62,8 @@ class Network:
     def kill_worker(self):
         os.kill(self.worker().pid, signal.SIGKILL)
 
-    def unsent(self):
-        return self.control.store.traffic.outbox.unsent(self.control.clock.now(), 10)
+    def list_unsent(self):
+        return self.control.store.traffic.outbox.list_unsent(self.control.clock.now(), 10)
 
     def outbox_entry(self, socket):
         with closing(connect(self.control.settings.state.removeprefix("sqlite:///"))) as file:
@@ -74,13 +74,13 @@ class Network:
     def depth(self, socket):
         return depth(self.control.broker, f"eager.p.{socket}")
 
-    def published(self):
+    def count_published(self):
         """Return the number of messages that were written to the embedded broker."""
         with closing(connect(self.control.broker._path)) as file:
             return file.execute("SELECT next_id FROM counter").fetchone()[0]
 
 
-def opened(cluster):
+def open_flow(cluster):
     with (
         cluster.control() as control,
         Flow("eager", state=control.settings.state, broker=control.settings.broker) as flow,
@@ -91,14 +91,14 @@ def opened(cluster):
 @pytest.fixture
 def network(name, servers, tmp_path):
     with pair(name, tmp_path, servers) as (cluster, _):
-        yield from opened(cluster)
+        yield from open_flow(cluster)
 
 
 @pytest.fixture
 def embedded(tmp_path, request):
     cluster = Cluster(tmp_path, env=getattr(request, "param", {}))
     try:
-        yield from opened(cluster.start())
+        yield from open_flow(cluster.start())
     finally:
         cluster.stop()
 
@@ -116,7 +116,7 @@ def held_eagerly(network, threads):
     for first in count(0, 1000):
         assert first < 10_000, "no step ran eagerly"
         result = threads.submit(pipeline(*steps), first)
-        until(lambda first=first: first + 100 in network.started(), "the gate is reached")
+        until(lambda first=first: first + 100 in network.started_steps(), "the gate is reached")
         if not network.depth("gate").unacked:
             return result, first + 100
         network.let_pass(first + 100)
@@ -125,22 +125,22 @@ def held_eagerly(network, threads):
 
 
 def test_steps_in_one_worker_are_recorded_but_not_published(embedded):
-    before = embedded.published()
+    before = embedded.count_published()
     assert pipeline(*[embedded.flow.p.more] * 200)(0) == 200
-    assert embedded.published() - before < 150
-    assert embedded.started() == list(range(200))
+    assert embedded.count_published() - before < 150
+    assert embedded.started_steps() == list(range(200))
     assert embedded.control.store.traffic.calls.page(CallFilter(socket="p.more"))[1] == 200
-    until(lambda: not embedded.unsent(), "the outbox is empty")
+    until(lambda: not embedded.list_unsent(), "the outbox is empty")
 
 
 def test_a_long_eager_step_is_left_to_its_worker_and_keeps_a_queue_occupied(embedded, threads):
     result, number = held_eagerly(embedded, threads)
     assert embedded.depth("more").unacked == 1
-    until(lambda: not embedded.unsent(), "it is leased")
+    until(lambda: not embedded.list_unsent(), "it is leased")
     assert embedded.depth("gate") == Depth(consumers=1)
     embedded.let_pass(number)
     assert result.result(90) == number + 2
-    assert embedded.started().count(number) == 1
+    assert embedded.started_steps().count(number) == 1
     until(lambda: not embedded.depth("more").unacked, "the first step is acknowledged")
 
 
@@ -148,7 +148,7 @@ def test_an_eager_step_holds_its_message_if_that_is_published(embedded, threads)
     """As an earlier release of the scheduler does after 5 s."""
     result, number = held_eagerly(embedded, threads)
     step = embedded.outbox_entry("gate")
-    embedded.control.broker.publish([step.repeated()])
+    embedded.control.broker.publish([step.as_repeat()])
     embedded.control.store.traffic.outbox.mark_sent([step])
     until(lambda: embedded.depth("gate").unacked, "it is delivered")
     embedded.kill_worker()
@@ -169,11 +169,11 @@ def test_a_claim_replaces_the_message_in_the_outbox(embedded, threads):
 def test_a_pipeline_continues_after_its_worker_was_killed(network, threads):
     steps = [*[network.flow.p.more] * 50, network.flow.p.gate, network.flow.p.more]
     result = threads.submit(pipeline(*steps), 0)
-    until(lambda: 50 in network.started(), "the gate is reached")
+    until(lambda: 50 in network.started_steps(), "the gate is reached")
     network.kill_worker()
     network.let_pass(50)
     assert result.result(90) == 52
-    assert network.started() == [*range(51), 50, 51]
+    assert network.started_steps() == [*range(51), 50, 51]
 
 
 @pytest.mark.parametrize(("halt", "resume"), [("pause", "resume"), ("stop", "start")])
@@ -183,6 +183,6 @@ def test_a_halted_processor_runs_no_further_steps(embedded, threads, halt, resum
     until(lambda: embedded.worker().status != "running", "the worker knows")
     embedded.let_pass(number)
     until(lambda: embedded.depth("more").ready, "the next step is published")
-    assert embedded.started()[-1] == number
+    assert embedded.started_steps()[-1] == number
     embedded.cluster.flowctl(resume, "eager/p")
     assert result.result(90) == number + 2

@@ -36,7 +36,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
 
 
 @contextmanager
-def served(team: Team, folder: Path, account: str = "webapi") -> Iterator[Control]:
+def open_as_server(team: Team, folder: Path, account: str = "webapi") -> Iterator[Control]:
     """Open a control as `flowctl serve` does."""
     settings = load({"FLOWCTL_HOME": str(folder), "FLOWCTL_STATE": team.url(account)})
     settings.paths.make()
@@ -49,25 +49,28 @@ def user(control: Control, name: str, role: Role) -> Control:
     token = Token(
         name=name, role=role, networks=(), created_by="", created_at=stores.NOON, expires_at=None
     )
-    return control.limited(token).acting("api", "test")
+    return control.limit_to(token).for_user("api", "test")
 
 
 def test_api_account_verifies_other_logins(team: Team, tmp_path: Path) -> None:
-    with served(team, tmp_path / "owner", OWNER) as control:
+    with open_as_server(team, tmp_path / "owner", OWNER) as control:
         made, secret = tokens.add(control, "shop", Role.VIEWER)
-    with served(team, tmp_path / "api") as control:
+    with open_as_server(team, tmp_path / "api") as control:
         accounts.check_logins_possible(control)
         assert tokens.check(control, secret) == made
         assert accounts.find(control, "webperson").role is Role.OPERATOR
         with pytest.raises(Denied):
             tokens.delete(control, "shop")
-    with served(team, tmp_path / "person", "webperson") as control, pytest.raises(Denied) as error:
+    with (
+        open_as_server(team, tmp_path / "person", "webperson") as control,
+        pytest.raises(Denied) as error,
+    ):
         accounts.check_logins_possible(control)
     assert "role api" in error.value.remedy
 
 
 def test_locks_and_the_history_name_the_tokens(team: Team, tmp_path: Path) -> None:
-    with served(team, tmp_path) as control:
+    with open_as_server(team, tmp_path) as control:
         ana, bo = (user(control, name, Role.OPERATOR) for name in ("ana", "bo"))
         assert locks.lock(ana, "processor", "shop/parse").locked_by == "ana (token)"
         processors.scale(ana, "shop/parse", "2")
@@ -86,12 +89,12 @@ def test_locks_and_the_history_name_the_tokens(team: Team, tmp_path: Path) -> No
 
 def test_a_purge_is_in_the_history_once(team: Team, tmp_path: Path) -> None:
     team.sql(OWNER, "DELETE FROM journal")
-    wanted = QueueRequest(act=QueueAction.PURGE, network="shop", queues=(QUEUE,))
-    with served(team, tmp_path) as control:
+    request = QueueRequest(act=QueueAction.PURGE, network="shop", queues=(QUEUE,))
+    with open_as_server(team, tmp_path) as control:
         ana = user(control, "ana", Role.OPERATOR)
         number = change_log.note(ana, "purge", "", (f"queue/{QUEUE}",), "", network="shop")
-        stores.add_request(ana.store, RequestKind.QUEUE, json.encode(wanted).decode())
-        ana.store.journal.settle(number, "1 message deleted")
+        stores.add_request(ana.store, RequestKind.QUEUE, json.encode(request).decode())
+        ana.store.journal.record_result(number, "1 message deleted")
     assert [entry.who for entry in team.owner.journal.entries()] == ["ana (token)"]
 
 

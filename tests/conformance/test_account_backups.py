@@ -13,7 +13,7 @@ from flowctl.state.requests.message_spool import MessageSpool
 from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
-from tests.stores import finished, outgoing
+from tests.stores import finished_commit, outgoing
 
 pytestmark = pytest.mark.postgres
 
@@ -32,13 +32,13 @@ def test_backup_includes_messages_sent_by_daemons_with_accounts(team: Team) -> N
     lines: list[bytes] = []
     with team.store("backup_agent") as agent, closing(MessageSpool(stores.NOON)) as messages:
         team.owner.sent_messages.keep_sent("ana")
-        agent.traffic.recorder.commit([finished("a", outgoing("b"))])
+        agent.traffic.recorder.commit([finished_commit("a", outgoing("b"))])
         agent.traffic.outbox.mark_sent([outgoing("b")])
         team.owner.dumps.back_up(lines.append, messages, "0.1")
         team.owner.sent_messages.forget_sent("ana")
-        agent.traffic.recorder.commit([finished("c", outgoing("d"))], sent=[outgoing("b")])
+        agent.traffic.recorder.commit([finished_commit("c", outgoing("d"))], sent=[outgoing("b")])
     team.owner.dumps.restore(iter(b"".join(lines).decode().splitlines()), "backup", replace=True)
-    unsent = team.owner.traffic.outbox.unsent(team.owner._clock.now(), 10)
+    unsent = team.owner.traffic.outbox.list_unsent(team.owner._clock.now(), 10)
     assert [sent.message.id for sent in unsent] == ["b"]
     with team.store("backup_agent") as agent:
         agent.traffic.outbox.mark_sent(unsent)

@@ -29,7 +29,7 @@ def test_operator_restart_keeps_the_git_commit(
         settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(name)})
         settings.paths.make()
         with open_control(settings, name="test") as control:
-            yield control.acting("cli")
+            yield control.for_user("cli")
 
     repository = Repository(tmp_path / "repository")
     source = Source(kind=SourceKind.GIT, url=repository.url, module="m", commit=repository.first)
@@ -44,7 +44,7 @@ def test_operator_restart_keeps_the_git_commit(
         without = "spec::jsonb #- '{source,commit}'"
         team.sql(OWNER, f"UPDATE processor SET spec = {without} WHERE name = 'store'")
         with control_of("commit_operator") as control:
-            assert processors.scale(control, "store", "3").spec.cpus == 3
+            assert processors.scale(control, "store", "3").spec.concurrency == 3
             spec = processors.restart(control, "parse").spec
             assert spec.source == source
             moved = replace(spec, source=replace(source, commit=latest))

@@ -46,7 +46,7 @@ def login(folder: Path, state: str, broker: str) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(folder), "FLOWCTL_STATE": state, "FLOWCTL_BROKER": broker})
     settings.paths.make()
     with open_control(settings, name="test") as control:
-        yield control.acting("cli", "flowctl test")
+        yield control.for_user("cli", "flowctl test")
 
 
 @pytest.fixture
@@ -85,13 +85,13 @@ def test_a_developer_deletes_a_processor_with_its_queue(
 ) -> None:
     socket = sockets.find(developer, f"{NETWORK}/store.save")
     calls.send(developer, socket, [Payload(body=b"1")])  # nobody has used the queue yet
-    assert queues.waiting(developer, [SAVE]) == {SAVE: 1}
+    assert queues.count_waiting(developer, [SAVE]) == {SAVE: 1}
     with pytest.raises(StateDenied, match=f"a socket or plug uses queue {SAVE}"):
         developer.broker.delete(SAVE)
     for _ in deletions.prepare(developer, "processor", f"{NETWORK}/store", purge=True).carry_out():
         pass
     assert not scheduler.broker.depth([SAVE])
-    (kept,) = trash.listed(developer)
+    (kept,) = trash.list_trash(developer)
     assert (kept.owner, kept.ready) == (SAVE, 1)
     assert trash.empty(developer) == 1
     assert not scheduler.broker.depth([kept.name])

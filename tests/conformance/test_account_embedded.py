@@ -24,7 +24,7 @@ from tests.stores import apply, processor
 
 pytestmark = pytest.mark.postgres
 
-PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", cpus=0)
+PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", concurrency=0)
 
 
 def billing(timeout: float) -> NetworkSpec:
@@ -104,7 +104,7 @@ def test_rename_is_allowed_with_rights_to_all_using_networks(team: Team) -> None
 def test_outdated_copies_are_reported_and_updated(team: Team, tmp_path: Path) -> None:
     """The account of a scheduler may not change recipes, so it cannot update them."""
 
-    def reported(control: Control) -> list[str]:
+    def doctor_findings(control: Control) -> list[str]:
         found = [item for item in doctor.examine(control) if item.check == "copies"]
         return [f"{item.text}: {item.remedy}" for item in found]
 
@@ -117,9 +117,11 @@ def test_outdated_copies_are_reported_and_updated(team: Team, tmp_path: Path) ->
     settings.paths.make()
     with open_control(settings, name="test") as control:
         command = "flowctl export shop | flowctl apply -y -"
-        assert reported(control) == [f"network shop runs an earlier version of billing: {command}"]
+        assert doctor_findings(control) == [
+            f"network shop runs an earlier version of billing: {command}"
+        ]
         assert why.why(control, "shop/pay")[1][0].remedy == command
         assert outdated_copies.renew(control, "shop")
         assert not outdated_copies.renew(control, "shop")
-        assert reported(control) == []
+        assert doctor_findings(control) == []
     assert team.owner.flows.processor("pay-till", "shop").spec.timeout == 2

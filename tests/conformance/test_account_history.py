@@ -73,18 +73,18 @@ def operator(team: Team, tmp_path: Path) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url("history_operator")})
     settings.paths.make()
     with open_control(settings, name="test") as control:
-        yield control.acting("cli", "flowctl test")
+        yield control.for_user("cli", "flowctl test")
 
 
-def recorded(team: Team) -> list[Entry]:
+def journal_entries(team: Team) -> list[Entry]:
     return team.owner.journal.entries()
 
 
 @pytest.mark.parametrize("statement", CHANGES)
 def test_a_change_by_an_operator_is_recorded(team: Team, statement: str) -> None:
     team.sql("history_operator", statement)
-    (entry,) = recorded(team)
-    assert (entry.who, entry.face, entry.objects) == (
+    (entry,) = journal_entries(team)
+    assert (entry.who, entry.interface, entry.objects) == (
         "history_operator",
         "sql",
         (CHANGES[statement],),
@@ -94,7 +94,7 @@ def test_a_change_by_an_operator_is_recorded(team: Team, statement: str) -> None
 @pytest.mark.parametrize("statement", DEVELOPMENT)
 def test_a_change_by_a_developer_is_recorded(team: Team, statement: str) -> None:
     team.sql("history_developer", statement)
-    entries = recorded(team)
+    entries = journal_entries(team)
     assert {entry.who for entry in entries} == {"history_developer"}
     assert (DEVELOPMENT[statement],) in {entry.objects for entry in entries}
 
@@ -102,14 +102,14 @@ def test_a_change_by_a_developer_is_recorded(team: Team, statement: str) -> None
 def test_statements_that_change_nothing_are_not_recorded(team: Team) -> None:
     team.sql("history_developer", "UPDATE processor SET spec = spec, closed = closed")
     team.sql("history_developer", "UPDATE socket SET spec = spec")
-    assert not recorded(team)
+    assert not journal_entries(team)
 
 
 def test_changes_by_daemons_and_the_owner_are_not_recorded(team: Team) -> None:
     scale = "UPDATE processor SET spec = jsonb_set(spec::jsonb, '{cpus}', '7')::text"
     for name in ("history_scheduler", OWNER):
         team.sql(name, scale)
-    assert not recorded(team)
+    assert not journal_entries(team)
 
 
 def test_sql_changes_can_be_undone(team: Team, operator: Control) -> None:
@@ -120,7 +120,7 @@ def test_sql_changes_can_be_undone(team: Team, operator: Control) -> None:
         UPDATE processor SET spec = jsonb_set(spec::jsonb, '{cpus}', '6')::text WHERE name = 'parse';
         UPDATE processor SET spec = jsonb_set(spec::jsonb, '{cpus}', '7')::text WHERE name = 'parse'""",
     )
-    (entry,) = recorded(team)
+    (entry,) = journal_entries(team)
     assert entry.version == 1
     undo.undo(operator)
     after = processors.find(operator, "shop/parse")
@@ -136,7 +136,7 @@ def test_flowctl_records_its_own_changes(team: Team, operator: Control) -> None:
     processors.restart(operator, "shop/parse")
     fleet.request_agent(operator, "h1", Desired.PAUSED)
     fleet.remove_agent(operator, "h1", force=True)
-    assert [entry.action for entry in reversed(recorded(team))] == [
+    assert [entry.action for entry in reversed(journal_entries(team))] == [
         "scale", "undo", "redo", "stop", "start", "restart", "drain", "remove",
     ]  # fmt: skip
 
@@ -149,7 +149,7 @@ def test_unrelated_history_entry_does_not_hide_a_change(team: Team, operator: Co
         change_log.note(operator, "restart", "", ("processor/parse",), "", network="shop")
         change_log.note(operator, "restart", "", ("processor/store",), "", network="shop")
 
-    operator.store.journal.locked(restart_and_stop)
-    newest = recorded(team)[0]
-    assert (newest.face, newest.objects) == ("sql", ("processor/store",))
+    operator.store.journal.run_locked(restart_and_stop)
+    newest = journal_entries(team)[0]
+    assert (newest.interface, newest.objects) == ("sql", ("processor/store",))
     assert [(part.kind, part.after) for part in newest.differences] == [("requested", "stopped")]

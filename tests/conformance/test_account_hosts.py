@@ -94,8 +94,10 @@ def work(store: Store, host: str) -> None:
     )
     running = {"status": CallStatus.RUNNING, "finished_at": None}
     store.traffic.recorder.begin([stores.call(f"running_{host}", agent=host, **running)])
-    failed = stores.finished(f"failed_{host}", agent=host, status=CallStatus.FAILED, result=None)
-    store.traffic.recorder.commit([stores.finished(f"by_{host}", agent=host), failed])
+    failed = stores.finished_commit(
+        f"failed_{host}", agent=host, status=CallStatus.FAILED, result=None
+    )
+    store.traffic.recorder.commit([stores.finished_commit(f"by_{host}", agent=host), failed])
 
 
 def test_an_account_writes_only_for_its_host(team: Team) -> None:
@@ -116,7 +118,7 @@ def test_hosts_continue_the_calls_of_others(team: Team) -> None:
     assert [slot.argument for slot in completed[CallId("h2")] or ()] == ["a", "b"]
     with team.store("hosts_h1") as store:
         assert store.traffic.retries.reopen(["failed_h2"]) == 1
-        again = [stores.finished(id_, agent="h1") for id_ in ("failed_h2", "running_h2")]
+        again = [stores.finished_commit(id_, agent="h1") for id_ in ("failed_h2", "running_h2")]
         assert store.traffic.recorder.commit(again).won == {"failed_h2", "running_h2"}
 
 
@@ -126,7 +128,9 @@ def test_a_host_can_get_a_new_account(team: Team) -> None:
     with team.store("hosts_new") as new, team.store("hosts_h1") as old:
         stores.beat(new, "h1")
         for store, id_ in ((new, "new"), (old, "old")):
-            assert store.traffic.recorder.commit([stores.finished(id_, agent="h1")]).won == {id_}
+            assert store.traffic.recorder.commit([stores.finished_commit(id_, agent="h1")]).won == {
+                id_
+            }
         with pytest.raises(StateDenied, match="hosts_new belongs to another host than h2") as error:
             stores.beat(new, "h2")
     assert "flowctl user passwd hosts_new" in str(error.value.remedy)
@@ -137,7 +141,7 @@ def test_a_host_can_get_a_new_account(team: Team) -> None:
 
 def test_hosts_without_accounts_can_share_one(team: Team) -> None:
     with team.store("hosts_h1") as store:
-        assert store.traffic.recorder.commit([stores.finished("early", agent="h3")]).won == {
+        assert store.traffic.recorder.commit([stores.finished_commit("early", agent="h3")]).won == {
             "early"
         }
         for host in ("h3", "h4"):
@@ -163,7 +167,7 @@ def test_older_accounts_write_for_all_hosts_until_they_get_a_new_password(team: 
     team.owner.migrate()
     with team.store("hosts_h1") as store:
         stores.beat(store, "h1")
-        assert store.traffic.recorder.commit([stores.finished("older", agent="h2")]).won == {
+        assert store.traffic.recorder.commit([stores.finished_commit("older", agent="h2")]).won == {
             "older"
         }
     team.owner.accounts.set_password("hosts_h1", "secret")
@@ -172,4 +176,4 @@ def test_older_accounts_write_for_all_hosts_until_they_get_a_new_password(team: 
     with team.store("hosts_h1") as store:
         stores.beat(store, "h1")
         with pytest.raises(StateDenied):
-            store.traffic.recorder.commit([stores.finished("later", agent="h2")])
+            store.traffic.recorder.commit([stores.finished_commit("later", agent="h2")])

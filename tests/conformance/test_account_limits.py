@@ -92,7 +92,7 @@ def entry(
         'shop', '["{objects}"]', '', '{json.dumps(differences)}', 'null', {undoes}, 0, {version}, '')"""
 
 
-def scaled(**fields: object) -> dict[str, object]:
+def scale_difference(**fields: object) -> dict[str, object]:
     """Return the difference of a processor whose concurrency was 1, and which perhaps had other fields."""
     old = _SPEC | fields
     return {"kind": "processor", "name": "store", "before": old | {"cpus": 1}, "after": old}
@@ -103,10 +103,10 @@ HISTORY = {
     entry("purge", objects="queue/shop.parse.rows"): OPERATORS,
     entry("apply", objects="network/shop"): DEVELOPERS,
     entry("add", objects="user/eve"): "admin api",
-    entry("scale", scaled()): OPERATORS,
-    entry("scale", scaled(), version=2): OPERATORS,
-    entry("scale", scaled(), version=9): "admin api",
-    entry("scale", scaled(source=CODE), version=2): DEVELOPERS,
+    entry("scale", scale_difference()): OPERATORS,
+    entry("scale", scale_difference(), version=2): OPERATORS,
+    entry("scale", scale_difference(), version=9): "admin api",
+    entry("scale", scale_difference(source=CODE), version=2): DEVELOPERS,
     # Readers take the differences of the change that it claims to undo.
     entry("undo", undoes="(SELECT id FROM journal WHERE version = 1)"): DEVELOPERS,
     entry("stop", {"kind": "requested", "name": "store", "after": "stopped"}): DEVELOPERS,
@@ -150,8 +150,8 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     owner.journal.lock(lock)
     owner.traffic.recorder.commit(
         [
-            stores.finished("seen", socket="store.save"),
-            stores.finished("failed", status=CallStatus.FAILED, result=None),
+            stores.finished_commit("seen", socket="store.save"),
+            stores.finished_commit("failed", status=CallStatus.FAILED, result=None),
         ]
     )
     owner.events.add(
@@ -182,7 +182,10 @@ def test_sql_cannot_do_what_flowctl_refuses(team: Team, role: Role, acts: dict[s
 
 def test_senders_can_record_only_permitted_actions(team: Team) -> None:
     team.add("limits_caller", Role.VIEWER, granted=(Right.SEND,))
-    note, change = entry("retry", objects="queue/shop.parse.rows"), entry("scale", scaled())
+    note, change = (
+        entry("retry", objects="queue/shop.parse.rows"),
+        entry("scale", scale_difference()),
+    )
     assert team.refusals("limits_caller", [note, change]).keys() == {change}
 
 
@@ -199,15 +202,15 @@ def test_a_cancellation_applies_only_to_the_networks_of_the_account(team: Team) 
     with team.store("limits_guest") as store:
         store.traffic.cancels.cancel(queued)
         assert store.traffic.cancels.are_dropped([alone(queued)]) == {alone(queued)}
-    place, ids = team.owner.traffic.cancels.dropped(0, "shop")
+    place, ids = team.owner.traffic.cancels.cancelled_after(0, "shop")
     assert ids == [alone(queued)]
-    assert alone(queued) not in team.owner.traffic.cancels.dropped(0, "orders")[1]
+    assert alone(queued) not in team.owner.traffic.cancels.cancelled_after(0, "orders")[1]
     for key in (alone(queued), "orders:call/queued"):
         with pytest.raises(psycopg2.errors.InsufficientPrivilege):
             team.sql("limits_guest", "INSERT INTO dropped (id, at) VALUES (%s, 0)", key)
     with team.store("limits_operator") as store:
         store.traffic.cancels.cancel(queued)
-    assert team.owner.traffic.cancels.dropped(place, "orders")[1] == [alone(queued)]
+    assert team.owner.traffic.cancels.cancelled_after(place, "orders")[1] == [alone(queued)]
 
 
 def test_new_names_in_another_network_are_refused(team: Team) -> None:
@@ -228,7 +231,7 @@ class Home:
         settings = load({"FLOWCTL_HOME": str(self._folder), "FLOWCTL_STATE": self._team.url(name)})
         settings.paths.make()
         with open_control(settings, name="test") as control:
-            yield control.acting("cli", "flowctl test")
+            yield control.for_user("cli", "flowctl test")
 
 
 @pytest.fixture
@@ -239,13 +242,13 @@ def home(team: Team, tmp_path: Path) -> Home:
 
 def test_operators_make_and_undo_changes(home: Home) -> None:
     with home.login("limits_operator") as control:
-        number = processors.find(control, "free/store").spec.cpus
+        number = processors.find(control, "free/store").spec.concurrency
         processors.scale(control, "free/store", "5")
         undo.undo(control)
         undo.redo(control)
-        assert processors.find(control, "free/store").spec.cpus == 5
+        assert processors.find(control, "free/store").spec.concurrency == 5
         undo.undo(control)
-        assert processors.find(control, "free/store").spec.cpus == number
+        assert processors.find(control, "free/store").spec.concurrency == number
         processors.request(control, "free/store", Desired.PAUSED)
         locking.lock(control, "processor", "free/store")
         undo.undo(control)
@@ -258,7 +261,7 @@ def test_operators_purge_queues(home: Home) -> None:
         calls.send(control, sockets.find(control, "free/parse.rows"), [Payload(body=b"1")])
         assert queues.purge(control, queue) == 1
         undo.undo(control)
-        assert queues.waiting(control, [queue]) == {queue: 1}
+        assert queues.count_waiting(control, [queue]) == {queue: 1}
         undo.redo(control)
         undo.undo(control)
         assert queues.purge(control, queue, for_good=True) == 1

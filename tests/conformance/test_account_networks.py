@@ -176,7 +176,7 @@ def test_an_update_applies_at_once(team: Team) -> None:
 def test_payloads_can_be_hidden(team: Team, tmp_path: Path) -> None:
     owner = team.owner
     stores.apply(owner, stores.shop())
-    owner.traffic.recorder.commit([stores.finished("c1", output="printed")])
+    owner.traffic.recorder.commit([stores.finished_commit("c1", output="printed")])
     team.add("blind", Role.OPERATOR, hides_payloads=True)
     with team.store("blind") as store:
         assert store.traffic.calls.get("c1").output == ""
@@ -201,7 +201,7 @@ def test_payloads_can_be_hidden(team: Team, tmp_path: Path) -> None:
 def test_history_names_the_account(team: Team) -> None:
     team.add("ana", Role.OPERATOR)
     now = team.owner._database.clock.now()
-    entry = Entry(at=now, who="somebody", face="cli", command="", batch="b", action="x")
+    entry = Entry(at=now, who="somebody", interface="cli", command="", batch="b", action="x")
     for name, who in (("ana", "ana"), (OWNER, "somebody")):
         with team.store(name) as store:
             store.journal.add(entry)
@@ -214,7 +214,7 @@ def test_changes_are_recorded_for_the_account(team: Team, tmp_path: Path) -> Non
     for name, who in (("ana", "ana"), (OWNER, current_user())):
         settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(name)})
         with open_control(settings) as control:
-            acting = control.acting("cli", "flowctl restart parse")
+            acting = control.for_user("cli", "flowctl restart parse")
             processors.restart(acting, "shop/parse")
             assert (control.who, acting.who) == ("", who)
             assert change_log.history(control, limit=1)[0].who == who
@@ -298,7 +298,7 @@ def test_other_roles_are_as_before(team: Team, shared_postgres: PostgresServer) 
             with other.store("shared") as store:
                 spec = stores.shop(name=f"n{has_accounts:d}")
                 stores.apply(store, spec)
-                store.traffic.recorder.commit([stores.finished(f"c{has_accounts}")])
+                store.traffic.recorder.commit([stores.finished_commit(f"c{has_accounts}")])
                 assert len(store.flows.networks()) == 1 + has_accounts
                 assert store.accounts.current() is None
         plan = other.sql(OWNER, "EXPLAIN SELECT * FROM call WHERE network = 'x'")
@@ -349,7 +349,7 @@ def test_the_owner_must_be_able_to_create_roles(shared_postgres: PostgresServer)
 def test_file_database_has_no_accounts(tmp_path: Path) -> None:
     with closing(open_store(f"sqlite:///{tmp_path}/state.db")) as store:
         store.migrate()
-        assert (store.accounts.current(), store.accounts.listed()) == (None, [])
+        assert (store.accounts.current(), store.accounts.list_accounts()) == (None, [])
         now = store._database.clock.now()
         account = Account(name="ana", role=Role.ADMIN, created_by="", created_at=now)
         with pytest.raises(Refused, match="has no accounts"):

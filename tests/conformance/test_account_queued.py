@@ -43,7 +43,7 @@ class Recording(RequestedQueues):
 
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
         """Record, then count."""
-        self.owner.owner.traffic.recorder.commit([stores.finished(id_) for id_ in self.ids])
+        self.owner.owner.traffic.recorder.commit([stores.finished_commit(id_) for id_ in self.ids])
         return self._broker.depth(queues)
 
 
@@ -59,7 +59,9 @@ def control_of(team: Team, name: str, folder: Path, *ids: str) -> Iterator[Contr
         broker.owner, broker.ids = team, ids
         # The embedded broker would know that a worker has received the message.
         settings = replace(settings, broker="amqp://other")
-        yield replace(control, settings=settings, door=LazyBroker(lambda: cast("Broker", broker)))
+        yield replace(
+            control, settings=settings, lazy_broker=LazyBroker(lambda: cast("Broker", broker))
+        )
 
 
 @pytest.mark.parametrize("name", ["queued_viewer", "queued_blind"])

@@ -91,21 +91,23 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
 
 
 def request(store: Store, act: str, *queues: str) -> str:
-    wanted = QueueRequest(act=QueueAction(act), network=queues[0].split(".")[0], queues=queues)
-    return stores.add_request(store, QUEUE, json.encode(wanted).decode())
+    request = QueueRequest(act=QueueAction(act), network=queues[0].split(".")[0], queues=queues)
+    return stores.add_request(store, QUEUE, json.encode(request).decode())
 
 
 @pytest.mark.parametrize("name", PEOPLE)
 def test_request_requires_its_permission(team: Team, name: str) -> None:
     accepted = set()
     with team.store(f"queues_{name}") as store:
-        for wanted in REQUESTS:
+        for queue_request in REQUESTS:
             try:
-                store.requests.end(request(store, *wanted), QUEUE)
-                accepted.add(wanted)
+                store.requests.end(request(store, *queue_request), QUEUE)
+                accepted.add(queue_request)
             except StateDenied:
                 continue
-    assert accepted == {wanted for wanted, names in REQUESTS.items() if name in names.split()}
+    assert accepted == {
+        queue_request for queue_request, names in REQUESTS.items() if name in names.split()
+    }
 
 
 def test_only_the_requesting_account_sees_the_response(team: Team) -> None:
@@ -168,13 +170,13 @@ def test_removing_messages_is_in_the_history(team: Team) -> None:
 
     team.sql(OWNER, "DELETE FROM journal")
     begun = Entry(
-        at=stores.NOON, who="", face="cli", command="", batch="1", action="move", network="shop",
+        at=stores.NOON, who="", interface="cli", command="", batch="1", action="move", network="shop",
         objects=(f"queue/{OTHER}", f"queue/{STORE}"), shift=Shift(source=OTHER, target=STORE),
     )  # fmt: skip
     with team.store("queues_operator") as store:
         number = store.journal.add(begun)
         request(store, "move", OTHER, STORE)
-        store.journal.settle(number, "1 message moved")
+        store.journal.record_result(number, "1 message moved")
         request(store, "move", STORE, OTHER)  # undoes it
         request(store, "move", f"{STORE}.dead", STORE)
         assert actions() == ["move"]
@@ -189,7 +191,7 @@ def test_removing_messages_is_in_the_history(team: Team) -> None:
         assert {entry.network for entry in added} == {"shop", "orders"}
         number = store.journal.add(structs.replace(begun, action="empty", objects=(), shift=None))
         request(store, "empty", TRASH)
-        store.journal.settle(number, "1 queue of trash")
+        store.journal.record_result(number, "1 queue of trash")
     assert actions()[4:] == ["sql", "sql", "empty"]
 
 
@@ -198,9 +200,9 @@ def test_agents_send_no_logs_of_daemons_to_accounts_of_some_networks(
     team: Team, name: str, is_limited: bool
 ) -> None:
     """Daemons log about all networks."""
-    wanted = json.encode(Filter(network="shop")).decode()
+    log_filter = json.encode(Filter(network="shop")).decode()
     with team.store(f"queues_{name}") as store:
-        made = stores.add_request(store, RequestKind.LOGS, wanted)
+        made = stores.add_request(store, RequestKind.LOGS, log_filter)
         (found,) = team.owner.requests.open(FOR_AGENTS, stores.NOON)
         assert json.decode(found.body, type=Filter) == Filter(
             network="shop", only_workers=is_limited

@@ -36,7 +36,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     for name, fields in ACCOUNTS.items():
         made.add(f"report_{name}", **fields)
     failure = Failure(type="ValueError", message=f"bad {INPUT}", traceback="line 7")
-    call = stores.finished(
+    call = stores.finished_commit(
         "c1", result=None, socket="mail.do", status=CallStatus.FAILED, failure=failure
     )
     call.given = StoredInput(f'"{INPUT}"', "application/json")

@@ -32,12 +32,14 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
 def test_users_delete_call_records_and_only_the_scheduler_deletes_cancellations(
     team: Team, tmp_path: Path
 ) -> None:
-    def deleted(role: Role, *networks: str) -> tuple[int, list[str]]:
+    def delete_record(role: Role, *networks: str) -> tuple[int, list[str]]:
         """Let an account delete the record of a cancelled call; return the number and the cancellations."""
         name = f"{role}{len(networks)}"
         team.add(name, role, networks=networks)
         team.owner.traffic.cancels.cancel(CallId(name))
-        team.owner.traffic.recorder.commit([stores.finished(name, status=CallStatus.CANCELLED)])
+        team.owner.traffic.recorder.commit(
+            [stores.finished_commit(name, status=CallStatus.CANCELLED)]
+        )
         settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(name)})
         settings.paths.make()
         with open_control(settings, name="test") as control:
@@ -47,8 +49,8 @@ def test_users_delete_call_records_and_only_the_scheduler_deletes_cancellations(
             )
         return found.count, sorted(team.owner.traffic.cancels.are_dropped([alone(name)]))
 
-    assert deleted(Role.SCHEDULER) == (1, [])
+    assert delete_record(Role.SCHEDULER) == (1, [])
     for role in (Role.OPERATOR, Role.DEVELOPER, Role.ADMIN):
         for networks in ((), ("shop",)):
             kept = alone(f"{role}{len(networks)}")
-            assert deleted(role, *networks) == (1, [kept]), (role, networks)
+            assert delete_record(role, *networks) == (1, [kept]), (role, networks)

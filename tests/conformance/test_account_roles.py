@@ -49,7 +49,7 @@ def fresh() -> str:
 
 def scale(store: Store) -> None:
     found = store.flows.processor("parse", "shop")
-    spec = structs.replace(found.spec, cpus=found.spec.cpus + 1)
+    spec = structs.replace(found.spec, concurrency=found.spec.concurrency + 1)
     store.flows.rewrite("shop", "parse", spec, receipt=None)
 
 
@@ -101,11 +101,11 @@ def record(store: Store) -> None:
     store.traffic.owners.lease(worker, [CallId(id_)], 5)
     store.traffic.recorder.begin([stores.call(id_, status=CallStatus.RUNNING, finished_at=None)])
     out = stores.outgoing(fresh())
-    assert store.traffic.recorder.commit([stores.finished(id_, out)]).won == {id_}
+    assert store.traffic.recorder.commit([stores.finished_commit(id_, out)]).won == {id_}
     store.traffic.outbox.mark_sent([out])
     store.traffic.owners.release_all(worker)
     # A new repository: after the running call, the present one does not expect new calls.
-    many = [stores.finished(fresh()) for _ in range(MANY_CALLS)]
+    many = [stores.finished_commit(fresh()) for _ in range(MANY_CALLS)]
     assert len(Recorder(store.traffic.calls.database).commit(many, sent=[out]).won) == MANY_CALLS
 
 
@@ -130,7 +130,7 @@ def lead(store: Store) -> None:
     now = store._database.clock.now()
     fire = Fire(socket="shop.parse.tick", due_at=now, call_id=CallId(fresh()))
     assert store.scheduling.fire([(fire, stores.outgoing(fire.call_id))], term=lease.term) == 1
-    store.traffic.outbox.mark_sent(store.traffic.outbox.unsent(now + timedelta(hours=1), 9))
+    store.traffic.outbox.mark_sent(store.traffic.outbox.list_unsent(now + timedelta(hours=1), 9))
     store.scheduling.sample([Sample(at=now, kind="cluster", object="all", metric="x", value=1.0)])
     store.fleet.mark_agents(["h1"], AgentStatus.LOST, term=lease.term)
     store.fleet.mark_agents(["h1"], AgentStatus.RUNNING, term=lease.term)
@@ -180,7 +180,9 @@ def read_logs(store: Store) -> None:
 def write_history(store: Store) -> None:
     now = store._database.clock.now()
     store.journal.add(
-        Entry(at=now, who="x", face="cli", command="", batch=fresh(), action="x", network="shop")
+        Entry(
+            at=now, who="x", interface="cli", command="", batch=fresh(), action="x", network="shop"
+        )
     )
 
 
@@ -204,7 +206,9 @@ ACTS: dict[Callable[[Store], object], str] = {
     override_code: DEVELOPERS,
     add_token: "admin",
     add_account: "admin",
-    lambda store: store.retention.say(Age(kind="calls", seconds=9.0, who="x")): "admin scheduler",
+    lambda store: store.retention.set_age(
+        Age(kind="calls", seconds=9.0, who="x")
+    ): "admin scheduler",
     lambda store: store.alerts.write(fresh()): "admin",
     lambda store: store.dumps.dump(len): "admin",
     record: "agent",
@@ -229,7 +233,7 @@ def shop(team: Team) -> None:
         "shop", "parse", [Task(processor="parse", name="rows", module="m", source="")]
     )
     owner.traffic.recorder.commit(
-        [stores.finished("seen"), stores.finished("failed", status=CallStatus.FAILED)]
+        [stores.finished_commit("seen"), stores.finished_commit("failed", status=CallStatus.FAILED)]
     )
 
 
@@ -246,12 +250,12 @@ def test_each_role_has_its_intended_permissions(team: Team, role: Role) -> None:
             except Denied as error:
                 done[name] = str(error)
     allowed = {name for name, error in done.items() if not error}
-    wanted = {
+    expected = {
         f"{n} {act.__name__}"
         for n, (act, roles) in enumerate(ACTS.items())
         if role in roles.split()
     }
-    assert allowed == wanted, {name: done[name] for name in allowed ^ wanted}
+    assert allowed == expected, {name: done[name] for name in allowed ^ expected}
 
 
 SQL = {
@@ -292,5 +296,5 @@ SQL = {
 @pytest.mark.parametrize("role", Role)
 def test_plain_sql_grants_no_extra_permissions(team: Team, role: Role) -> None:
     refused = team.refusals(f"role_{role}", SQL)
-    wanted = {statement for statement, roles in SQL.items() if role not in roles.split()}
-    assert refused.keys() == wanted, refused
+    expected = {statement for statement, roles in SQL.items() if role not in roles.split()}
+    assert refused.keys() == expected, refused

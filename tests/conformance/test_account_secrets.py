@@ -40,14 +40,14 @@ def test_a_developer_sets_secrets_and_is_recorded(team: Team) -> None:
     team.add("dev", Role.DEVELOPER, networks=("shop",))
     with team.store("dev") as store:
         assert store.secrets.save(secret()) == ["parse"]
-        (found,) = store.secrets.listed()
+        (found,) = store.secrets.list_secrets()
         assert found.updated_by == "dev"
 
 
 def test_developer_of_another_network_cannot_set_secrets(team: Team) -> None:
     team.add("dev", Role.DEVELOPER, networks=("bank",))
     with team.store("dev") as store:
-        assert store.secrets.listed() == []
+        assert store.secrets.list_secrets() == []
         with pytest.raises((Denied, NotFound)):
             store.secrets.save(secret())
 

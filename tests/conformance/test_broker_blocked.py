@@ -9,7 +9,7 @@ from tests.inbox import depth, publish
 def test_a_healthy_broker_accepts_messages(
     broker: Broker, queue: str, connect: Callable[[], Broker]
 ) -> None:
-    assert broker.blocked() == connect().blocked() == ""
+    assert broker.block_reason() == connect().block_reason() == ""
     publish(broker, queue, 1)
-    assert broker.blocked() == ""
+    assert broker.block_reason() == ""
     assert depth(broker, queue).ready == 1

@@ -10,14 +10,23 @@ import pytest
 
 from flowctl.broker.base import Broken, Broker, Delivery, QueueSpec
 from flowctl.errors import NotFound
-from tests.inbox import PATIENCE, Inbox, consuming, depth, outgoing, publish, until, until_ready
+from tests.inbox import (
+    TIMEOUT,
+    Inbox,
+    consume_into_inbox,
+    depth,
+    outgoing,
+    publish,
+    until,
+    until_ready,
+)
 
 Name = Callable[[str], str]
 
 
 def test_deliveries_do_not_exceed_the_prefetch_window(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 10)
-    with consuming(broker, queue, prefetch=4) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=4) as inbox:
         inbox.wait(4)
         until_ready(broker, queue, 6)
         assert depth(broker, queue).unacked == 4
@@ -26,7 +35,7 @@ def test_deliveries_do_not_exceed_the_prefetch_window(broker: Broker, queue: str
 
 def test_each_ack_makes_room_for_one_more(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 10)
-    with consuming(broker, queue, prefetch=4) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=4) as inbox:
         first = inbox.wait(4)
         assert inbox.subscription
         inbox.subscription.ack([first[1].tag])
@@ -41,7 +50,7 @@ def test_acknowledged_messages_are_gone(connect: Callable[[], Broker], name: Nam
     broker = connect()
     broker.declare([QueueSpec(name=name("q"))])
     publish(broker, name("q"), 20)
-    with consuming(broker, name("q"), ack=True) as inbox:
+    with consume_into_inbox(broker, name("q"), ack=True) as inbox:
         inbox.wait(20)
     broker.close()
     assert depth(connect(), name("q")).ready == 0
@@ -49,7 +58,7 @@ def test_acknowledged_messages_are_gone(connect: Callable[[], Broker], name: Nam
 
 def test_a_wider_window_lets_more_in_and_zero_stops_the_flow(broker: Broker, queue: str) -> None:
     publish(broker, queue, 10)
-    with consuming(broker, queue, prefetch=2) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=2) as inbox:
         inbox.wait(2)
         assert inbox.subscription
         inbox.subscription.window(5)
@@ -64,7 +73,7 @@ def test_a_wider_window_lets_more_in_and_zero_stops_the_flow(broker: Broker, que
 
 def test_zero_window_delivers_nothing_from_the_start(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
-    with consuming(broker, queue, prefetch=0) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=0) as inbox:
         assert inbox.subscription
         inbox.subscription.window(3)
         assert [one.redelivered for one in inbox.wait(3)] == [False] * 3
@@ -72,7 +81,7 @@ def test_zero_window_delivers_nothing_from_the_start(broker: Broker, queue: str)
 
 def test_requeued_message_is_flagged_as_redelivered(broker: Broker, queue: str) -> None:
     publish(broker, queue, 1)
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         assert inbox.subscription
         (first,) = inbox.wait(1)
         inbox.subscription.nack([first.tag])
@@ -85,7 +94,7 @@ def test_requeued_message_is_flagged_as_redelivered(broker: Broker, queue: str) 
 
 def test_requeued_message_keeps_its_position(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 5)
-    with consuming(broker, queue, prefetch=2) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=2) as inbox:
         inbox.wait(2)
     until_ready(broker, queue, 5)
     assert [one.body.decode() for one in broker.peek(queue)] == bodies
@@ -97,11 +106,11 @@ def test_closing_a_subscription_requeues_unacknowledged_messages(
     broker = connect()
     broker.declare([QueueSpec(name=name("q"))])
     publish(broker, name("q"), 4)
-    with consuming(broker, name("q")) as inbox:
+    with consume_into_inbox(broker, name("q")) as inbox:
         first = inbox.wait(4)
         assert inbox.subscription
         inbox.subscription.ack([first[0].tag, first[2].tag])
-    with consuming(connect(), name("q")) as inbox:
+    with consume_into_inbox(connect(), name("q")) as inbox:
         assert [one.redelivered for one in inbox.wait(2)] == [True, True]
         assert inbox.bodies() == ["1", "3"]
 
@@ -121,10 +130,10 @@ def test_closing_the_broker_requeues_unacknowledged_messages(
 
 def test_no_callback_comes_after_closing(broker: Broker, queue: str) -> None:
     publish(broker, queue, 100)
-    with consuming(broker, queue, prefetch=1, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=1, ack=True) as inbox:
         inbox.wait(10)
     seen = len(inbox.all)
-    with consuming(broker, queue, ack=True) as other:
+    with consume_into_inbox(broker, queue, ack=True) as other:
         other.wait_body("99")
     assert len(inbox.all) == seen
     assert set(inbox.bodies()) | set(other.bodies()) == {str(n) for n in range(100)}
@@ -136,8 +145,8 @@ def test_two_consumers_share_and_get_nothing_twice(
     broker = connect()
     broker.declare([QueueSpec(name=name("q"))])
     with (
-        consuming(connect(), name("q"), prefetch=5, ack=True) as one,
-        consuming(connect(), name("q"), prefetch=5, ack=True) as two,
+        consume_into_inbox(connect(), name("q"), prefetch=5, ack=True) as one,
+        consume_into_inbox(connect(), name("q"), prefetch=5, ack=True) as two,
     ):
         bodies = publish(broker, name("q"), 300)
         until(lambda: len(one.all) + len(two.all) >= 300)
@@ -147,7 +156,7 @@ def test_two_consumers_share_and_get_nothing_twice(
 
 def test_consumers_are_counted(broker: Broker, queue: str) -> None:
     assert depth(broker, queue).consumers == 0
-    with consuming(broker, queue), consuming(broker, queue):
+    with consume_into_inbox(broker, queue), consume_into_inbox(broker, queue):
         until(lambda: depth(broker, queue).consumers == 2)
     until(lambda: depth(broker, queue).consumers == 0)
 
@@ -157,7 +166,7 @@ def test_every_queue_of_a_subscription_is_served(broker: Broker, name: Name) -> 
     broker.declare([QueueSpec(name=queue) for queue in queues])
     for queue in queues:
         publish(broker, queue, 100)
-    with consuming(broker, *queues, prefetch=8, ack=True) as inbox:
+    with consume_into_inbox(broker, *queues, prefetch=8, ack=True) as inbox:
         first = inbox.wait(400)[:200]
     shares = [sum(one.queue == queue for one in first) for queue in queues]
     assert min(shares) >= 10, shares
@@ -167,7 +176,7 @@ def test_a_long_queue_does_not_starve_a_short_one(broker: Broker, name: Name) ->
     long, short = name("long"), name("short")
     broker.declare([QueueSpec(name=long), QueueSpec(name=short)])
     publish(broker, long, 500)
-    with consuming(broker, long, short, prefetch=4) as inbox:
+    with consume_into_inbox(broker, long, short, prefetch=4) as inbox:
         inbox.wait(3)
         broker.publish([outgoing(short, "hurry")])
         assert inbox.subscription
@@ -183,7 +192,7 @@ def test_queues_can_be_added_and_dropped(broker: Broker, name: Name) -> None:
     one, two = name("one"), name("two")
     broker.declare([QueueSpec(name=one), QueueSpec(name=two)])
     publish(broker, two, 1)
-    with consuming(broker, one) as inbox:
+    with consume_into_inbox(broker, one) as inbox:
         assert inbox.subscription
         inbox.subscription.add([two])
         (delivery,) = inbox.wait(1)
@@ -202,7 +211,7 @@ def test_queues_can_be_added_and_dropped(broker: Broker, name: Name) -> None:
 def test_adding_twice_and_dropping_an_unknown_queue_change_nothing(
     broker: Broker, queue: str, name: Name
 ) -> None:
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         assert inbox.subscription
         inbox.subscription.add([queue])
         inbox.subscription.drop([name("never")])
@@ -216,7 +225,7 @@ def test_added_missing_queue_is_consumed_once_it_exists(
 ) -> None:
     broker, other = connect(), connect()
     broker.declare([QueueSpec(name=name("first"))])
-    with consuming(broker, name("first"), ack=True) as inbox:
+    with consume_into_inbox(broker, name("first"), ack=True) as inbox:
         assert inbox.subscription
         inbox.subscription.add([name("later")])
         publish(broker, name("first"), 1)
@@ -233,7 +242,7 @@ def test_consuming_an_unknown_queue_is_an_error(broker: Broker, name: Name) -> N
 
 def test_acks_of_unknown_deliveries_are_ignored(broker: Broker, queue: str) -> None:
     publish(broker, queue, 2)
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         assert inbox.subscription
         first, second = inbox.wait(2)
         inbox.subscription.ack([first.tag])
@@ -249,7 +258,7 @@ def test_acks_of_unknown_deliveries_are_ignored(broker: Broker, queue: str) -> N
 
 def test_acks_may_come_from_any_thread(broker: Broker, queue: str) -> None:
     publish(broker, queue, 200)
-    with consuming(broker, queue, prefetch=50) as inbox, ThreadPoolExecutor(4) as pool:
+    with consume_into_inbox(broker, queue, prefetch=50) as inbox, ThreadPoolExecutor(4) as pool:
         subscription = inbox.subscription
         assert subscription
         done = 0
@@ -263,7 +272,7 @@ def test_acks_may_come_from_any_thread(broker: Broker, queue: str) -> None:
 
 
 def test_acks_may_come_from_within_the_callback(broker: Broker, queue: str) -> None:
-    with consuming(broker, queue, prefetch=1, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=1, ack=True) as inbox:
         bodies = publish(broker, queue, 30)
         inbox.wait(30)
     assert inbox.bodies() == bodies
@@ -272,7 +281,10 @@ def test_acks_may_come_from_within_the_callback(broker: Broker, queue: str) -> N
 def test_one_broker_serves_several_subscriptions(broker: Broker, name: Name) -> None:
     one, two = name("one"), name("two")
     broker.declare([QueueSpec(name=one), QueueSpec(name=two)])
-    with consuming(broker, one, prefetch=1) as first, consuming(broker, two, prefetch=3) as second:
+    with (
+        consume_into_inbox(broker, one, prefetch=1) as first,
+        consume_into_inbox(broker, two, prefetch=3) as second,
+    ):
         publish(broker, one, 5)
         publish(broker, two, 5)
         first.wait(1)
@@ -288,7 +300,7 @@ def test_publishing_from_another_thread_wakes_a_sleeping_consumer(
 ) -> None:
     broker, other = connect(), connect()
     broker.declare([QueueSpec(name=name("q"))])
-    with consuming(broker, name("q"), ack=True) as inbox:
+    with consume_into_inbox(broker, name("q"), ack=True) as inbox:
         for number in range(20):
             publish(other, name("q"), 1, start=number)
             inbox.wait(number + 1)
@@ -306,7 +318,7 @@ def test_a_failing_callback_does_not_end_the_flow(broker: Broker, queue: str) ->
 
     subscription = broker.consume([queue], prefetch=10, on_delivery=on_delivery)
     publish(broker, queue, 1)
-    assert failed.wait(PATIENCE)
+    assert failed.wait(TIMEOUT)
     publish(broker, queue, 1, start=1)
     inbox.wait_body("1")
     subscription.close()

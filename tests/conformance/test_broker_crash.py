@@ -11,7 +11,7 @@ import pytest
 
 from flowctl.broker.base import Broker
 from tests.broker_program import BATCH
-from tests.inbox import Inbox, consuming, depth, publish, until, until_ready
+from tests.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
 from tests.programs import Program
 
 pytestmark = pytest.mark.process
@@ -36,7 +36,7 @@ def drain(broker: Broker, queue: str) -> list[str]:
     """Take everything that is there."""
     until(lambda: depth(broker, queue).consumers == 0)
     count = depth(broker, queue).ready
-    with consuming(broker, queue, prefetch=500, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=500, ack=True) as inbox:
         inbox.wait(count)
     return inbox.bodies()
 
@@ -49,7 +49,7 @@ def test_messages_of_a_killed_consumer_are_redelivered_flagged(
     assert program.wait_lines("got", 10) == bodies[:10]
     program.kill()
     until_ready(broker, queue, 15)
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         inbox.wait(15)
     assert inbox.bodies() == bodies
     assert [one.redelivered for one in inbox.all] == [True] * 10 + [False] * 5
@@ -62,7 +62,7 @@ def test_a_waiting_consumer_takes_over_from_a_killed_one(
     until(lambda: depth(broker, queue).consumers == 1)
     publish(broker, queue, 10)
     program.wait_lines("got", 10)
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         program.kill()
         inbox.wait(10)
     assert {one.redelivered for one in inbox.all} == {True}
@@ -86,7 +86,7 @@ def test_confirmed_messages_of_a_killed_publisher_exist_exactly_once(
     program = start("publish")
     program.wait_lines("ok", batches)
     program.kill()
-    tried, confirmed = program.said("try"), program.said("ok")
+    tried, confirmed = program.lines_after("try"), program.lines_after("ok")
     assert len(confirmed) >= batches
     # The last batch may be there or not, but nothing that was never published.
     found = Counter(drain(broker, queue))
@@ -133,7 +133,7 @@ def test_a_publisher_and_a_consumer_are_killed_together(
     consumer.wait_lines("got", 30)
     publisher.kill()
     consumer.kill()
-    confirmed = {str(int(n) + i) for n in publisher.said("ok") for i in range(BATCH)}
+    confirmed = {str(int(n) + i) for n in publisher.lines_after("ok") for i in range(BATCH)}
     inbox = Inbox(ack=True)
     inbox.attach(broker.consume([queue], prefetch=50, on_delivery=inbox.on_delivery))
     until(lambda: confirmed <= set(inbox.bodies()))

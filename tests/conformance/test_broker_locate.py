@@ -14,11 +14,11 @@ Name = Callable[[str], str]
 
 def test_queued_message_is_found_with_its_position(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
-    wanted = outgoing(queue, "wanted")
-    broker.publish([wanted])
+    target = outgoing(queue, "wanted")
+    broker.publish([target])
     publish(broker, queue, 1)
     for _ in range(2):
-        place = broker.locate(wanted.message.id, [queue])
+        place = broker.locate(target.message.id, [queue])
         assert place is not None
         assert (place.queue, place.ahead, place.message.body) == (queue, 3, b"wanted")
     assert [one.body for one in broker.peek(queue)] == [b"0", b"1", b"2", b"wanted", b"0"]
@@ -27,9 +27,9 @@ def test_queued_message_is_found_with_its_position(broker: Broker, queue: str) -
 def test_delayed_message_is_found_with_its_target_queue(
     broker: Broker, broker_url: str, queue: str
 ) -> None:
-    wanted = outgoing(queue, "later", delay=600.0)
-    delay_in_broker(broker_url, wanted)
-    place = broker.locate(wanted.message.id, [queue])
+    target = outgoing(queue, "later", delay=600.0)
+    delay_in_broker(broker_url, target)
+    place = broker.locate(target.message.id, [queue])
     assert place is not None
     assert (place.queue, place.ahead, place.message.body) == (queue, None, b"later")
 

@@ -57,9 +57,9 @@ def test_the_longest_names_work(
     one = message(id=id_, origin=names[1], plug=queue, parent=id_, extra={header: "x"})
     broker.publish([Outgoing(queue=name, message=one) for name in names])
     found = inbox.wait(3)
-    assert sorted(each.queue for each in found) == sorted(names)
-    assert {(each.message.id, *each.message.extra) for each in found} == {(id_, header)}
-    inbox.subscribed().close()
+    assert sorted(delivery.queue for delivery in found) == sorted(names)
+    assert {(delivery.message.id, *delivery.message.extra) for delivery in found} == {(id_, header)}
+    inbox.subscription_when_ready().close()
     for name in names:
         assert broker.delete(name, if_empty=False)
     assert inbox.states == []
@@ -81,4 +81,4 @@ def test_a_longer_name_is_refused_and_stops_no_other_message(
     with pytest.raises(PublishFailed) as failed:
         broker.publish([Outgoing(queue=target, message=bad), good])
     assert list(failed.value.reasons) == [bad.id]
-    assert [each.id for each in broker.peek(queue)] == ["b"]
+    assert [item.id for item in broker.peek(queue)] == ["b"]

@@ -12,7 +12,16 @@ from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import PublishFailed
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import MAX_SENT
-from tests.inbox import PATIENCE, consuming, depth, message, outgoing, publish, until, until_ready
+from tests.inbox import (
+    TIMEOUT,
+    consume_into_inbox,
+    depth,
+    message,
+    outgoing,
+    publish,
+    until,
+    until_ready,
+)
 
 Name = Callable[[str], str]
 
@@ -39,7 +48,7 @@ RICH = Message(
 
 def test_all_fields_round_trip(broker: Broker, queue: str) -> None:
     broker.publish([Outgoing(queue=queue, message=RICH)])
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         (delivery,) = inbox.wait(1)
     assert delivery.message == RICH
     assert delivery.queue == queue
@@ -49,7 +58,7 @@ def test_all_fields_round_trip(broker: Broker, queue: str) -> None:
 def test_minimal_message_round_trips(broker: Broker, queue: str) -> None:
     plain = message(b"null")
     broker.publish([Outgoing(queue=queue, message=plain)])
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         assert inbox.wait(1)[0].message == plain
 
 
@@ -57,13 +66,13 @@ def test_minimal_message_round_trips(broker: Broker, queue: str) -> None:
 def test_a_body_is_any_bytes(broker: Broker, queue: str, body: bytes) -> None:
     sent = message(body, content_type="application/octet-stream")
     broker.publish([Outgoing(queue=queue, message=sent)])
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         assert inbox.wait(1)[0].message == sent
 
 
 def test_order_is_kept(broker: Broker, queue: str) -> None:
     bodies = publish(broker, queue, 50) + publish(broker, queue, 450, start=50)
-    with consuming(broker, queue, prefetch=64, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=64, ack=True) as inbox:
         inbox.wait(500)
     assert inbox.bodies() == bodies
 
@@ -77,7 +86,7 @@ def test_one_publish_reaches_several_queues(broker: Broker, name: Name) -> None:
 
 def test_nothing_is_published_by_an_empty_publish(broker: Broker) -> None:
     broker.publish([])
-    assert broker.publish_soon([]).result(PATIENCE) is None
+    assert broker.publish_soon([]).result(TIMEOUT) is None
 
 
 def test_unknown_queue_is_reported_and_other_messages_are_delivered(
@@ -137,7 +146,7 @@ def test_full_queue_accepts_again_when_there_is_room(broker: Broker, name: Name)
 
 
 def accepts(broker: Broker, queue: str) -> bool:
-    error = broker.publish_soon([outgoing(queue)]).exception(PATIENCE)
+    error = broker.publish_soon([outgoing(queue)]).exception(TIMEOUT)
     if error is None:
         return True
     assert isinstance(error, PublishFailed)
@@ -150,17 +159,17 @@ def test_publish_soon_reports_the_same_result_as_publish(
 ) -> None:
     lost = outgoing(name("nowhere"))
     good, bad = broker.publish_soon([outgoing(queue)]), broker.publish_soon([lost])
-    assert good.result(PATIENCE) is None
+    assert good.result(TIMEOUT) is None
     with pytest.raises(PublishFailed) as failure:
-        bad.result(PATIENCE)
+        bad.result(TIMEOUT)
     assert failure.value.reasons == {lost.message.id: "unroutable"}
 
 
 def test_many_publishes_at_once_are_all_accepted(broker: Broker, queue: str) -> None:
     futures = [broker.publish_soon([outgoing(queue, str(number))]) for number in range(500)]
-    assert len(wait(futures, PATIENCE).done) == 500
+    assert len(wait(futures, TIMEOUT).done) == 500
     assert {future.exception() for future in futures} == {None}
-    with consuming(broker, queue, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, ack=True) as inbox:
         inbox.wait(500)
     assert inbox.bodies() == [str(number) for number in range(500)]
 
@@ -185,6 +194,6 @@ def test_published_messages_outlive_the_connection(
     first.declare([QueueSpec(name=name("kept"))])
     bodies = publish(first, name("kept"), 10)
     first.close()
-    with consuming(connect(), name("kept")) as inbox:
+    with consume_into_inbox(connect(), name("kept")) as inbox:
         inbox.wait(10)
     assert inbox.bodies() == bodies

@@ -10,7 +10,16 @@ import pytest
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.errors import NotFound, PublishFailed, QueueMismatch
 from flowctl.model.calls.messages import Outgoing
-from tests.inbox import Inbox, consuming, depth, message, outgoing, publish, until, until_ready
+from tests.inbox import (
+    Inbox,
+    consume_into_inbox,
+    depth,
+    message,
+    outgoing,
+    publish,
+    until,
+    until_ready,
+)
 
 Name = Callable[[str], str]
 
@@ -78,7 +87,7 @@ def test_peek_changes_nothing(broker: Broker, queue: str) -> None:
     for _ in range(3):
         assert bodies(broker, queue) == sent
     until_ready(broker, queue, 5)
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         inbox.wait(5)
     assert inbox.bodies() == sent
 
@@ -98,7 +107,7 @@ def test_peek_returns_a_subset(broker: Broker, queue: str) -> None:
 
 def test_peek_shows_only_ready_messages(broker: Broker, queue: str) -> None:
     publish(broker, queue, 3)
-    with consuming(broker, queue, prefetch=2) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=2) as inbox:
         inbox.wait(2)
         until_ready(broker, queue, 1)
         assert bodies(broker, queue) == ["2"]
@@ -106,7 +115,7 @@ def test_peek_shows_only_ready_messages(broker: Broker, queue: str) -> None:
 
 def test_purge_removes_only_ready_messages(broker: Broker, queue: str) -> None:
     publish(broker, queue, 5)
-    with consuming(broker, queue, prefetch=2) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=2) as inbox:
         inbox.wait(2)
         until_ready(broker, queue, 3)
         assert broker.purge(queue) == 3
@@ -185,7 +194,7 @@ def test_consumer_receives_messages_moved_into_its_queue(
     broker, other = connect(), connect()
     broker.declare([QueueSpec(name=source), QueueSpec(name=target)])
     publish(broker, source, 5)
-    with consuming(other, target, ack=True) as inbox:
+    with consume_into_inbox(other, target, ack=True) as inbox:
         assert broker.move(source, target) == 5
         inbox.wait(5)
 
@@ -218,7 +227,7 @@ def test_a_queue_is_deleted_when_it_is_empty(broker: Broker, queue: str) -> None
 
 def test_a_queue_is_not_empty_while_a_delivery_is_out(broker: Broker, queue: str) -> None:
     publish(broker, queue, 1)
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         inbox.wait(1)
         until_ready(broker, queue, 0)
         assert broker.delete(queue) is False
@@ -266,9 +275,9 @@ def test_a_queue_deleted_under_its_consumer_comes_back_and_is_reported(
 
 
 def test_broker_describes_itself(broker: Broker) -> None:
-    said = broker.check()
-    assert said
-    assert "\n" not in said
+    report = broker.check()
+    assert report
+    assert "\n" not in report
 
 
 def test_a_broker_may_be_closed_twice_and_unused(connect: Callable[[], Broker]) -> None:
@@ -282,7 +291,7 @@ def test_a_broker_may_be_closed_twice_and_unused(connect: Callable[[], Broker]) 
 def test_depth_tracks_a_message_through_its_lifecycle(broker: Broker, queue: str) -> None:
     publish(broker, queue, 2)
     until_ready(broker, queue, 2)
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         inbox.wait(2)
         until(lambda: depth(broker, queue).unacked == 2)
         inbox.ack_all()

@@ -14,7 +14,7 @@ from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Failure, Message, Outgoing
 from flowctl.model.calls.values import MAX_REPLIED, Value
 from flowctl.model.states import CallStatus
-from tests.inbox import PATIENCE, Inbox, consuming, message, until
+from tests.inbox import TIMEOUT, Inbox, consume_into_inbox, message, until
 
 Connect = Callable[[], Broker]
 
@@ -26,31 +26,35 @@ class Ear:
         self._changed = threading.Condition()
         self.all: list[Message] = []
 
-    def hear(self, messages: Sequence[Message]) -> None:
+    def receive(self, messages: Sequence[Message]) -> None:
         with self._changed:
             self.all += messages
             self._changed.notify_all()
 
     def wait(self, count: int) -> list[Answer | None]:
         with self._changed:
-            assert self._changed.wait_for(lambda: len(self.all) >= count, PATIENCE), self.all
-            return [read_reply(each) for each in self.all]
+            assert self._changed.wait_for(lambda: len(self.all) >= count, TIMEOUT), self.all
+            return [read_reply(item) for item in self.all]
 
 
-def ask(asker: Broker, worker: Broker, queue: str, ear: Ear, count: int = 1) -> list[Message]:
+def send_requests(
+    sender: Broker, worker: Broker, queue: str, ear: Ear, count: int = 1
+) -> list[Message]:
     """Send messages that ask for an answer, and return them as a worker gets them."""
-    address = asker.listen(ear.hear)
+    address = sender.listen(ear.receive)
     inbox = Inbox()
     inbox.attach(worker.consume([queue], prefetch=count, on_delivery=inbox.on_delivery))
-    asker.publish([Outgoing(queue=queue, message=message(reply_to=address)) for _ in range(count)])
-    asked = [delivery.message for delivery in inbox.wait(count)]
-    inbox.subscribed().ack([delivery.tag for delivery in inbox.all])
-    return asked
+    sender.publish([Outgoing(queue=queue, message=message(reply_to=address)) for _ in range(count)])
+    requests = [delivery.message for delivery in inbox.wait(count)]
+    inbox.subscription_when_ready().ack([delivery.tag for delivery in inbox.all])
+    return requests
 
 
-def done(asked: Message, body: bytes = b"42", content_type: str = "application/json") -> Answer:
+def answer_to(
+    request: Message, body: bytes = b"42", content_type: str = "application/json"
+) -> Answer:
     return Answer(
-        id=asked.id, socket="p.f", status=CallStatus.FINISHED, result=Value(body, content_type)
+        id=request.id, socket="p.f", status=CallStatus.FINISHED, result=Value(body, content_type)
     )
 
 
@@ -59,39 +63,44 @@ def test_reply_reaches_the_requester(connect: Connect, queue: str, is_prepared: 
     client, worker, ear = connect(), connect(), Ear()
     if is_prepared:
         worker.prepare_replies()
-    (asked,) = ask(client, worker, queue, ear)
-    worker.tell([reply_message(asked, done(asked))])
-    assert ear.wait(1) == [done(asked)]
-    assert (ear.all[0].body, ear.all[0].run_id) == (b"42", asked.run_id)
+    (request,) = send_requests(client, worker, queue, ear)
+    worker.send_replies([reply_message(request, answer_to(request))])
+    assert ear.wait(1) == [answer_to(request)]
+    assert (ear.all[0].body, ear.all[0].run_id) == (b"42", request.run_id)
 
 
 def test_reply_to_a_message_from_another_sender_reaches_the_waiter(connect: Connect) -> None:
     client, worker, ear = connect(), connect(), Ear()
-    client.listen(ear.hear)
-    asked = message(reply_to=client.reply_address("shop"))
-    assert asked.reply_to
-    worker.tell([reply_message(asked, done(asked))])
-    assert ear.wait(1) == [done(asked)]
+    client.listen(ear.receive)
+    request = message(reply_to=client.reply_address("shop"))
+    assert request.reply_to
+    worker.send_replies([reply_message(request, answer_to(request))])
+    assert ear.wait(1) == [answer_to(request)]
 
 
 def test_many_replies_arrive_in_order(connect: Connect, queue: str) -> None:
     client, worker, ear = connect(), connect(), Ear()
-    asked = ask(client, worker, queue, ear, count=200)
-    worker.tell([reply_message(each, done(each, b"\x00\xff", "image/png")) for each in asked])
-    assert ear.wait(200) == [done(each, b"\x00\xff", "image/png") for each in asked]
+    requests = send_requests(client, worker, queue, ear, count=200)
+    worker.send_replies(
+        [reply_message(item, answer_to(item, b"\x00\xff", "image/png")) for item in requests]
+    )
+    assert ear.wait(200) == [answer_to(item, b"\x00\xff", "image/png") for item in requests]
 
 
 def test_failures_are_sent_in_full_and_large_results_only_as_a_hint(
     connect: Connect, queue: str
 ) -> None:
     client, worker, ear = connect(), connect(), Ear()
-    failed, large = ask(client, worker, queue, ear, count=2)
+    failed, large = send_requests(client, worker, queue, ear, count=2)
     failure = Failure(type="ValueError", message="no", traceback="Traceback ...", input=[1])
     answer = Answer(id=failed.id, socket="p.f", status=CallStatus.FAILED, failure=failure)
-    worker.tell(
-        [reply_message(failed, answer), reply_message(large, done(large, b"x" * (MAX_REPLIED + 1)))]
+    worker.send_replies(
+        [
+            reply_message(failed, answer),
+            reply_message(large, answer_to(large, b"x" * (MAX_REPLIED + 1))),
+        ]
     )
-    assert ear.wait(2) == [answer, replace(done(large), result=None)]
+    assert ear.wait(2) == [answer, replace(answer_to(large), result=None)]
 
 
 @pytest.mark.parametrize("address", ["", "nobody", "amq.rabbitmq.reply-to.gone", "datagram:gone"])
@@ -99,25 +108,25 @@ def test_reply_to_an_unknown_address_is_harmless(
     connect: Connect, queue: str, address: str
 ) -> None:
     client, worker, ear = connect(), connect(), Ear()
-    first, second = ask(client, worker, queue, ear, count=2)
-    worker.tell(
+    first, second = send_requests(client, worker, queue, ear, count=2)
+    worker.send_replies(
         [
-            reply_message(replace(first, reply_to=address), done(first)),
-            reply_message(first, done(first)),
+            reply_message(replace(first, reply_to=address), answer_to(first)),
+            reply_message(first, answer_to(first)),
         ]
     )
     ear.wait(1)
-    worker.tell([reply_message(second, done(second))])
-    assert done(second) in ear.wait(2)
+    worker.send_replies([reply_message(second, answer_to(second))])
+    assert answer_to(second) in ear.wait(2)
 
 
 def test_closed_listener_receives_nothing_and_blocks_no_sender(
     connect: Connect, queue: str
 ) -> None:
     client, worker, ear = connect(), connect(), Ear()
-    (asked,) = ask(client, worker, queue, ear)
+    (request,) = send_requests(client, worker, queue, ear)
     client.close()
-    worker.tell([reply_message(asked, done(asked))])
+    worker.send_replies([reply_message(request, answer_to(request))])
     worker.publish([Outgoing(queue=queue, message=message())])
     until(lambda: worker.depth([queue])[queue].ready + worker.depth([queue])[queue].unacked == 1)
     assert ear.all == []
@@ -133,8 +142,8 @@ def test_offered_message_is_delivered_once_if_the_remainder_is_published(
     connect: Connect, queue: str
 ) -> None:
     client, worker = connect(), connect()
-    address = client.listen(Ear().hear)
-    with consuming(worker, queue, ack=True) as inbox:
+    address = client.listen(Ear().receive)
+    with consume_into_inbox(worker, queue, ack=True) as inbox:
         for number in range(20):
             call = Outgoing(queue=queue, message=message(str(number), reply_to=address))
             if left := client.offer(call):

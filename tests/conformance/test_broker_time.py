@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from flowctl.broker.base import Broker, QueueSpec
 from tests.earlier_delays import delay_in_broker
-from tests.inbox import consuming, depth, outgoing, publish, until, until_ready
+from tests.inbox import consume_into_inbox, depth, outgoing, publish, until, until_ready
 
 Name = Callable[[str], str]
 
@@ -18,7 +18,7 @@ def test_messages_that_an_earlier_release_delayed_arrive_once(
     sent = time.monotonic()
     late = [outgoing(queue, str(number), delay=1.0) for number in range(20)]
     delay_in_broker(broker_url, *late)
-    with consuming(broker, queue, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, ack=True) as inbox:
         inbox.wait(20)
         assert time.monotonic() - sent >= 1.0
     assert [delivery.message for delivery in inbox.all] == [one.message for one in late]
@@ -52,7 +52,7 @@ def test_message_consumed_in_time_does_not_expire(broker: Broker, name: Name) ->
     spec = QueueSpec(name=name("q"), ttl=2.0, dead_letter=name("q.dead"))
     watch = QueueSpec(name=name("watch"), ttl=2.0, dead_letter=name("watch.dead"))
     broker.declare([QueueSpec(name=one.dead_letter) for one in (spec, watch)] + [spec, watch])
-    with consuming(broker, spec.name) as inbox:
+    with consume_into_inbox(broker, spec.name) as inbox:
         publish(broker, spec.name, 1)
         inbox.wait(1)
         # A younger one elsewhere shows when the time of the first is over.
@@ -68,7 +68,7 @@ def test_a_consumer_of_the_dead_letters_is_woken(connect: Callable[[], Broker], 
     broker, other = connect(), connect()
     spec = QueueSpec(name=name("q"), ttl=0.3, dead_letter=name("q.dead"))
     broker.declare([QueueSpec(name=spec.dead_letter), spec])
-    with consuming(other, spec.dead_letter, ack=True) as inbox:
+    with consume_into_inbox(other, spec.dead_letter, ack=True) as inbox:
         publish(broker, spec.name, 2)
         inbox.wait(2)
     assert inbox.all[0].message.reason == "expired"

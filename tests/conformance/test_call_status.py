@@ -11,7 +11,7 @@ import pytest
 from starlette.requests import Request
 
 from flowctl.api.access import Limits
-from flowctl.api.calls import Calls
+from flowctl.api.calls import CallHandlers
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
 from flowctl.config.settings import load
@@ -40,13 +40,13 @@ def control(store: Store, tmp_path: Path) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        yield replace(opened, store=store).acting("cli", "flowctl test")
+        yield replace(opened, store=store).for_user("cli", "flowctl test")
 
 
 @pytest.fixture
 def socket(control: Control) -> Socket:
     apply(control, "work", "other")
-    queues.ensure(control, queues.modelled(control))
+    queues.ensure(control, queues.model_queue_names(control))
     return control.store.flows.socket("p.work", "n")
 
 
@@ -61,7 +61,10 @@ def session(control: Control) -> ClientSession:
 def get_result(session: ClientSession) -> Callable[[str], int]:
     """Return a function that requests the result of a call from the HTTP API, and returns the status code."""
     _, secret = tokens.add(session.control, "web", Role.OPERATOR)
-    server, headers = Calls(session, Limits()), [(b"authorization", f"Bearer {secret}".encode())]
+    server, headers = (
+        CallHandlers(session, Limits()),
+        [(b"authorization", f"Bearer {secret}".encode())],
+    )
 
     def get(call_id: str) -> int:
         request = Request({"type": "http", "path_params": {"name": call_id}, "headers": headers})
@@ -78,7 +81,7 @@ def apply(control: Control, *sockets: str) -> None:
 
 def record(control: Control, call_id: CallId, status: CallStatus) -> None:
     control.store.traffic.recorder.commit(
-        [stores.finished(call_id, network="n", socket="p.work", status=status)]
+        [stores.finished_commit(call_id, network="n", socket="p.work", status=status)]
     )
 
 
@@ -117,7 +120,7 @@ def test_calls_stay_cancelled_when_their_network_is_purged(
     if is_orphan:
         apply(control, "other")
     assert networks.delete(control, "n", purge=True)["call"] == 1
-    assert queues.waiting(control, [socket.queue]) == {}
+    assert queues.count_waiting(control, [socket.queue]) == {}
     assert queued.find(control, call_id).call.status is CallStatus.CANCELLED
     assert Handle(session, RecordedCall(call_id)).status == "cancelled"
     with pytest.raises(CallFailed, match="purged"):

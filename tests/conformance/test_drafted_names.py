@@ -23,7 +23,7 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
     with open_control(settings, name="test") as opened:
         recipe = recipes.from_values(screen.shop(), "test")
         recipes.apply(opened, recipes.plan(opened, recipe))
-        yield opened.acting("cli", "flowctl apply -")
+        yield opened.for_user("cli", "flowctl apply -")
 
 
 def names(control: Control) -> set[str]:
@@ -33,7 +33,7 @@ def names(control: Control) -> set[str]:
 def test_drafted_renames_are_atomic(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     before = recipes.present(control, "shop")[0]
     draft = drafted.begin(*recipes.present(control, "shop"))
-    draft = drafted.renamed(draft, "store", "depot", "rename store to depot")
+    draft = drafted.rename_processor(draft, "store", "depot", "rename store to depot")
     draft = drafts.edit(draft, "delete mail", without_processor("mail"))
 
     def refuse(*_: object) -> None:

@@ -16,7 +16,7 @@ import pytest
 from agentd.machine.inputs import Key, MessageArrived
 from agentd.supervisor.idle_queues import IdleQueues
 from flowctl.broker.base import Broker, QueueSpec
-from tests.inbox import PATIENCE, consuming, depth, publish, until, until_ready
+from tests.inbox import TIMEOUT, consume_into_inbox, depth, publish, until, until_ready
 
 Name = Callable[[str], str]
 DIES = """
@@ -53,7 +53,7 @@ class Agent:
 
     def next(self) -> Key:
         """Return the deployment that is reported next."""
-        found = self.reports.get(timeout=PATIENCE)
+        found = self.reports.get(timeout=TIMEOUT)
         assert isinstance(found, MessageArrived)
         return found.key
 
@@ -72,7 +72,7 @@ def test_the_first_message_is_reported_once_and_all_stay_in_order(
     until_ready(broker, queue, 5)
     bodies += publish(broker, queue, 5, start=5)
     until_ready(broker, queue, 10)
-    with consuming(broker, queue, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, ack=True) as inbox:
         inbox.wait(10)
         assert inbox.bodies() == bodies
     with pytest.raises(Empty):
@@ -106,7 +106,7 @@ def test_a_deployment_that_is_idle_again_is_reported_again(
         publish(broker, queue, 1, start=number)
         assert agent.next() == ONE
         until_ready(broker, queue, 1)
-        with consuming(broker, queue, ack=True) as inbox:
+        with consume_into_inbox(broker, queue, ack=True) as inbox:
             inbox.wait(1)
 
 
@@ -143,10 +143,10 @@ def test_a_message_survives_an_agent_that_dies_before_it_returns_it(
 ) -> None:
     bodies = publish(broker, queue, 3)
     with subprocess.Popen([sys.executable, "-c", DIES, broker_url, queue]) as dying:
-        assert dying.wait(PATIENCE) == -signal.SIGKILL
+        assert dying.wait(TIMEOUT) == -signal.SIGKILL
     until_ready(broker, queue, 3)
     agent.queues.watch(ONE, frozenset([queue]))
     assert agent.next() == ONE
-    with consuming(broker, queue, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, ack=True) as inbox:
         inbox.wait(3)
         assert inbox.bodies() == bodies

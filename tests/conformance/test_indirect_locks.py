@@ -53,7 +53,7 @@ def ana(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Control]:
     with open_control(load({"FLOWCTL_HOME": str(tmp_path)})) as control:
         store = open_store(url)
         store.migrate()
-        acting = replace(control, store=store, author=Author(who="ana", face="cli"))
+        acting = replace(control, store=store, author=Author(who="ana", interface="cli"))
         apply(acting, RECIPE)
         yield acting
         store.close()
@@ -61,11 +61,11 @@ def ana(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Control]:
 
 @pytest.fixture
 def bo(ana: Control) -> Control:
-    return replace(ana, author=Author(who="bo", face="cli"))
+    return replace(ana, author=Author(who="bo", interface="cli"))
 
 
 def apply(control: Control, text: str) -> None:
-    planned = recipes.plan(control, recipes.parsed(text, "", Path.cwd()))
+    planned = recipes.plan(control, recipes.parse_recipe(text, "", Path.cwd()))
     applying.carry_out(control, [planned])
 
 
@@ -92,7 +92,7 @@ def test_comments_respect_locks_and_are_in_the_history(ana: Control, bo: Control
 
 
 def record(control: Control, name: str, offset: timedelta) -> None:
-    outcome = stores.finished(name)
+    outcome = stores.finished_commit(name)
     call = structs.replace(outcome.call, finished_at=control.clock.now() + offset)
     control.store.traffic.recorder.commit([structs.replace(outcome, call=call)])
 
@@ -104,9 +104,9 @@ def test_a_lock_protects_calls_under_former_names(ana: Control, bo: Control) -> 
     filters = CallFilter(), CallFilter(network="shop", processor="parse"), CallFilter(text="before")
 
     def check() -> None:
-        for wanted in filters:
+        for queue_request in filters:
             with pytest.raises(Refused, match="read is locked by ana"):
-                call_changes.delete(bo, wanted)
+                call_changes.delete(bo, queue_request)
 
     check()
     renaming.rename_processor(ana, "shop/till", "parse")
@@ -123,7 +123,7 @@ def test_lock_does_not_apply_to_a_new_processor_with_the_former_name(
     renaming.rename_processor(ana, "shop/parse", "read")
     locks.lock(ana, "processor", "shop/read")
     spec = ana.store.flows.spec("shop")
-    again = recipes.parsed(RECIPE, "", Path.cwd()).spec.processors[0]
+    again = recipes.parse_recipe(RECIPE, "", Path.cwd()).spec.processors[0]
     stores.apply(ana.store, structs.replace(spec, processors=(*spec.processors, again)))
     record(ana, "after", timedelta(minutes=1))
     record(ana, "before", timedelta(minutes=-1))

@@ -44,7 +44,7 @@ class People:
     def __init__(self, daemon: Control) -> None:
         self.daemon = daemon
         self.ana, self.ben = (
-            replace(daemon, author=Author(who=f"{name}@host", face="cli"))
+            replace(daemon, author=Author(who=f"{name}@host", interface="cli"))
             for name in ("ana", "ben")
         )
 
@@ -67,7 +67,7 @@ def lock_of(people: People) -> Lock | None:
     return people.daemon.store.flows.topology("shop").network.lock
 
 
-def changed(spec: NetworkSpec, name: str, **fields: Any) -> NetworkSpec:
+def with_fields(spec: NetworkSpec, name: str, **fields: Any) -> NetworkSpec:
     return structs.replace(
         spec,
         processors=tuple(
@@ -91,7 +91,7 @@ def send(control: Control, socket: str) -> None:
     calls.send(control, sockets.find(control, socket), [Payload(body=b"1")])
 
 
-def unplugged(spec: NetworkSpec) -> NetworkSpec:
+def without_plugs(spec: NetworkSpec) -> NetworkSpec:
     return structs.replace(spec, plugs=())
 
 
@@ -100,14 +100,14 @@ CHANGES: dict[str, Callable[[Control], object]] = {
     "pause": lambda control: processors.request(control, "parse", Desired.PAUSED),
     "stop": lambda control: processors.request(control, "parse", Desired.STOPPED),
     "restart": lambda control: processors.restart(control, "parse"),
-    "apply": lambda control: apply(control, changed(SHOP, "parse", timeout=9.0)),
+    "apply": lambda control: apply(control, with_fields(SHOP, "parse", timeout=9.0)),
     "connect": lambda control: apply(
         control,
         structs.replace(
             SHOP, plugs=(*SHOP.plugs, PlugSpec(source="till.receipt", target="parse.rows"))
         ),
     ),
-    "disconnect": lambda control: apply(control, unplugged(SHOP)),
+    "disconnect": lambda control: apply(control, without_plugs(SHOP)),
     "delete processor": lambda control: delete(control, "processor", "parse"),
     "delete socket": lambda control: delete(control, "socket", "parse.tick"),
     "delete plug": lambda control: delete(control, "plug", "parse.rows-store.save"),
@@ -133,28 +133,32 @@ def test_only_the_lock_holder_may_change_the_processor(people: People, kind: str
     assert state_of(people.daemon) == before
     assert len(people.daemon.store.journal.entries()) == entries
     processors.scale(people.ana, "parse", "3")
-    assert processors.find(people.daemon, "parse").spec.cpus == 3
+    assert processors.find(people.daemon, "parse").spec.concurrency == 3
 
 
 def test_other_objects_messages_and_daemons_are_not_affected(people: People) -> None:
     locks.lock(people.ana, "processor", "parse")
     processors.scale(people.ben, "till", "2")
-    apply(people.ben, changed(people.ben.store.flows.spec("shop"), "till", timeout=3.0))
+    apply(people.ben, with_fields(people.ben.store.flows.spec("shop"), "till", timeout=3.0))
     send(people.ben, "parse.rows")
-    assert queues.waiting(people.ben, ["shop.parse.rows"]) == {"shop.parse.rows": 1}
+    assert queues.count_waiting(people.ben, ["shop.parse.rows"]) == {"shop.parse.rows": 1}
     processors.scale(people.daemon, "parse", "4")
-    assert processors.find(people.daemon, "parse").spec.cpus == 4
+    assert processors.find(people.daemon, "parse").spec.concurrency == 4
 
 
 def test_a_recipe_with_a_locked_change_is_refused_as_a_whole(people: People) -> None:
     locks.lock(people.ana, "processor", "parse", "month end")
     locks.lock(people.ana, "processor", "store")
     before = state_of(people.daemon)
-    wanted = changed(changed(changed(SHOP, "till", timeout=3.0), "parse", cpus=7), "store", cpus=7)
+    desired = with_fields(
+        with_fields(with_fields(SHOP, "till", timeout=3.0), "parse", concurrency=7),
+        "store",
+        concurrency=7,
+    )
     with pytest.raises(Refused, match=r"processor parse is locked .*processor store is locked"):
-        apply(people.ben, wanted)
+        apply(people.ben, desired)
     assert state_of(people.daemon) == before
-    apply(people.ana, wanted)
+    apply(people.ana, desired)
 
 
 def test_a_network_that_cannot_be_deleted_keeps_its_messages(people: People) -> None:
@@ -162,7 +166,7 @@ def test_a_network_that_cannot_be_deleted_keeps_its_messages(people: People) -> 
     send(people.daemon, "parse.rows")
     with pytest.raises(Refused, match="till is locked"):
         networks.delete(people.ben, "shop", purge=True)
-    assert queues.waiting(people.daemon, ["shop.parse.rows"]) == {"shop.parse.rows": 1}
+    assert queues.count_waiting(people.daemon, ["shop.parse.rows"]) == {"shop.parse.rows": 1}
 
 
 def test_locked_queues_are_not_purged(people: People) -> None:
@@ -180,7 +184,7 @@ def test_locked_queues_are_not_purged(people: People) -> None:
             queues.remove(people.ben, names[0], [message.id], for_good=for_good)
     with pytest.raises(Refused, match="processor parse is locked"):
         networks.delete(people.ben, "shop", purge=True)
-    assert queues.waiting(people.ben, names) == {names[0]: 1, names[2]: 1}
+    assert queues.count_waiting(people.ben, names) == {names[0]: 1, names[2]: 1}
     assert queues.purge(people.ben, names[2], for_good=True) == 1
     assert people.daemon.store.journal.entries()[0].result == "1 message deleted permanently"
     assert queues.purge(people.ana, names[0]) == 1
@@ -191,10 +195,10 @@ def test_others_cannot_undo_changes_of_a_locked_processor(people: People) -> Non
     locks.lock(people.ana, "processor", "parse")
     with pytest.raises(Refused, match="processor parse is locked"):
         undo.undo(people.ben)
-    assert processors.find(people.ben, "parse").spec.cpus == 5
+    assert processors.find(people.ben, "parse").spec.concurrency == 5
     locks.unlock(people.ana, "processor", "parse")
     undo.undo(people.ben)
-    assert processors.find(people.ben, "parse").spec.cpus == 1
+    assert processors.find(people.ben, "parse").spec.concurrency == 1
 
 
 def test_lock_and_unlock_are_in_the_history_and_can_be_undone(people: People) -> None:
@@ -222,7 +226,7 @@ def test_forced_unlock_returns_the_lock_holder(people: People) -> None:
 
 
 def test_the_lock_is_deleted_and_restored_with_its_processor(people: People) -> None:
-    spec = unplugged(SHOP)
+    spec = without_plugs(SHOP)
     apply(people.ana, spec)
     locks.lock(people.ana, "processor", "parse", "month end")
     apply(people.ana, structs.replace(spec, processors=spec.processors[1:]))
@@ -256,7 +260,7 @@ def test_administrator_accounts_may_change_locked_processors(
             settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": team.url(name)})
             settings.paths.make()
             with open_control(settings, name="test") as opened:
-                act(replace(opened, author=Author(who=name, face="cli")))
+                act(replace(opened, author=Author(who=name, interface="cli")))
 
         run("lock_ana", lambda control: locks.lock(control, "processor", "parse"))
         with pytest.raises(Refused, match="processor parse is locked by lock_ana since"):
@@ -278,10 +282,10 @@ def test_administrator_accounts_may_change_locked_processors(
 def test_secrets_of_locked_processors_are_not_changed(people: People) -> None:
     secret_values.new_key(people.ana)
     reference = SecretReference(secret="key")
-    apply(people.ana, changed(SHOP, "parse", env={"KEY": reference}))
+    apply(people.ana, with_fields(SHOP, "parse", env={"KEY": reference}))
     locks.lock(people.ana, "processor", "parse", "month end")
     with pytest.raises(Refused, match="processor parse is locked by ana@host"):
         secret_values.set_value(people.ben, "shop/key", "value")
-    assert people.daemon.store.secrets.listed("shop") == []
+    assert people.daemon.store.secrets.list_secrets("shop") == []
     secret_values.set_value(people.ana, "shop/key", "value")
     secret_values.set_value(people.ben, "shop/other", "value")

@@ -20,8 +20,8 @@ from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
 from tests import stores
 from tests.attributes import FULL_MESSAGE
-from tests.canvases import done, launched, pipeline, step
-from tests.inbox import consuming
+from tests.canvases import launch_commit, pipeline, step, success_commit
+from tests.inbox import consume_into_inbox
 
 QUEUE = "shop.store.save"
 SENT = Outgoing(queue=QUEUE, message=FULL_MESSAGE)
@@ -33,12 +33,14 @@ def test_a_broker_delivers_shows_and_exports_all_fields(broker: Broker, queue: s
     broker.export([queue], exported.extend)
     assert [copy.message for copy in exported] == [FULL_MESSAGE]
     assert broker.peek(queue) == [FULL_MESSAGE]
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         assert inbox.wait(1)[0].message == FULL_MESSAGE
 
 
 def test_outbox_timers_and_joins_store_all_fields(store: Store) -> None:
-    store.traffic.recorder.commit([stores.finished("c1", SENT, structs.replace(SENT, delay=60))])
+    store.traffic.recorder.commit(
+        [stores.finished_commit("c1", SENT, structs.replace(SENT, delay=60))]
+    )
     assert store.traffic.outbox.unsent_message(FULL_MESSAGE.id) == SENT
     assert store.timers.find(FULL_MESSAGE.id).message == FULL_MESSAGE
     slot = Slot(socket=QUEUE, key="", argument="left", message=FULL_MESSAGE)
@@ -64,11 +66,11 @@ def test_steps_and_result_of_a_canvas_inherit_its_attributes(store: Store) -> No
     inherited = run_attributes(FULL_MESSAGE)
     assert inherited
     program = pipeline(step("a.mark"), step("b.mark"))
-    start = launched(program, 1, exit="shop.flow.complete", **inherited)
+    start = launch_commit(program, 1, exit="shop.flow.complete", **inherited)
     (sent,) = store.traffic.recorder.commit([start]).next_steps[start.call.id]
     for queue in ("shop.b.mark", "shop.flow.complete"):
         assert run_attributes(sent.message) == inherited
-        (sent,) = store.traffic.recorder.commit([done(sent)]).next_steps[sent.message.id]
+        (sent,) = store.traffic.recorder.commit([success_commit(sent)]).next_steps[sent.message.id]
         assert sent.queue == queue
     assert run_attributes(sent.message) == inherited
 

@@ -59,7 +59,7 @@ class Shop:
     """A new network whose processor `parse` has a worker, a message, a dead letter and a running call."""
 
     def __init__(self, owner: Control) -> None:
-        self.owner, self.name = owner.acting("cli"), f"shop{next(_NUMBERS)}"
+        self.owner, self.name = owner.for_user("cli"), f"shop{next(_NUMBERS)}"
         name, store = self.name, owner.store
         self.queue, self.agent = f"{name}.parse.rows", f"{name}-host"
         self.failed, self.running, self.waiting = new_id(), new_id(), new_id()
@@ -74,7 +74,7 @@ class Shop:
             status=WorkerStatus.RUNNING,
         )  # fmt: skip
         store.fleet.beat_worker(beat)
-        failed = stores.finished(self.failed, network=name, status=CallStatus.FAILED)
+        failed = stores.finished_commit(self.failed, network=name, status=CallStatus.FAILED)
         store.traffic.recorder.commit([failed])
         running = stores.call(
             self.running, network=name, run_id=self.running, status=CallStatus.RUNNING, finished_at=None
@@ -221,11 +221,11 @@ class People:
     def account(self, name: str, role: Role, **fields: Any) -> Control:
         """Add an account and return its control."""
         self.team.add(name, role, **fields)
-        return self.open_as(name).acting("cli")
+        return self.open_as(name).for_user("cli")
 
     def token(self, name: str, role: Role, *networks: str) -> Control:
         """Add a token and return its control."""
-        return self.api.limited(tokens.add(self.owner, name, role, networks)[0]).acting("ui")
+        return self.api.limit_to(tokens.add(self.owner, name, role, networks)[0]).for_user("ui")
 
 
 @pytest.fixture(scope="module")
@@ -279,7 +279,7 @@ def test_rights_locks_and_history(people: People, shop: Shop, name: str) -> None
         (last,) = people.owner.store.journal.entries(limit=1)
         case.act(control, target)
         added = [entry for entry in people.owner.store.journal.entries() if entry.id > last.id]
-        assert {(entry.who, entry.face == "sql") for entry in added} == {(control.who, False)}
+        assert {(entry.who, entry.interface == "sql") for entry in added} == {(control.who, False)}
         assert all(entry.result for entry in added)
 
 
@@ -287,7 +287,7 @@ def test_administrators_ignore_locks(people: People, shop: Shop) -> None:
     locks.lock(shop.owner, "network", shop.name)
     for control in (people.accounts[Role.ADMIN], people.tokens[Role.ADMIN]):
         processors.scale(control, f"{shop.name}/parse", "+1")
-    assert processors.find(shop.owner, f"{shop.name}/parse").spec.cpus == 5
+    assert processors.find(shop.owner, f"{shop.name}/parse").spec.concurrency == 5
 
 
 def test_tokens_do_not_get_the_rights_of_an_administrator_who_serves_them(
@@ -297,7 +297,7 @@ def test_tokens_do_not_get_the_rights_of_an_administrator_who_serves_them(
     token = people.tokens[Role.OPERATOR].token
     assert token is not None
     with pytest.raises(Refused, match="is locked"):
-        processors.scale(people.accounts[Role.ADMIN].limited(token).acting("ui"), "parse", "4")
+        processors.scale(people.accounts[Role.ADMIN].limit_to(token).for_user("ui"), "parse", "4")
 
 
 def test_a_change_without_effect_needs_the_right(people: People, shop: Shop) -> None:
@@ -362,7 +362,7 @@ def test_tokens_and_accounts_follow_a_renamed_network(
     control = developers[renamer][Role.DEVELOPER] if renamer in developers else shop.owner
 
     def limits() -> list[set[str]]:
-        found = [*store.accounts.listed(), *store.tokens.listed()]
+        found = [*store.accounts.list_accounts(), *store.tokens.list_tokens()]
         return [set(item.networks) for item in found if item.name == shop.name]
 
     left = renaming.rename_network(control, shop.name, "market")

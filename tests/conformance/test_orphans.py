@@ -33,11 +33,11 @@ def connect(tmp_path: Path, broker_url: str) -> Open:
     settings.paths.make()
 
     @contextmanager
-    def opened() -> Iterator[Control]:
+    def open_home() -> Iterator[Control]:
         with open_control(settings) as control:
             yield control
 
-    return opened
+    return open_home
 
 
 @pytest.fixture
@@ -51,9 +51,11 @@ def waiting(connect: Open, shop: str) -> str:
     return f"{shop}.p.a"
 
 
-def held(control: Control) -> dict[str, int | None]:
+def orphan_depths(control: Control) -> dict[str, int | None]:
     return {
-        row.name: row.ready for row in queues.counted(control) if row.role == orphaned_queues.LEFT
+        row.name: row.ready
+        for row in queues.list_with_orphans(control)
+        if row.role == orphaned_queues.LEFT
     }
 
 
@@ -67,17 +69,17 @@ def test_the_queue_of_a_removed_socket_is_listed_when_the_removal_is_forgotten(
 ) -> None:
     with connect() as control:
         apply(control.store, NetworkSpec(name=shop, processors=(processor("p", "b"),)))
-        assert held(control) == {waiting: 1}
+        assert orphan_depths(control) == {waiting: 1}
     for _ in range(2):
         with connect() as control:
             expire_events(control)
     with connect() as control:
-        assert held(control) == {waiting: 1}
+        assert orphan_depths(control) == {waiting: 1}
         assert any(waiting in problem for problem in status.read(control).problems)
         name = queues.find(control, waiting)
-        assert [each.id for each in queues.peek(control, name)] == ["1"]
+        assert [message.id for message in queues.peek(control, name)] == ["1"]
         assert queues.move(control, name, f"{shop}.p.b", ["1"]) == 1
-        assert held(control) == {}
+        assert orphan_depths(control) == {}
 
 
 def test_the_queues_of_a_network_that_was_deleted_by_force_are_listed(
@@ -88,6 +90,6 @@ def test_the_queues_of_a_network_that_was_deleted_by_force_are_listed(
     with connect() as control:
         expire_events(control)
     with connect() as control:
-        assert held(control) == {waiting: 1}
+        assert orphan_depths(control) == {waiting: 1}
         assert queues.purge(control, waiting, for_good=True) == 1
-        assert held(control) == {}
+        assert orphan_depths(control) == {}

@@ -46,7 +46,7 @@ def control(tmp_path: Path, broker_url: str, state_url: str, shop: str) -> Itera
     )
     with open_control(settings) as opened:
         apply(opened.store, spec)
-        yield opened.acting("cli", "flowctl test")
+        yield opened.for_user("cli", "flowctl test")
         for row in queues.rows_of(opened):
             if row.name.startswith(shop):
                 opened.broker.delete(row.name, if_empty=False)
@@ -62,12 +62,12 @@ def fill(control: Control, *names: str) -> None:
         control.broker.publish([outgoing(f"{queue}-{number}", queue) for number in range(COUNT)])
 
 
-def waiting(control: Control, network: str) -> dict[str, int]:
+def count_waiting(control: Control, network: str) -> dict[str, int]:
     """Return the messages of each queue of a network, by the rest of its name."""
     rows = [row.name for row in queues.rows_of(control, network)]
     return {
         name.removeprefix(f"{network}."): count
-        for name, count in queues.waiting(control, rows).items()
+        for name, count in queues.count_waiting(control, rows).items()
     }
 
 
@@ -76,33 +76,33 @@ def test_messages_follow_a_renamed_processor_and_its_plugs(control: Control, sho
         control, f"{shop}.price.total", f"{shop}.price.total.dead", f"{shop}.price.total-till.sum",
         f"{shop}.fee", f"{shop}.till.sum",
     )  # fmt: skip
-    before = waiting(control, shop)
+    before = count_waiting(control, shop)
     assert sum(before.values()) == 5 * COUNT
     assert renaming.rename_processor(control, f"{shop}/price", "cost") == shop
-    assert waiting(control, shop) == {
+    assert count_waiting(control, shop) == {
         name.replace("price.", "cost."): count for name, count in before.items()
     }
     (first, *_) = control.broker.peek(f"{shop}.cost.total", limit=1)
     assert first.id == f"{shop}.price.total-0"  # in order
 
     undo.undo(control)
-    assert waiting(control, shop) == before
+    assert count_waiting(control, shop) == before
     undo.redo(control)
-    assert "cost.total" in waiting(control, shop)
+    assert "cost.total" in count_waiting(control, shop)
 
 
 def test_messages_follow_a_renamed_network(control: Control, shop: str) -> None:
     store = f"{shop}new"
     names = [row.name for row in queues.rows_of(control, shop)]
     fill(control, *names)
-    before = waiting(control, shop)
+    before = count_waiting(control, shop)
     renaming.rename_network(control, shop, store)
-    assert waiting(control, store) == before == dict.fromkeys(before, COUNT)
+    assert count_waiting(control, store) == before == dict.fromkeys(before, COUNT)
     assert len(before) == len(names)
     assert not control.broker.depth([f"{shop}.price.total"])[f"{shop}.price.total"].ready
     assert [entry.action for entry in change_log.history(control, store)] == ["rename"]
     undo.undo(control)
-    assert waiting(control, shop) == before
+    assert count_waiting(control, shop) == before
 
 
 def test_messages_of_removed_plugs_follow_a_renamed_network(control: Control, shop: str) -> None:
@@ -110,8 +110,8 @@ def test_messages_of_removed_plugs_follow_a_renamed_network(control: Control, sh
     fill(control, parked_queue(shop))
     renaming.rename_network(control, shop, f"{shop}new")
     parked = parked_queue(f"{shop}new")
-    assert parked in [row.name for row in queues.listed(control, f"{shop}new")]
-    assert queues.waiting(control, [parked, parked_queue(shop)]) == {parked: COUNT}
+    assert parked in [row.name for row in queues.list_queues(control, f"{shop}new")]
+    assert queues.count_waiting(control, [parked, parked_queue(shop)]) == {parked: COUNT}
 
 
 def test_messages_sent_to_an_old_name_are_moved_later(control: Control, shop: str) -> None:
@@ -121,7 +121,7 @@ def test_messages_sent_to_an_old_name_are_moved_later(control: Control, shop: st
     late = f"{shop}.price.total"
     control.broker.publish([outgoing("late", late)])
     assert renames.follow(control) == 1
-    assert waiting(control, f"{shop}new") == {"cost.total": COUNT + 1}
+    assert count_waiting(control, f"{shop}new") == {"cost.total": COUNT + 1}
     present = renames.present_names(control, [late, f"{shop}.price.total-till.sum", "other.a.b"])
     assert present == {
         late: f"{shop}new.cost.total",
@@ -145,7 +145,7 @@ def test_requests_and_locks_stay_with_a_renamed_processor(control: Control, shop
 
 def test_a_lock_of_another_person_prevents_a_new_name(control: Control, shop: str) -> None:
     locks.lock(control, "processor", f"{shop}/till", "month end")
-    other = replace(control, author=Author(who="eve", face="cli"))
+    other = replace(control, author=Author(who="eve", interface="cli"))
     with pytest.raises(Refused):
         renaming.rename_processor(other, f"{shop}/till", "desk")
     with pytest.raises(Refused):

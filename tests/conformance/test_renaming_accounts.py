@@ -26,7 +26,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.close()
 
 
-def waiting(store: Store) -> dict[str, int]:
+def count_waiting(store: Store) -> dict[str, int]:
     return {pile.socket: pile.count for pile in store.traffic.joins.piles()}
 
 
@@ -39,9 +39,9 @@ def test_join_values_follow_a_rename_for_each_permitted_role(team: Team) -> None
     )
     with team.store("renaming_dev") as store:
         store.renaming.processor("shop", "store", "depot")
-        assert waiting(store) == {"shop.depot.save": 1}
+        assert count_waiting(store) == {"shop.depot.save": 1}
         store.renaming.network("shop", "market", [])
-        assert waiting(store) == {"market.depot.save": 1}
+        assert count_waiting(store) == {"market.depot.save": 1}
         store.renaming.network("market", "shop", [])
     with team.store("renaming_op") as store, pytest.raises(Denied):
         store.renaming.processor("shop", "depot", "store")
@@ -49,4 +49,4 @@ def test_join_values_follow_a_rename_for_each_permitted_role(team: Team) -> None
         store.renaming.processor("shop", "depot", "store")
         with pytest.raises(Denied):
             store.renaming.network("shop", "market", [])
-    assert waiting(team.owner) == {"shop.store.save": 1}
+    assert count_waiting(team.owner) == {"shop.store.save": 1}

@@ -30,7 +30,7 @@ TAX = NetworkSpec(
     processors=(processor("rate", "find"), processor("sum", "add")),
     plugs=(PlugSpec(source="rate.find", target="sum.add"),),
 )
-VAT = ProcessorSpec(name="vat", source=no_source("vat"), network="tax", cpus=0)
+VAT = ProcessorSpec(name="vat", source=no_source("vat"), network="tax", concurrency=0)
 USERS = ("kiosk", "stall")
 COPIES = (
     "vat-rate.find", "vat-rate.find.dead", "vat-rate.find-sum.add", "vat-sum.add",
@@ -59,7 +59,7 @@ def control(tmp_path: Path, state_url: str, store: Store) -> Iterator[Control]:
         for name in (f"{network}.{queue}" for network in USERS for queue in COPIES):
             queues.ensure(opened, [name])
             opened.broker.publish([outgoing(f"{name}-{number}", name) for number in range(3)])
-        yield opened.acting("cli", "flowctl test")
+        yield opened.for_user("cli", "flowctl test")
 
 
 def networks(control: Control) -> list[NetworkSpec]:
@@ -74,7 +74,7 @@ def check_messages(
     for network in USERS:
         rows = [row.name for row in queues.rows_of(control, network)]
         names = [name.replace(old, new) if network in networks else name for name in COPIES]
-        assert queues.waiting(control, rows) == {f"{network}.{name}": 3 for name in names}
+        assert queues.count_waiting(control, rows) == {f"{network}.{name}": 3 for name in names}
 
 
 def is_current(control: Control) -> bool:
@@ -145,14 +145,14 @@ def test_copies_of_copies_and_names_of_open_sockets_follow(control: Control) -> 
     plug = PlugSpec(source="order.take", target="vat.ask")
     order = processor("order", "take")
     apply(control.store, NetworkSpec(name="kiosk", processors=(order, inner), plugs=(plug,)))
-    whole = ProcessorSpec(name="all", source=no_source("all"), network="kiosk", cpus=0)
+    whole = ProcessorSpec(name="all", source=no_source("all"), network="kiosk", concurrency=0)
     apply(control.store, NetworkSpec(name="mall", processors=(whole,)))
     name = "mall.all-vat-rate.find"
     queues.ensure(control, [name])
     control.broker.publish([outgoing("inner", name)])
     renaming.rename_processor(control, "tax/rate", "find")
     assert control.store.flows.processor("vat", "kiosk").spec.open_sockets == {"ask": "find.find"}
-    assert queues.waiting(control, ["mall.all-vat-find.find", name]) == {
+    assert queues.count_waiting(control, ["mall.all-vat-find.find", name]) == {
         "mall.all-vat-find.find": 1
     }
     revision = control.store.revision()
@@ -182,7 +182,7 @@ def test_values_waiting_for_all_plugs_follow_a_renamed_source(control: Control) 
     (carrier,) = (plug for plug in control.store.flows.plugs("kiosk") if "sum" in plug.name)
     assert (carrier.name, carrier.spec.source) == (name, "vat-other.find")
     assert named_target(carrier.spec) == "sum.add"  # so that functions can still send to it
-    assert queues.waiting(control, [carrier.queue]) == {f"kiosk.{name}": 3}
+    assert queues.count_waiting(control, [carrier.queue]) == {f"kiosk.{name}": 3}
     assert [pile.argument for pile in control.store.traffic.joins.piles("kiosk")] == [name]
     assert is_current(control)
     undo.undo(control)
@@ -192,7 +192,7 @@ def test_values_waiting_for_all_plugs_follow_a_renamed_source(control: Control) 
 
 @pytest.mark.parametrize("name", ["", "vat-rate"])
 def test_a_lock_on_a_user_prevents_the_new_name(control: Control, name: str) -> None:
-    eve = replace(control, author=Author(who="eve", face="cli"))
+    eve = replace(control, author=Author(who="eve", interface="cli"))
     kind, address = ("processor", f"stall/{name}") if name else ("network", "stall")
     locks.lock(eve, kind, address, "month end")
     before = networks(control)

@@ -22,7 +22,7 @@ from tests.stores import apply, outgoing, processor
 
 
 def user(name: str, network: str) -> ProcessorSpec:
-    return ProcessorSpec(name=name, source=no_source(name), network=network, cpus=0)
+    return ProcessorSpec(name=name, source=no_source(name), network=network, concurrency=0)
 
 
 ALL = (SocketSpec(name="all", task="all", wait_all=True),)
@@ -60,10 +60,10 @@ def control(tmp_path: Path, state_url: str, store: Store) -> Iterator[Control]:
     with open_control(settings) as opened:
         for spec in (LISTS, SHOP, MALL):
             apply(store, spec)
-        yield opened.acting("cli", "flowctl test")
+        yield opened.for_user("cli", "flowctl test")
 
 
-def joined(control: Control) -> dict[str, tuple[str, str]]:
+def joined_queues(control: Control) -> dict[str, tuple[str, str]]:
     """Return the queue of each plug whose values wait for others, and how functions call a gather, by ID."""
     return {
         plug.id: (plug.queue, named_target(plug.spec) if plug.spec.gather else "")
@@ -81,24 +81,24 @@ def arguments(control: Control, socket: str) -> list[str]:
 @pytest.mark.parametrize("address", ["lists/do", "lists/pair", "shop/stats", "mall/one"])
 def test_the_plugs_keep_their_queues(control: Control, address: str) -> None:
     flows, names = control.store.flows, ("lists", "shop", "mall")
-    before, plugs = [flows.spec(name) for name in names], joined(control)
+    before, plugs = [flows.spec(name) for name in names], joined_queues(control)
     assert len(plugs) == 5 + 7 + 7
     renaming.rename_processor(control, address, "zebra")
     revision = control.store.revision()
     for name in names:
         flows.renew_copies(name)
     assert control.store.revision() == revision
-    assert joined(control) == plugs
+    assert joined_queues(control) == plugs
     undo.undo(control)
     assert [flows.spec(name) for name in names] == before
 
 
 def test_a_new_plug_takes_its_place_among_the_kept_ones(control: Control) -> None:
     renaming.rename_processor(control, "shop/stats", "figures")
-    plugs = joined(control)
+    plugs = joined_queues(control)
     last = PlugSpec(source="do.work", target="pair.all", name="third")
     apply(control.store, structs.replace(LISTS, plugs=(*LISTS.plugs, last)))
-    assert plugs.items() <= joined(control).items()
+    assert plugs.items() <= joined_queues(control).items()
     assert arguments(control, "figures-pair.all") == [
         "figures-sum.add", "figures-sum.count", "figures-do.work",
     ]  # fmt: skip
@@ -113,14 +113,14 @@ def test_a_new_order_of_the_arguments_reaches_the_copies(control: Control) -> No
 
 def test_another_copy_can_take_the_former_name(control: Control) -> None:
     renaming.rename_processor(control, "shop/stats", "figures")
-    plugs, spec = joined(control), control.store.flows.spec("shop")
+    plugs, spec = joined_queues(control), control.store.flows.spec("shop")
     renamed = NetworkSpec(
         name="shop",
         processors=(spec.processors[0], user("figures", "lists"), user("stats", "lists")),
         plugs=(PlugSpec(source="figures.many", target="end.all", name="stats.many-end.all"),),
     )
     apply(control.store, renamed)
-    assert plugs.items() <= joined(control).items()
+    assert plugs.items() <= joined_queues(control).items()
     assert arguments(control, "stats-pair.all") == ["stats-sum.add", "stats-sum.count"]
     revision = control.store.revision()
     control.store.flows.renew_copies("shop")
@@ -150,12 +150,12 @@ def test_a_plug_that_gathers_the_values_of_a_copy_stays_as_declared(control: Con
     apply(control.store, NetworkSpec(name="reader", processors=(processor("read", "many"),)))
     apply(control.store, office("input"))
     assert flows.spec("office").plugs == office("input").plugs
-    plugs = joined(control)
+    plugs = joined_queues(control)
     for address, name in (("office/input", "source"), ("reader/read", "x"), ("office/do", "job")):
         renaming.rename_processor(control, address, name)
     assert flows.spec("office").plugs == office("source", "job").plugs
     assert flows.plug("do.work-sum.add", "office").spec.gather == "source-x.many"
-    assert joined(control) == plugs
+    assert joined_queues(control) == plugs
     revision = control.store.revision()
     flows.renew_copies("office")
     assert control.store.revision() == revision
@@ -172,17 +172,17 @@ def test_draft_renames_an_embedded_network_processor(control: Control) -> None:
 
     queues.ensure(control, names())
     control.broker.publish([outgoing(name, name) for name in names()])
-    before, plugs = control.store.flows.spec("shop"), joined(control)
+    before, plugs = control.store.flows.spec("shop"), joined_queues(control)
     draft = drafted.begin(*recipes.present(control, "shop"))
     for old, new in (("stats", "figures"), ("ask", "order")):
-        draft = drafted.renamed(draft, old, new, f"rename {old}")
+        draft = drafted.rename_processor(draft, old, new, f"rename {old}")
     planned = recipes.with_affected(control, drafts.plan(control, draft))
     assert (planned.changes.changes, planned.waiting, planned.affected) == ((), {}, ())
     drafts.apply(control, planned)
     assert control.store.flows.spec("shop") == draft.spec
-    assert joined(control) == plugs
-    assert queues.waiting(control, names()) == dict.fromkeys(names(), 1)
+    assert joined_queues(control) == plugs
+    assert queues.count_waiting(control, names()) == dict.fromkeys(names(), 1)
     undo.undo(control)
     assert control.store.flows.spec("shop") == before
-    assert joined(control) == plugs
-    assert queues.waiting(control, names()) == dict.fromkeys(names(), 1)
+    assert joined_queues(control) == plugs
+    assert queues.count_waiting(control, names()) == dict.fromkeys(names(), 1)

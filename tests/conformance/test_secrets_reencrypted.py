@@ -37,7 +37,7 @@ def test_only_older_keys_are_replaced(store: Store) -> None:
         return structs.replace(old, key_id="new", encrypted=f"{old.name} by new")
 
     assert store.secrets.reencrypt(with_new) == [secret("a", "new")]
-    assert store.secrets.listed() == [secret("a", "new"), secret("b", "new")]
+    assert store.secrets.list_secrets() == [secret("a", "new"), secret("b", "new")]
     assert store.revision() > revision, "workers read the new text"
     assert store.secrets.reencrypt(with_new) == []
 

@@ -16,13 +16,13 @@ def statuses(store: Store) -> list[str]:
 
 def test_a_resumed_agent_keeps_its_deployments(store: Store) -> None:
     apply(store, shop())
-    beat(store, "host", cpus=4)
+    beat(store, "host", slots=4)
     assert store.fleet.place(plan(store.fleet.snapshot()).steps, term=None) == []
     assert store.fleet.deployments()
-    for wanted in (Desired.PAUSED, Desired.RUNNING):
-        store.fleet.request_agent("host", wanted)
+    for desired in (Desired.PAUSED, Desired.RUNNING):
+        store.fleet.request_agent("host", desired)
         assert plan(store.fleet.snapshot()).steps == (), "before its next beat"
-        beat(store, "host", cpus=4)
+        beat(store, "host", slots=4)
         assert plan(store.fleet.snapshot()).steps == ()
     assert statuses(store) == ["running -> draining", "draining -> running"]
 
@@ -48,7 +48,7 @@ def test_stopping_agent_is_not_shown_as_draining(store: Store) -> None:
 def test_an_agent_that_a_recipe_enables_again_keeps_its_deployments(store: Store) -> None:
 
     apply(store, shop())
-    beat(store, "host", cpus=4)
+    beat(store, "host", slots=4)
     assert store.fleet.place(plan(store.fleet.snapshot()).steps, term=None) == []
     for enabled, status in ((False, AgentStatus.DRAINING), (True, AgentStatus.RUNNING)):
         apply(store, shop(agents=(AgentSpec(name="host", enabled=enabled),)))

@@ -19,8 +19,8 @@ def test_an_alert_is_raised_once_and_cleared_once(store: Store) -> None:
     store.alerts.change([], [alert("deep")])
     store.alerts.change([], [alert("deep")])
     assert store.alerts.list() == [alert("old")]
-    told = [(each.action, each.note) for each in store.events.list(kind="alert")]
-    assert told == [
+    reported = [(event.action, event.note) for event in store.events.list(kind="alert")]
+    assert reported == [
         ("raised", "queue shop.parse.rows: ready is 12"),
         ("raised", "queue shop.parse.rows: ready is 12"),
         ("cleared", "deep"),

@@ -18,7 +18,7 @@ from flowctl.model.states import CallStatus, WorkerStatus
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
 from tests import stores
-from tests.stores import NOON, finished, outgoing
+from tests.stores import NOON, finished_commit, outgoing
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
@@ -40,16 +40,16 @@ def spool(store: Store) -> Iterator[MessageSpool]:
         yield made
 
 
-def backed_up(store: Store, spool: MessageSpool) -> list[str]:
+def back_up(store: Store, spool: MessageSpool) -> list[str]:
     chunks: list[bytes] = []
     store.dumps.back_up(chunks.append, spool, "0.1")
     return b"".join(chunks).decode().splitlines()
 
 
-def unsent(store: Store) -> list[tuple[str, str]]:
+def list_unsent(store: Store) -> list[tuple[str, str]]:
     """Return queue and ID of all messages in the outbox, in the order in which they are sent."""
     later = store._clock.now() + timedelta(hours=1)
-    return [(sent.queue, sent.message.id) for sent in store.traffic.outbox.unsent(later, 1000)]
+    return [(sent.queue, sent.message.id) for sent in store.traffic.outbox.list_unsent(later, 1000)]
 
 
 def test_messages_sent_meanwhile_are_in_the_backup(
@@ -58,17 +58,17 @@ def test_messages_sent_meanwhile_are_in_the_backup(
     spool.take([outgoing("waits"), outgoing("done"), outgoing("dead", "shop.store.save.dead")])
     store.sent_messages.keep_sent("ana")
     sent, left = outgoing("sent"), outgoing("left")
-    store.traffic.recorder.commit([finished("done", sent, left)])
-    store.traffic.recorder.commit([finished("dead", status=CallStatus.FAILED)], sent=[sent])
-    assert unsent(store) == [("shop.store.save", "left")]
+    store.traffic.recorder.commit([finished_commit("done", sent, left)])
+    store.traffic.recorder.commit([finished_commit("dead", status=CallStatus.FAILED)], sent=[sent])
+    assert list_unsent(store) == [("shop.store.save", "left")]
     assert store.sent_messages.renew_backup("ana")
-    lines = backed_up(store, spool)
+    lines = back_up(store, spool)
     store.sent_messages.forget_sent("ana")
     loaded = other.dumps.restore(iter(lines), "backup")
     assert loaded.rows["outbox"] == 4
     waits, dead = ("shop.store.save", "waits"), ("shop.store.save.dead", "dead")
-    assert unsent(other)[:2] == [waits, dead]
-    assert {name for _, name in unsent(other)} == {"waits", "dead", "sent", "left"}
+    assert list_unsent(other)[:2] == [waits, dead]
+    assert {name for _, name in list_unsent(other)} == {"waits", "dead", "sent", "left"}
     assert other.traffic.calls.result("done").body == b"1"
 
 
@@ -77,12 +77,12 @@ def test_nothing_is_kept_after_a_backup(store: Store) -> None:
     with pytest.raises(Refused, match="ana is making a backup"):
         store.sent_messages.keep_sent("ben")
     store.sent_messages.forget_sent("ana")
-    store.traffic.recorder.commit([finished("a", outgoing("b"))])
+    store.traffic.recorder.commit([finished_commit("a", outgoing("b"))])
     store.traffic.outbox.mark_sent([outgoing("b")])
     with closing(MessageSpool(store._clock.now())) as spool:
         store.sent_messages.keep_sent("ben")
         assert not store.sent_messages.renew_backup("ana")
-        assert not any('"b"' in line for line in backed_up(store, spool))
+        assert not any('"b"' in line for line in back_up(store, spool))
         store.sent_messages.forget_sent("ben")
 
 
@@ -103,12 +103,12 @@ def test_restore_releases_leases_and_claims_of_daemons(
     store.scheduling.acquire("s1", 3600)
     spool.take([outgoing("waits", delay=5.0), outgoing("later", delay=7200.0)])
     store.sent_messages.keep_sent("ana")
-    lines = backed_up(store, spool)
+    lines = back_up(store, spool)
     store.sent_messages.forget_sent("ana")
 
     loaded = other.dumps.restore(iter(lines), "backup")
     assert loaded.incomplete == 1
-    assert other.traffic.outbox.unsent(until, 10) == []
+    assert other.traffic.outbox.list_unsent(until, 10) == []
     now = other._clock.now()
     delays = [(other.timers.find(id_).due_at - now).total_seconds() for id_ in ("waits", "later")]
     assert delays[0] < 5.0
@@ -124,13 +124,13 @@ def test_restore_releases_leases_and_claims_of_daemons(
 def test_a_replaced_database_continues_its_numbers(store: Store, spool: MessageSpool) -> None:
     stores.apply(store, stores.shop())
     store.sent_messages.keep_sent("ana")
-    lines = backed_up(store, spool)
+    lines = back_up(store, spool)
     store.sent_messages.forget_sent("ana")
     for holder in ("s1", "s2", "s3"):
         lease = store.scheduling.acquire(holder, 0.0)
     assert lease is not None
     stores.apply(store, stores.shop(name="other"))
-    store.traffic.recorder.commit([finished("later")])
+    store.traffic.recorder.commit([finished_commit("later")])
     revision, event = store.revision(), store.events.list(newest=True, limit=1)[0].id
 
     with pytest.raises(Refused, match="is not empty"):
@@ -156,7 +156,7 @@ def test_daemons_that_use_the_database_are_found(store: Store) -> None:
 def test_running_calls_are_awaited_until_their_message_is_stored(store: Store) -> None:
     stores.apply(store, stores.shop())
     stores.beat(store, "host")
-    step = Create(network="shop", processor="parse", agent="host", deployment="d1", cpus=1)
+    step = Create(network="shop", processor="parse", agent="host", deployment="d1", concurrency=1)
     assert store.fleet.place([step], term=None) == []
     store.fleet.beat_worker(
         WorkerBeat(

@@ -8,7 +8,7 @@ import pytest
 
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.state.store import Store
-from tests.stores import NOON, finished, ids
+from tests.stores import NOON, finished_commit, ids
 
 COUNT = 17
 
@@ -17,7 +17,7 @@ COUNT = 17
 def test_pages_add_up_to_the_full_listing(store: Store, limit: int) -> None:
     store.traffic.recorder.commit(
         [
-            finished(
+            finished_commit(
                 f"c{number:02}",
                 received_at=NOON + timedelta(seconds=number // 3),
                 started_at=None if number % 5 == 0 else NOON - timedelta(seconds=number % 4),
@@ -30,11 +30,11 @@ def test_pages_add_up_to_the_full_listing(store: Store, limit: int) -> None:
     )
     for key in ("", *SORTED_AT_ONCE, *SORTED_IF_FEW):
         for sign in ("", "-") if key else ("",):
-            wanted = CallFilter(sort=sign + key, limit=limit, ascending=limit == 5)
+            call_filter = CallFilter(sort=sign + key, limit=limit, ascending=limit == 5)
             whole, _ = store.traffic.calls.page(CallFilter(sort=sign + key, ascending=limit == 5))
-            found, place = store.traffic.calls.page_after(wanted)
+            found, place = store.traffic.calls.page_after(call_filter)
             while place is not None:
-                some, place = store.traffic.calls.page_after(wanted, place)
+                some, place = store.traffic.calls.page_after(call_filter, place)
                 assert len(some) <= limit
                 found += some
             assert ids(found) == ids(whole), sign + key

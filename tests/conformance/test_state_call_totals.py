@@ -7,9 +7,9 @@ from collections import Counter
 import pytest
 
 from flowctl.errors import Conflict
-from flowctl.model.calls.call_events import BATCH, Mark, unpacked
+from flowctl.model.calls.call_events import BATCH, Mark, unpack
 from flowctl.state.store import Store
-from tests.stores import finished
+from tests.stores import finished_commit
 
 PLACE = ("shop", "parse")
 
@@ -32,9 +32,9 @@ def test_totals_and_position_are_stored_by_the_leader_only(store: Store) -> None
 def test_events_of_one_kind_continue_after_a_mark(store: Store) -> None:
     mark = store.events.mark()
     for name in ("c1", "c2", "c3"):
-        store.traffic.recorder.commit([finished(name)])
+        store.traffic.recorder.commit([finished_commit(name)])
         store.scheduling.acquire(name, 0)
     first = store.events.stream(mark, kind=BATCH, limit=2)
     rest = store.events.stream(first[-1][0], kind=BATCH)
-    calls = [unpacked(event.note).lives[0].call for _, event in (*first, *rest)]
+    calls = [unpack(event.note).attempts[0].call for _, event in (*first, *rest)]
     assert calls == ["c1", "c2", "c3"]

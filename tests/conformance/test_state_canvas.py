@@ -21,17 +21,17 @@ from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
 from tests.canvases import (
     BAD,
-    broken,
-    cancelled,
-    done,
-    expected,
+    cancel_commit,
+    evaluate,
+    failure_commit,
     funnel,
-    launched,
+    launch_commit,
     parallel,
     pipeline,
     play,
     segment,
     step,
+    success_commit,
     value_of,
 )
 from tests.stores import outgoing
@@ -56,13 +56,13 @@ TREES: dict[str, Node] = {
 
 def starts(store: Store, program: Node, value: object = 5, **canvas: object) -> list[Outgoing]:
     return list(
-        store.traffic.recorder.commit([launched(program, value, **canvas)]).next_steps["root"]
+        store.traffic.recorder.commit([launch_commit(program, value, **canvas)]).next_steps["root"]
     )
 
 
 def conclude(store: Store, *batch: object) -> list[Outgoing]:
     found = store.traffic.recorder.commit(list(batch)).next_steps  # type: ignore[arg-type]
-    return [each for more in found.values() for each in more]
+    return [item for more in found.values() for item in more]
 
 
 def rows(store: Store) -> dict[str, int]:
@@ -73,8 +73,8 @@ def rows(store: Store) -> dict[str, int]:
 
 @pytest.mark.parametrize("name", TREES)
 def test_canvas_result_equals_that_of_plain_functions(store: Store, name: str) -> None:
-    ran = play(store, launched(TREES[name], 5), seed=1)
-    assert value_of(store) == expected(TREES[name], 5)
+    ran = play(store, launch_commit(TREES[name], 5), seed=1)
+    assert value_of(store) == evaluate(TREES[name], 5)
     assert max(Counter(ran).values(), default=1) == 1
     assert set(rows(store).values()) == {0}
     calls = store.traffic.calls.run("run")
@@ -83,8 +83,10 @@ def test_canvas_result_equals_that_of_plain_functions(store: Store, name: str) -
 
 
 def test_the_tree_of_calls_is_the_tree_of_patterns(store: Store) -> None:
-    play(store, launched(pipeline(step("a.mark"), parallel(step("a.mark"), step("b.mark"))), 5))
-    calls = {each.id: each for each in store.traffic.calls.run("run")}
+    play(
+        store, launch_commit(pipeline(step("a.mark"), parallel(step("a.mark"), step("b.mark"))), 5)
+    )
+    calls = {call.id: call for call in store.traffic.calls.run("run")}
     inner = calls[place_id(CallId("root"), (1,))]
     assert (inner.socket, inner.parent, inner.outputs) == ("parallel", "root", 2)
     below = sorted(call.socket for call in calls.values() if call.parent == inner.id)
@@ -95,7 +97,7 @@ def test_the_tree_of_calls_is_the_tree_of_patterns(store: Store) -> None:
 def test_duplicate_launch_starts_one_canvas(store: Store) -> None:
     first = starts(store, NESTED)
     again = starts(store, NESTED)
-    assert [each.message.id for each in first] == [each.message.id for each in again]
+    assert [item.message.id for item in first] == [item.message.id for item in again]
     store.traffic.outbox.mark_sent(first)
     assert starts(store, NESTED) == []
 
@@ -104,39 +106,39 @@ def test_another_send_with_the_same_key_leaves_a_canvas_as_it_is(store: Store) -
     """Its first messages are with the first sender, and their functions must run once."""
     starts(store, NESTED)
     before = store.traffic.calls.get("root")
-    other = launched(NESTED, 5)
+    other = launch_commit(NESTED, 5)
     other.call = structs.replace(other.call, sent_at=datetime.now(UTC))
     assert store.traffic.recorder.commit([other]).won == set()
     assert store.traffic.calls.get("root") == before
 
 
 def test_a_canvas_that_ended_does_not_begin_again(store: Store) -> None:
-    play(store, launched(pipeline(step("a.mark")), 5))
-    assert store.traffic.recorder.commit([launched(pipeline(step("b.mark")), 5)]).won == set()
+    play(store, launch_commit(pipeline(step("a.mark")), 5))
+    assert store.traffic.recorder.commit([launch_commit(pipeline(step("b.mark")), 5)]).won == set()
     assert value_of(store) == ["a", 5]
 
 
 def test_repeated_commit_returns_the_same_response(store: Store) -> None:
     """The same batch commits twice where the answer of the first commit was lost."""
     (first,) = starts(store, pipeline(step("a.mark"), step("b.mark")))
-    item = done(first)
+    item = success_commit(first)
     committed = store.traffic.recorder.commit([item])
     assert committed.won
     assert store.traffic.recorder.commit([item]) == committed
-    (second,) = store.traffic.recorder.known([item.call.id])[item.call.id].outgoing
-    assert conclude(store, done(second)) == []
+    (second,) = store.traffic.recorder.known_calls([item.call.id])[item.call.id].outgoing
+    assert conclude(store, success_commit(second)) == []
     assert value_of(store) == ["b", ["a", 5]]
 
 
 def test_retries_and_dead_letters_of_a_step_are_not_sent_twice(store: Store) -> None:
     """A retry and a dead letter are outputs of the step, which its worker sends anyway."""
     (first,) = starts(store, pipeline(step("a.mark")))
-    again = done(first, status=CallStatus.RETRYING)
+    again = success_commit(first, status=CallStatus.RETRYING)
     again.outgoing, again.result = (outgoing(first.message.id, attempt=2),), None
     assert conclude(store, again) == []
     assert conclude(store, again) == []
     store.traffic.outbox.mark_sent(again.outgoing)
-    dead = broken(first)
+    dead = failure_commit(first)
     dead.outgoing = (outgoing(first.message.id, "shop.a.mark.dead", reason="it failed"),)
     assert conclude(store, dead) == []
     assert conclude(store, dead) == []
@@ -148,23 +150,23 @@ def test_wide_funnel_handles_branches_that_end_simultaneously(store: Store) -> N
 
     def finish(branch: Outgoing) -> list[Outgoing]:
         next(turns)
-        return conclude(store, done(branch))
+        return conclude(store, success_commit(branch))
 
     with ThreadPoolExecutor(6) as pool:
-        (final,) = [each for found in pool.map(finish, branches) for each in found]
-    conclude(store, done(final))
+        (final,) = [item for found in pool.map(finish, branches) for item in found]
+    conclude(store, success_commit(final))
     assert value_of(store) == len(json.dumps([["a", 5]] * 60))
 
 
 def test_failed_branch_fails_the_canvas_and_is_named(store: Store) -> None:
     good, bad = starts(store, parallel(step("a.mark"), pipeline(step("b.mark"), step("b.mark"))))
-    conclude(store, broken(bad))
+    conclude(store, failure_commit(bad))
     root = store.traffic.calls.get("root")
     assert root.status is CallStatus.FAILED
     assert root.failure
     assert root.failure.message == "parallel[1].pipeline[0] (b.mark): bad row"
     assert root.failure.traceback == BAD.traceback
-    conclude(store, done(good))
+    conclude(store, success_commit(good))
     assert store.traffic.calls.get(good.message.id).status is CallStatus.FINISHED
     assert store.traffic.calls.run_count("run").is_quiet(1)
 
@@ -172,16 +174,16 @@ def test_failed_branch_fails_the_canvas_and_is_named(store: Store) -> None:
 def test_retried_branch_lets_the_canvas_succeed(store: Store) -> None:
     tree = parallel(step("a.mark"), step("b.mark"), step("d.size"))
     good, bad, worse = starts(store, tree)
-    conclude(store, broken(bad), broken(worse))
-    conclude(store, done(good))
+    conclude(store, failure_commit(bad), failure_commit(worse))
+    conclude(store, success_commit(good))
     store.traffic.retries.reopen([bad.message.id])
     assert store.traffic.calls.get("root").status is CallStatus.FAILED
-    conclude(store, done(bad))
+    conclude(store, success_commit(bad))
     store.traffic.retries.reopen([worse.message.id])
     root = store.traffic.calls.get("root")
     assert (root.status, root.failure, root.finished_at) == (CallStatus.WAITING, None, None)
-    conclude(store, done(worse))
-    assert value_of(store) == expected(tree, 5)
+    conclude(store, success_commit(worse))
+    assert value_of(store) == evaluate(tree, 5)
     assert set(rows(store).values()) == {0}
 
 
@@ -197,23 +199,23 @@ def test_patterns_around_a_failure_stop_waiting_until_it_is_retried(
         return [store.traffic.calls.get(place_id(CallId("root"), place)).status for place in places]
 
     gone, waits = CallStatus.CANCELLED, CallStatus.WAITING
-    conclude(store, broken(one))
+    conclude(store, failure_commit(one))
     assert statuses() == [gone, waits, waits]
-    conclude(store, broken(two))
+    conclude(store, failure_commit(two))
     assert statuses() == [gone, gone, waits]
     store.traffic.retries.reopen([two.message.id])
     assert statuses() == [gone, waits, waits]
     store.traffic.retries.reopen([one.message.id])
     assert statuses() == [waits, waits, waits]
-    (last,) = conclude(store, done(one), done(two), done(other))
-    conclude(store, done(last))
-    assert value_of(store) == expected(tree, 5)
-    assert {each.status for each in store.traffic.calls.run("run")} == {CallStatus.FINISHED}
+    (last,) = conclude(store, success_commit(one), success_commit(two), success_commit(other))
+    conclude(store, success_commit(last))
+    assert value_of(store) == evaluate(tree, 5)
+    assert {call.status for call in store.traffic.calls.run("run")} == {CallStatus.FINISHED}
 
 
 def test_unsendable_result_fails_the_canvas(store: Store) -> None:
     (first,) = starts(store, pipeline(step("a.mark"), step("b.mark")))
-    large = done(first)
+    large = success_commit(first)
     large.result = Value(b'"' + b"x" * MAX_SENT + b'"')
     assert conclude(store, large) == []
     root = store.traffic.calls.get("root")
@@ -226,10 +228,10 @@ def test_oversized_result_fails_the_canvas_and_the_failure_is_forwarded(
     store: Store,
 ) -> None:
     (first,) = starts(store, pipeline(step("a.mark")), exit="shop.flow.complete")
-    large = done(first)
+    large = success_commit(first)
     large.result = Value(b'"' + b"x" * MAX_SENT + b'"')
-    (told,) = conclude(store, large)
-    assert b"its result cannot be sent" in told.message.body
+    (notice,) = conclude(store, large)
+    assert b"its result cannot be sent" in notice.message.body
     root = store.traffic.calls.get("root")
     assert (root.status, root.failure and root.failure.type) == (CallStatus.FAILED, "TooLarge")
 
@@ -237,10 +239,10 @@ def test_oversized_result_fails_the_canvas_and_the_failure_is_forwarded(
 def test_a_branch_that_was_sent_again_may_fail_again(store: Store) -> None:
     (bad,) = starts(store, parallel(step("a.mark")))
     for _ in range(2):
-        conclude(store, broken(bad))
+        conclude(store, failure_commit(bad))
         assert store.traffic.calls.get("root").status is CallStatus.FAILED
         store.traffic.retries.reopen([bad.message.id])
-    conclude(store, done(bad))
+    conclude(store, success_commit(bad))
     assert value_of(store) == [["a", 5]]
 
 
@@ -249,11 +251,11 @@ def test_kept_failure_replaces_the_result_of_its_branch(store: Store) -> None:
     tree = pipeline(parallel(step("a.mark"), inner, keep=True), step("c.list"))
     good, first = starts(store, tree)
     assert first.message.canvas.endswith("?")
-    one, two = conclude(store, done(first))
-    conclude(store, broken(one), broken(two))
+    one, two = conclude(store, success_commit(first))
+    conclude(store, failure_commit(one), failure_commit(two))
     assert store.traffic.calls.get("root").status is CallStatus.WAITING
-    (last,) = conclude(store, done(good))
-    conclude(store, done(last))
+    (last,) = conclude(store, success_commit(good))
+    conclude(store, success_commit(last))
     kept = value_of(store)[0]
     assert kept[0] == ["a", 5]
     assert (kept[1]["type"], kept[1]["message"]) == ("ValueError", "bad row")
@@ -273,15 +275,15 @@ def test_cancelling_ends_a_canvas_and_notifies_workers(store: Store) -> None:
     _, waits = starts(store, parallel(pipeline(step("a.mark")), step("b.mark")))
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
     assert not store.traffic.cancels.cancel_canvas(CallId("root"))
-    assert store.traffic.cancels.dropped(0)[1] == ["root"]
+    assert store.traffic.cancels.cancelled_after(0)[1] == ["root"]
     assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
-    assert conclude(store, done(waits)) == []
+    assert conclude(store, success_commit(waits)) == []
     assert store.traffic.calls.get("root").status is CallStatus.CANCELLED
 
 
 def test_individually_cancelled_step_fails_the_canvas(store: Store) -> None:
     one, _ = starts(store, parallel(step("a.mark"), step("b.mark")))
-    assert conclude(store, cancelled(one)) == []
+    assert conclude(store, cancel_commit(one)) == []
     root = store.traffic.calls.get("root")
     assert root.failure
     assert (root.status, root.failure.type) == (CallStatus.FAILED, "cancelled")
@@ -291,23 +293,23 @@ def test_individually_cancelled_step_fails_the_canvas(store: Store) -> None:
 def test_nested_canvas_reports_its_cancellation_to_the_outer_one(store: Store) -> None:
     starts(store, pipeline(step("a.mark")), exit="shop.flow.complete", outer="up:3")
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
-    unsent = store.traffic.outbox.unsent(datetime.max.replace(tzinfo=UTC), 10)
-    [told] = [each for each in unsent if each.queue == "shop.flow.complete"]
-    assert told.message.canvas == "up:3"
-    assert json.loads(told.message.body)["type"] == "cancelled"
+    unsent = store.traffic.outbox.list_unsent(datetime.max.replace(tzinfo=UTC), 10)
+    [notice] = [item for item in unsent if item.queue == "shop.flow.complete"]
+    assert notice.message.canvas == "up:3"
+    assert json.loads(notice.message.body)["type"] == "cancelled"
 
 
 def test_canvases_within_a_canvas_end_with_it(store: Store) -> None:
     """The step of one is the root of the next, as where a processor is a canvas."""
     (first,) = starts(store, pipeline(step("a.start")))
-    inner = launched(pipeline(step("b.mark")), 1, first.message.id)
+    inner = launch_commit(pipeline(step("b.mark")), 1, first.message.id)
     inner.call = structs.replace(inner.call, parent=first.message.parent)
     store.traffic.recorder.commit([inner])
-    store.traffic.recorder.commit([launched(pipeline(step("a.mark")), 1, "other")])
+    store.traffic.recorder.commit([launch_commit(pipeline(step("a.mark")), 1, "other")])
     assert store.traffic.cancels.cancel_canvas(CallId("root"))
-    place, ended = store.traffic.cancels.dropped(0)
+    place, ended = store.traffic.cancels.cancelled_after(0)
     assert ended == ["root", first.message.id]
-    assert store.traffic.cancels.dropped(place) == (place, [])
+    assert store.traffic.cancels.cancelled_after(place) == (place, [])
     assert store.traffic.calls.get(first.message.id).status is CallStatus.CANCELLED
     assert store.traffic.calls.get("other").status is CallStatus.WAITING
     assert [row["id"] for row in store.dump()["canvas"]] == ["other"]
@@ -315,21 +317,21 @@ def test_canvases_within_a_canvas_end_with_it(store: Store) -> None:
 
 def test_recipe_canvas_forwards_its_result(store: Store) -> None:
     (first,) = starts(store, pipeline(step("a.mark")), exit="shop.flow.complete", outer="up:3")
-    (end,) = conclude(store, done(first))
+    (end,) = conclude(store, success_commit(first))
     assert (end.queue, json.loads(end.message.body)) == ("shop.flow.complete", ["a", 5])
     assert (end.message.canvas, end.message.parent) == ("up:3", "root")
 
 
 def test_recipe_canvas_reports_its_failure_once(store: Store) -> None:
     one, two = starts(store, parallel(step(), step()), exit="shop.flow.complete")
-    (end,) = conclude(store, broken(one))
+    (end,) = conclude(store, failure_commit(one))
     assert json.loads(end.message.body)["message"] == "parallel[0] (a.mark): bad row"
-    assert conclude(store, broken(two)) == []
+    assert conclude(store, failure_commit(two)) == []
 
 
 def test_state_of_a_failed_canvas_is_deleted_with_its_record(store: Store) -> None:
     (bad,) = starts(store, pipeline(pipeline(step("a.mark"))))
-    conclude(store, broken(bad))
+    conclude(store, failure_commit(bad))
     store.traffic.calls.delete(CallFilter(run_id="run"))
     assert store.traffic.calls.run("run") == []
     assert set(rows(store).values()) == {0}
@@ -341,11 +343,11 @@ def test_many_canvases_advance_in_one_batch(store: Store) -> None:
         f"root{n}": funnel(step("a.mark"), step("b.mark"), final=step("c.list")) for n in "xyz"
     }
     found = store.traffic.recorder.commit(
-        [launched(tree, 1, id_) for id_, tree in trees.items()]
+        [launch_commit(tree, 1, id_) for id_, tree in trees.items()]
     ).next_steps
-    finals = conclude(store, *(done(each) for more in found.values() for each in more))
+    finals = conclude(store, *(success_commit(item) for more in found.values() for item in more))
     assert len(finals) == 3
-    conclude(store, *map(done, finals))
+    conclude(store, *map(success_commit, finals))
     assert {value_of(store, id_)[0][0][0] for id_ in trees} == {"a"}
 
 

@@ -35,7 +35,7 @@ def cancelled(store: Store) -> int:
     """The position of a cancellation, in a network with one deployment."""
     apply(store, shop())
     beat(store, "host")
-    step = Create(network="shop", processor="parse", agent="host", deployment="d1", cpus=1)
+    step = Create(network="shop", processor="parse", agent="host", deployment="d1", concurrency=1)
     assert store.fleet.place([step], term=None) == []
     assert store.traffic.cancels.last_cancellation() == 0
     store.traffic.cancels.cancel(CallId("c1"))
@@ -43,13 +43,13 @@ def cancelled(store: Store) -> int:
 
 
 def test_a_worker_is_awaited_from_its_first_confirmation_on(store: Store, cancelled: int) -> None:
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
     confirm(store, 0)  # its agent has not reported it yet
-    assert store.worker_reports.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([WORKER], [])
     confirm(store, cancelled)
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
     store.traffic.cancels.cancel(CallId("c2"))
-    assert store.worker_reports.unconfirmed(store.traffic.cancels.last_cancellation()) == (
+    assert store.worker_reports.unconfirmed_workers(store.traffic.cancels.last_cancellation()) == (
         [WORKER],
         [],
     )
@@ -60,39 +60,39 @@ def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
 ) -> None:
     confirm(store, 0)
     store.renaming.network("shop", "market", [])
-    assert store.worker_reports.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([WORKER], [])
 
 
 def test_a_worker_that_has_ended_is_not_awaited(store: Store, cancelled: int) -> None:
     report(store, pid=9)
     confirm(store, 0)
     report(store, pid=0, status=WorkerStatus.FAILED)
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
     confirm(store, 0, pid=10)
     report(store, pid=10)
-    assert store.worker_reports.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([WORKER], [])
     store.fleet.forget_worker(WORKER)
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
     confirm(store, 0, pid=11)
     store.fleet.forget_worker(WORKER)  # its record was deleted before, as with its network
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
     confirm(store, 0, seconds=-1.0)  # neither the worker nor its agent has responded since
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
 
 
 def test_workers_of_earlier_releases_are_listed_separately(store: Store, cancelled: int) -> None:
     report(store, pid=9, status=WorkerStatus.STARTING)  # it reads the cancellations first
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
     report(store, pid=9)
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [WORKER])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [WORKER])
     confirm(store, cancelled, seconds=-1.0)  # it is none of them, but has stopped to respond
-    assert store.worker_reports.unconfirmed(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([WORKER], [])
     store.fleet.mark_agents(["host"], AgentStatus.LOST, term=None)
-    assert store.worker_reports.unconfirmed(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
 
 
 def test_confirmations_of_lost_hosts_are_deleted_after_a_day(store: Store, cancelled: int) -> None:
-    def confirmed() -> list[tuple[str, int]]:
+    def confirmations() -> list[tuple[str, int]]:
         rows = store.dump()["worker_report"]
         return sorted((row["deployment"], row["last_cancellation"]) for row in rows)
 
@@ -101,6 +101,6 @@ def test_confirmations_of_lost_hosts_are_deleted_after_a_day(store: Store, cance
             worker="lost", pid=9, network="shop", deployment=f"lost{number}", position=1
         )
         store.worker_reports.confirm(made, -3600.0 * hours)
-    assert [name for name, _ in confirmed()] == ["lost0", "lost1"]
+    assert [name for name, _ in confirmations()] == ["lost0", "lost1"]
     confirm(store, cancelled)
-    assert confirmed() == [("d1", cancelled), ("lost0", 1)]
+    assert confirmations() == [("d1", cancelled), ("lost0", 1)]

@@ -24,12 +24,12 @@ def dump(store: Store) -> list[str]:
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
     store.traffic.recorder.commit(
-        [stores.finished(f"c{number}", result=b"\x00\xff") for number in range(5)]
+        [stores.finished_commit(f"c{number}", result=b"\x00\xff") for number in range(5)]
     )
     failure = Failure(type="ValueError", message="ü 😀\n")
-    failed = stores.finished("c9", status=CallStatus.FAILED, failure=failure)
+    failed = stores.finished_commit("c9", status=CallStatus.FAILED, failure=failure)
     store.traffic.recorder.commit([failed])
-    return dumped(store)
+    return dump_lines(store)
 
 
 @pytest.fixture(params=["sqlite", "postgres"])
@@ -45,7 +45,7 @@ def other(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Store]:
         yield opened
 
 
-def dumped(store: Store) -> list[str]:
+def dump_lines(store: Store) -> list[str]:
     chunks: list[bytes] = []
     store.dumps.dump(chunks.append)
     return b"".join(chunks).decode().splitlines()
@@ -65,7 +65,7 @@ def rows_of(lines: list[str]) -> dict[str, list[str]]:
 def test_a_loaded_database_equals_the_dumped_one(dump: list[str], other: Store) -> None:
     rows = other.dumps.load(iter(dump), "dump")
     assert (rows["call"], rows["processor"], rows["agent"]) == (6, 2, 1)
-    assert rows_of(dumped(other)) == rows_of(dump)
+    assert rows_of(dump_lines(other)) == rows_of(dump)
     assert other.traffic.calls.result("c1").body == b"\x00\xff"
     other.check_schema()
 
@@ -75,7 +75,7 @@ def test_new_rows_are_numbered_after_the_loaded_ones(
 ) -> None:
     last = store.events.list(newest=True, limit=1)[0].id
     other.dumps.load(iter(dump), "dump")
-    other.traffic.recorder.commit([stores.finished("later")])
+    other.traffic.recorder.commit([stores.finished_commit("later")])
     stores.beat(other, "h2")
     assert other.events.list(newest=True, limit=1)[0].id > last
 
@@ -97,18 +97,18 @@ def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], other: Store) ->
     older.append(dump[-1])
     other.dumps.load(iter(older), "dump")
     other.check_schema()
-    assert rows_of(dumped(other)) == rows_of(dump)
+    assert rows_of(dump_lines(other)) == rows_of(dump)
 
 
 def test_a_database_with_content_is_refused(dump: list[str], store: Store) -> None:
     with pytest.raises(Refused, match="is not empty: its table network has rows"):
         store.dumps.load(iter(dump), "dump")
-    assert rows_of(dumped(store)) == rows_of(dump)
+    assert rows_of(dump_lines(store)) == rows_of(dump)
 
 
 def test_settings_without_a_network_are_kept(dump: list[str], other: Store) -> None:
     other.migrate()
-    other.retention.say(Age(kind="calls", seconds=5, who="ana"))
+    other.retention.set_age(Age(kind="calls", seconds=5, who="ana"))
     with pytest.raises(Refused, match="its table retention has rows"):
         other.dumps.load(iter(dump), "dump")
     assert [age.who for age in other.retention.ages()] == ["ana"]

@@ -11,7 +11,7 @@ from flowctl.recipe.load.nodes import no_source
 from flowctl.state.store import Store
 from tests.stores import apply, processor, shop
 
-PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", cpus=0)
+PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", concurrency=0)
 PLUGS = (
     PlugSpec(source="parse.rows", target="pay.charge"),
     PlugSpec(source="pay.charge", target="store.save"),
@@ -75,19 +75,19 @@ def test_copies_follow_their_network(used: Store) -> None:
 
 def test_scaling_a_copy_changes_no_other_network(used: Store) -> None:
     copy = used.flows.processor("pay-till", "shop")
-    used.flows.replace_spec(copy, structs.replace(copy.spec, cpus=4))
+    used.flows.replace_spec(copy, structs.replace(copy.spec, concurrency=4))
     apply(used, billing(timeout=5.0))
 
-    def cpus() -> list[int]:
+    def concurrencies() -> list[int]:
         places = (("till", "billing"), ("pay-till", "shop"), ("pay-till", "bazaar"))
-        return [used.flows.processor(*place).spec.cpus for place in places]
+        return [used.flows.processor(*place).spec.concurrency for place in places]
 
-    assert cpus() == [1, 4, 1]
+    assert concurrencies() == [1, 4, 1]
     original = used.flows.processor("till", "billing")
-    used.flows.replace_spec(original, structs.replace(original.spec, cpus=2))
+    used.flows.replace_spec(original, structs.replace(original.spec, concurrency=2))
     for name in ("shop", "bazaar"):  # as the scheduler does
         used.flows.renew_copies(name)
-    assert cpus() == [2, 2, 2]
+    assert concurrencies() == [2, 2, 2]
 
 
 def test_changes_that_break_users_of_a_network_are_rejected(used: Store) -> None:
@@ -118,7 +118,7 @@ def test_without_its_processor_the_copy_disappears(used: Store) -> None:
 
 
 def test_a_network_cannot_use_itself(used: Store) -> None:
-    again = ProcessorSpec(name="again", source=no_source("again"), network="shop", cpus=0)
+    again = ProcessorSpec(name="again", source=no_source("again"), network="shop", concurrency=0)
     spec = billing()
     with pytest.raises(Refused, match="billing would contain itself: billing -> shop -> billing"):
         apply(used, structs.replace(spec, processors=(again, *spec.processors)))

@@ -12,7 +12,7 @@ from flowctl.model.states import CallStatus
 from flowctl.state.backup import excerpts
 from flowctl.state.backup.excerpts import Excerpts, lines
 from flowctl.state.store import Store, open_store
-from tests.stores import apply, beat, finished, ids, shop
+from tests.stores import apply, beat, finished_commit, ids, shop
 
 
 def test_an_excerpt_has_the_newest_calls_and_older_failures(
@@ -22,10 +22,10 @@ def test_an_excerpt_has_the_newest_calls_and_older_failures(
     beat(store, "h1", labels={"gpu": "yes"})
     failure = Failure(type="ValueError", message="no", input={"a": 1})
     store.traffic.recorder.commit(
-        [finished("c0", result=None, status=CallStatus.FAILED, failure=failure)]
+        [finished_commit("c0", result=None, status=CallStatus.FAILED, failure=failure)]
     )
     for number in range(1, 6):
-        store.traffic.recorder.commit([finished(f"c{number}")])
+        store.traffic.recorder.commit([finished_commit(f"c{number}")])
     monkeypatch.setitem(excerpts._LIMITS, "call", 3)
     found = Excerpts(store.dumps.database).newest()
     assert {"result", "outbox", "secret", "token", "account"}.isdisjoint(

@@ -15,17 +15,19 @@ from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.networks.flow import AgentSpec, PlugSpec
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 from flowctl.state.store import Store, open_store
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 from tests.stores import apply, beat, processor, shop
 
 
-def create(name: str, agent: str = "host", cpus: int = 1, **fields: Any) -> Create:
+def create(name: str, agent: str = "host", concurrency: int = 1, **fields: Any) -> Create:
     values = {"network": "shop", "processor": "parse", "agent": agent, "deployment": name}
-    return Create(**values | fields, cpus=cpus)
+    return Create(**values | fields, concurrency=concurrency)
 
 
-def resize(name: str, cpus: int, agent: str = "host") -> Resize:
-    return Resize(network="shop", processor="parse", agent=agent, deployment=name, cpus=cpus)
+def resize(name: str, concurrency: int, agent: str = "host") -> Resize:
+    return Resize(
+        network="shop", processor="parse", agent=agent, deployment=name, concurrency=concurrency
+    )
 
 
 def retire(name: str, agent: str = "host") -> Retire:
@@ -54,13 +56,13 @@ def worker(deployment: str = "d1", **fields: Any) -> WorkerBeat:
 
 def test_heartbeat_creates_agent_and_node_once(store: Store) -> None:
     first = beat(store, "host")
-    again = beat(store, "host", sentence="busy", cpus=2)
+    again = beat(store, "host", sentence="busy", slots=2)
     assert again.id == first.id
-    assert (again.sentence, again.cpus, again.node) == ("busy", 2, "host.node")
+    assert (again.sentence, again.slots, again.node) == ("busy", 2, "host.node")
     assert again.heartbeat_at >= first.heartbeat_at
     assert again.heartbeat_at.tzinfo is not None
     (node,) = store.fleet.nodes()
-    assert (node.name, node.hostname, node.resources.cpus) == ("host.node", "host.example", 2)
+    assert (node.name, node.hostname, node.resources.cores) == ("host.node", "host.example", 2)
     assert [event.action for event in store.events.list(kind="agent")] == ["registered"]
 
 
@@ -74,10 +76,10 @@ def test_agent_status_change_emits_an_event(store: Store) -> None:
 
 
 def test_a_recipe_bounds_what_an_agent_offers(store: Store) -> None:
-    declared = AgentSpec(name="host", cpus=3, labels={"disk": "fast"}, enabled=False)
+    declared = AgentSpec(name="host", slots=3, labels={"disk": "fast"}, enabled=False)
     apply(store, shop(agents=(declared,)))
-    agent = beat(store, "host", cpus=8, labels={"zone": "a"})
-    assert (agent.cpus, agent.labels) == (3, {"disk": "fast", "zone": "a"})
+    agent = beat(store, "host", slots=8, labels={"zone": "a"})
+    assert (agent.slots, agent.labels) == (3, {"disk": "fast", "zone": "a"})
     assert agent.requested_status is Desired.PAUSED
     apply(store, shop(agents=(structs.replace(declared, enabled=True),)))
     assert store.fleet.agent("host").requested_status is Desired.RUNNING
@@ -135,26 +137,31 @@ def test_many_agents_are_lost_in_as_few_statements_as_one(
     assert {
         (deployment.status, deployment.reason) for deployment in store.fleet.deployments(agent="h8")
     } == {(DeploymentStatus.LOST, "agent h8 is lost")}
-    told = [event.note for event in store.events.list(kind="deployment", limit=999)]
-    assert told.count("pending -> lost: agent h8 is lost") == 3
+    reported = [event.note for event in store.events.list(kind="deployment", limit=999)]
+    assert reported.count("pending -> lost: agent h8 is lost") == 3
 
 
 def test_valid_placement_steps_are_applied(store: Store) -> None:
     apply(store, shop())
-    beat(store, "host", cpus=4)
+    beat(store, "host", slots=4)
     revision = store.revision()
     rejected = store.fleet.place(
-        [create("d1", cpus=2), create("d2", cpus=3), create("d3", cpus=2), resize("d1", 3)],
+        [
+            create("d1", concurrency=2),
+            create("d2", concurrency=3),
+            create("d3", concurrency=2),
+            resize("d1", 3),
+        ],
         term=None,
     )
     assert [(step.deployment, reason) for step, reason in rejected] == [
         ("d2", "3 slots requested, 2 free"),
         ("d1", "1 slot requested, 0 free"),
     ]
-    assert [(d.name, d.cpus) for d in store.fleet.deployments()] == [("d1", 2), ("d3", 2)]
+    assert [(d.name, d.concurrency) for d in store.fleet.deployments()] == [("d1", 2), ("d3", 2)]
     assert store.revision() == revision + 1
     assert store.fleet.place([resize("d1", 1), resize("d3", 3)], term=None) == []
-    assert [d.cpus for d in store.fleet.deployments(agent="host")] == [1, 3]
+    assert [d.concurrency for d in store.fleet.deployments(agent="host")] == [1, 3]
 
 
 def test_stale_placement_steps_are_rejected(store: Store) -> None:
@@ -172,7 +179,7 @@ def test_stale_placement_steps_are_rejected(store: Store) -> None:
             create("d3", agent="none"),
             create("d4", agent="tired"),
             create("d5", agent="asked"),
-            create("d6", cpus=0),
+            create("d6", concurrency=0),
             resize("d1", 0),
             resize("none", 2),
             retire("none"),
@@ -203,14 +210,14 @@ def test_new_deployment_inherits_the_desired_state_of_its_processor(store: Store
 
 def test_retired_deployment_keeps_its_slots_until_finished(store: Store) -> None:
     apply(store, shop())
-    beat(store, "host", cpus=2)
-    store.fleet.place([create("d1", cpus=2)], term=None)
-    ((_, reason),) = store.fleet.place([retire("d1"), create("d2", cpus=2)], term=None)
+    beat(store, "host", slots=2)
+    store.fleet.place([create("d1", concurrency=2)], term=None)
+    ((_, reason),) = store.fleet.place([retire("d1"), create("d2", concurrency=2)], term=None)
     assert reason == "2 slots requested, 0 free"
     assert store.fleet.deployment("d1").requested_status is Desired.REMOVED
     assert store.fleet.finish("d1", "shop")
     assert not store.fleet.finish("d1", "shop")
-    assert store.fleet.place([create("d2", cpus=2)], term=None) == []
+    assert store.fleet.place([create("d2", concurrency=2)], term=None) == []
 
 
 def test_desired_deployment_cannot_be_finished(store: Store) -> None:
@@ -223,8 +230,8 @@ def test_desired_deployment_cannot_be_finished(store: Store) -> None:
 
 def test_deployments_of_a_lost_agent_are_removed_immediately(store: Store) -> None:
     apply(store, shop())
-    beat(store, "host", cpus=2)
-    store.fleet.place([create("d1", cpus=2)], term=None)
+    beat(store, "host", slots=2)
+    store.fleet.place([create("d1", concurrency=2)], term=None)
     store.fleet.mark_agents(["host"], AgentStatus.LOST, term=None)
     assert store.fleet.place([retire("d1")], term=None) == []
     assert store.fleet.deployments() == []
@@ -246,7 +253,7 @@ def test_only_the_leader_places(store: Store) -> None:
 def test_concurrent_planners_never_overcommit(store: Store, state_url: str) -> None:
     apply(store, shop())
     for name in ("a", "b", "c"):
-        beat(store, name, cpus=5)
+        beat(store, name, slots=5)
     start = threading.Barrier(4)
     rejected: Counter[str] = Counter()
 
@@ -262,10 +269,10 @@ def test_concurrent_planners_never_overcommit(store: Store, state_url: str) -> N
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     used: Counter[str] = Counter()
     for deployment in store.fleet.deployments():
-        used[deployment.agent] += deployment.cpus
+        used[deployment.agent] += deployment.concurrency
     assert used == {"a": 5, "b": 5, "c": 5}
     assert rejected
 
@@ -291,9 +298,9 @@ def test_each_deployment_has_one_worker(store: Store) -> None:
     (found,) = store.fleet.workers(agent="host")
     assert (found.status, found.busy, found.memory) == (WorkerStatus.RUNNING, 1, 5_000_000_000)
     store.fleet.beat_worker(worker(name="host.shop.parse.worker.9"))
-    assert [each.name for each in store.fleet.workers()] == ["host.shop.parse.worker.9"]
+    assert [worker.name for worker in store.fleet.workers()] == ["host.shop.parse.worker.9"]
     store.fleet.beat_worker(worker("d2", name="host.shop.parse.worker.9"))
-    assert [each.deployment for each in store.fleet.workers(processor="parse")] == ["d2"]
+    assert [worker.deployment for worker in store.fleet.workers(processor="parse")] == ["d2"]
     store.fleet.beat_worker(worker("none", name="stray"))
     store.fleet.forget_worker("host.shop.parse.worker.9")
     assert store.fleet.workers() == []
@@ -308,17 +315,17 @@ def test_kill_request_applies_to_one_process_only(store: Store) -> None:
     assert store.fleet.kill_worker("host.shop.parse.worker.1").pid == 9
     assert store.revision() > before, "hosts look again at once"
 
-    def doomed() -> dict[str, int]:
+    def doomed_workers() -> dict[str, int]:
         return {
             assignment.deployment.name: assignment.doomed
             for assignment in store.fleet.assignments("host")
         }
 
-    assert doomed() == {"d1": 9, "d2": 0}
+    assert doomed_workers() == {"d1": 9, "d2": 0}
     store.fleet.beat_worker(worker(busy=1))
-    assert doomed()["d1"] == 9
+    assert doomed_workers()["d1"] == 9
     store.fleet.beat_worker(worker(pid=0))
-    assert doomed()["d1"] == 0
+    assert doomed_workers()["d1"] == 0
     with pytest.raises(Refused, match="no process"):
         store.fleet.kill_worker("host.shop.parse.worker.1")
     with pytest.raises(NotFound):
@@ -335,8 +342,8 @@ def test_assignment_contains_everything_a_host_needs(store: Store) -> None:
         ),
     )
     apply(store, wide)
-    beat(store, "host", cpus=8)
-    beat(store, "other", cpus=8)
+    beat(store, "host", slots=8)
+    beat(store, "other", slots=8)
     at_store = {"processor": "store"}
     store.fleet.place(
         [create("s1", **at_store), create("s2", "other", **at_store), create("p1")], term=None
@@ -345,8 +352,8 @@ def test_assignment_contains_everything_a_host_needs(store: Store) -> None:
     assert (first.deployment.name, second.deployment.name) == ("p1", "s1")
     assert second.processor.name == "store"
     assert [socket.name for socket in second.sockets] == ["store.save"]
-    assert [each.spec.source for each in second.inbound] == ["parse.rows"]
-    assert [each.spec.target for each in second.outbound] == ["alert.send"]
+    assert [plug.spec.source for plug in second.inbound] == ["parse.rows"]
+    assert [plug.spec.target for plug in second.outbound] == ["alert.send"]
     assert [target.name for target in second.targets] == ["alert.send"]
     assert (first.workers, second.workers) == (1, 2)
     assert store.fleet.assignment("s1", "shop") == second
@@ -361,8 +368,8 @@ def test_snapshot_contains_the_whole_fleet(store: Store) -> None:
     store.fleet.beat_worker(worker())
     seen = store.fleet.snapshot()
     assert seen.revision == store.revision()
-    assert [each.spec for each in seen.processors] == list(shop().processors)
+    assert [item.spec for item in seen.processors] == list(shop().processors)
     assert [agent.name for agent in seen.agents] == ["host"]
     assert [deployment.name for deployment in seen.deployments] == ["d1"]
-    assert [each.deployment for each in seen.workers] == ["d1"]
+    assert [worker.deployment for worker in seen.workers] == ["d1"]
     assert seen.strategies == {"shop": "EFFICIENT"}

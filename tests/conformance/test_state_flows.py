@@ -24,14 +24,16 @@ from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from flowctl.planning.health import Health
 from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store
-from tests.inbox import PATIENCE
-from tests.stores import apply, beat, finished, processor, shop
+from tests.inbox import TIMEOUT
+from tests.stores import apply, beat, finished_commit, processor, shop
 
 
 def full() -> NetworkSpec:
     return shop(
-        agents=(AgentSpec(name="host", cpus=3, labels={"disk": "fast"}),),
-        deployments=(DeploymentSpec(name="pinned", processor="parse", agent="host", cpus=1),),
+        agents=(AgentSpec(name="host", slots=3, labels={"disk": "fast"}),),
+        deployments=(
+            DeploymentSpec(name="pinned", processor="parse", agent="host", concurrency=1),
+        ),
         strategy="EFFICIENT",
     )
 
@@ -43,8 +45,8 @@ def test_applied_network_round_trips(store: Store) -> None:
 
 def test_apply_emits_an_event_for_every_change(store: Store) -> None:
     apply(store, shop())
-    told = [(e.kind, e.object, e.action) for e in store.events.list()]
-    assert told == [
+    reported = [(e.kind, e.object, e.action) for e in store.events.list()]
+    assert reported == [
         ("network", "shop", "added"),
         ("processor", "parse", "added"),
         ("processor", "store", "added"),
@@ -106,7 +108,7 @@ def test_revision_increases_with_desired_state_not_observed_state(store: Store) 
     numbers.append(store.revision())
     assert numbers == sorted(set(numbers))
     beat(store, "host")
-    store.flows.settle(
+    store.flows.record_health(
         {("shop", "parse"): Health(status=ProcessorStatus.PENDING, error="", deployed=0, running=0)}
     )
     assert store.revision() == numbers[-1]
@@ -118,10 +120,10 @@ def test_one_of_two_concurrent_applies_wins(store: Store) -> None:
     start = threading.Barrier(4)
 
     def change(number: int) -> None:
-        wanted = shop(processors=(*shop().processors, processor(f"p{number}", "in")))
+        desired = shop(processors=(*shop().processors, processor(f"p{number}", "in")))
         start.wait()
         try:
-            store.flows.apply(diff(shop(), wanted), expect=network.revision)
+            store.flows.apply(diff(shop(), desired), expect=network.revision)
             outcomes.append("done")
         except Conflict:
             outcomes.append("conflict")
@@ -130,7 +132,7 @@ def test_one_of_two_concurrent_applies_wins(store: Store) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     assert sorted(outcomes) == ["conflict", "conflict", "conflict", "done"]
     assert len(store.flows.processors("shop")) == 3
 
@@ -164,7 +166,7 @@ def test_topology_is_complete(store: Store) -> None:
     apply(store, full())
     seen = store.flows.topology("shop")
     assert seen.network.strategy == "EFFICIENT"
-    assert [each.name for each in seen.processors] == ["parse", "store"]
+    assert [item.name for item in seen.processors] == ["parse", "store"]
     assert [socket.name for socket in seen.sockets] == ["parse.rows", "parse.tick", "store.save"]
     assert [plug.spec.target for plug in seen.plugs] == ["store.save"]
 
@@ -177,7 +179,7 @@ def test_generation_increases_only_when_executor_settings_change(store: Store) -
 
     spec = store.flows.processor("parse").spec
     assert generation() == 1
-    for fields in ({"cpus": 7}, {"timeout": 3.0}, {"description": "x"}):
+    for fields in ({"concurrency": 7}, {"timeout": 3.0}, {"description": "x"}):
         spec = structs.replace(spec, **fields)
         store.flows.rewrite("shop", "parse", spec, receipt=None)
     assert generation() == 1
@@ -192,14 +194,14 @@ def test_generation_increases_only_when_executor_settings_change(store: Store) -
 def test_rewrite_requires_the_receipt_it_read(store: Store) -> None:
     apply(store, shop())
     read = store.flows.processor("parse")
-    wider = structs.replace(read.spec, cpus=4)
+    wider = structs.replace(read.spec, concurrency=4)
     written = store.flows.rewrite("shop", "parse", wider, receipt=read.receipt)
     assert written.receipt != read.receipt
     with pytest.raises(Conflict, match="changed by another user"):
         store.flows.rewrite("shop", "parse", read.spec, receipt=read.receipt)
     with pytest.raises(Conflict, match="changed by another user"):
         store.flows.request("shop", "parse", Desired.PAUSED, receipt=read.receipt)
-    assert store.flows.processor("parse").spec.cpus == 4
+    assert store.flows.processor("parse").spec.concurrency == 4
 
 
 def test_a_rewrite_may_change_sockets(store: Store) -> None:
@@ -294,24 +296,28 @@ def test_status_update_writes_events_only_on_change(store: Store) -> None:
     apply(store, shop())
     receipt = store.flows.processor("parse").receipt
     last = store.events.list()[-1].id
-    store.flows.settle(
+    store.flows.record_health(
         {("shop", "parse"): Health(status=ProcessorStatus.RUNNING, error="", deployed=2, running=2)}
     )
-    store.flows.settle(
+    store.flows.record_health(
         {("shop", "parse"): Health(status=ProcessorStatus.RUNNING, error="", deployed=2, running=1)}
     )
-    store.flows.settle(
+    store.flows.record_health(
         {
             ("shop", "parse"): Health(
                 status=ProcessorStatus.ERROR, error="boom\x00", deployed=2, running=0
             )
         }
     )
-    store.flows.settle(
+    store.flows.record_health(
         {("shop", "none"): Health(status=ProcessorStatus.ERROR, error="", deployed=0, running=0)}
     )
     found = store.flows.processor("parse")
-    assert (found.status, found.deployed_cpus, found.running_cpus) == (ProcessorStatus.ERROR, 2, 0)
+    assert (found.status, found.deployed_concurrency, found.running_concurrency) == (
+        ProcessorStatus.ERROR,
+        2,
+        0,
+    )
     assert found.error == "boom\N{REPLACEMENT CHARACTER}"
     assert found.receipt == receipt
     notes = [event.note for event in store.events.list(since_id=last)]
@@ -321,9 +327,9 @@ def test_status_update_writes_events_only_on_change(store: Store) -> None:
 def test_pinned_deployments_follow_the_recipe(store: Store) -> None:
     apply(store, full())
     beat(store, "host")
-    grown = DeploymentSpec(name="pinned", processor="parse", agent="host", cpus=2)
+    grown = DeploymentSpec(name="pinned", processor="parse", agent="host", concurrency=2)
     apply(store, structs.replace(full(), deployments=(grown,)))
-    assert store.fleet.deployment("pinned").cpus == 2
+    assert store.fleet.deployment("pinned").concurrency == 2
     store.fleet.report("pinned", "shop", DeploymentStatus.RUNNING)
     moved = structs.replace(grown, agent="other")
     apply(store, structs.replace(full(), deployments=(moved,)))
@@ -347,9 +353,9 @@ def test_deleting_a_network_leaves_no_orphan(store: Store) -> None:
     apply(store, full())
     apply(store, shop(name="stock"))
     beat(store, "host")
-    step = Create(network="shop", processor="store", agent="host", deployment="d", cpus=1)
+    step = Create(network="shop", processor="store", agent="host", deployment="d", concurrency=1)
     assert store.fleet.place([step], term=None) == []
-    store.traffic.recorder.commit([finished("c1")])
+    store.traffic.recorder.commit([finished_commit("c1")])
     counts = store.flows.delete_network("shop")
     assert counts["network"] == 1
     assert (counts["processor"], counts["socket"], counts["plug"]) == (2, 3, 1)
@@ -392,12 +398,12 @@ def test_writes_affect_only_the_target_object(store: Store) -> None:
     apply(store, other)
     store.flows.request("", "stock/parse", Desired.PAUSED)
     store.flows.restart("", "stock/parse")
-    spec = structs.replace(other.processors[0], cpus=5)
+    spec = structs.replace(other.processors[0], concurrency=5)
     store.flows.rewrite("stock", "parse", spec, receipt=None)
     assert store.flows.network("stock").revision == 4
     assert store.flows.network("shop").revision == 1
     untouched = store.flows.processor("parse", "shop")
-    assert (untouched.requested_status, untouched.restarts, untouched.spec.cpus) == (
+    assert (untouched.requested_status, untouched.restarts, untouched.spec.concurrency) == (
         Desired.RUNNING,
         0,
         1,
@@ -424,6 +430,6 @@ def test_tasks_that_did_not_change_are_not_written(store: Store) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     assert errors == []
     assert len(store.dump()["task"]) == 1

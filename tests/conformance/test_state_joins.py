@@ -16,8 +16,8 @@ from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests.inbox import PATIENCE
-from tests.stores import apply, call, empty, finished, message, outgoing, shop
+from tests.inbox import TIMEOUT
+from tests.stores import apply, call, empty, finished_commit, message, outgoing, shop
 
 SOCKET = "shop.store.save"
 
@@ -54,8 +54,8 @@ def test_zip_uses_each_value_once_in_order(store: Store) -> None:
     assert status(store, "l1") is CallStatus.JOINED
     assert status(store, "r1") is CallStatus.RECEIVED
     assert status(store, "r3") is CallStatus.WAITING
-    assert store.traffic.recorder.known(["l1"])[CallId("l1")].status is CallStatus.JOINED
-    assert store.traffic.recorder.known(["r1", "r3"]) == {}
+    assert store.traffic.recorder.known_calls(["l1"])[CallId("l1")].status is CallStatus.JOINED
+    assert store.traffic.recorder.known_calls(["r1", "r3"]) == {}
 
 
 def test_values_come_in_the_order_of_the_signature_then_the_others(store: Store) -> None:
@@ -85,10 +85,10 @@ def test_repeated_value_gets_the_same_result(store: Store) -> None:
         assert arrive(store, "r1", "right", *needs) == ["l1", "r1"]
     assert arrive(store, "l1", "left", *needs) is None
     store.traffic.recorder.commit(
-        [finished("r1", outgoing("r1", attempt=2), status=CallStatus.RETRYING)]
+        [finished_commit("r1", outgoing("r1", attempt=2), status=CallStatus.RETRYING)]
     )
     assert arrive(store, "r1", "right", *needs) == ["l1", "r1"]
-    store.traffic.recorder.commit([finished("r1")])
+    store.traffic.recorder.commit([finished_commit("r1")])
     assert arrive(store, "r1", "right", *needs) is None
     assert arrive(store, "l1", "left", *needs) is None
     assert store.dump()["slot"] == store.dump()["firing"] == []
@@ -96,7 +96,7 @@ def test_repeated_value_gets_the_same_result(store: Store) -> None:
 
 def test_an_unrecorded_firing_is_closed_too(store: Store) -> None:
     assert arrive(store, "x", "extra") == ["x"]
-    item = finished("x")
+    item = finished_commit("x")
     item.record = False
     store.traffic.recorder.commit([item])
     assert status(store, "x") is CallStatus.FINISHED
@@ -112,8 +112,8 @@ def test_latest_combines_the_newest(store: Store) -> None:
     assert arrive(store, "r2", "right", *needs, **latest) == ["l2", "r2"]
     assert arrive(store, "l3", "left", *needs, **latest) == ["l3", "r2"]
     assert arrive(store, "r1", "right", *needs, **latest) == ["l2", "r1"]
-    assert [status(store, each) for each in ("l1", "l2")] == [CallStatus.JOINED] * 2
-    store.traffic.recorder.commit([finished("r1"), finished("r2")])
+    assert [status(store, item) for item in ("l1", "l2")] == [CallStatus.JOINED] * 2
+    store.traffic.recorder.commit([finished_commit("r1"), finished_commit("r2")])
     assert arrive(store, "r1", "right", *needs, **latest) is None
     assert arrive(store, "l4", "left", *needs, **latest) == ["l4", "r2"]
 
@@ -192,7 +192,7 @@ def test_many_workers_fire_each_pair_once(store: Store, state_url: str) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     assert len(fired) == 24
     assert len({left for left, _ in fired}) == len({right for _, right in fired}) == 24
     joined = store.traffic.calls.page(CallFilter(status=(CallStatus.JOINED,)))[1]
@@ -216,7 +216,7 @@ def test_many_workers_gather_once(store: Store, state_url: str) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     assert fired == [[f"c{index}" for index in range(30)]]
 
 
@@ -280,7 +280,7 @@ def test_joins_match_the_reference_model(
             id_ = known[choice % len(known)]
             argument = arguments[id_]
         if act == "finish" and model.answers.get(id_) is not None:
-            store.traffic.recorder.commit([finished(id_)])
+            store.traffic.recorder.commit([finished_commit(id_)])
             model.finish(id_)
         assert arrive(store, id_, argument, *needs, mode=mode) == model.arrive(id_, argument)
     fired = {id_ for id_, answer in model.answers.items() if answer is not None}
@@ -306,19 +306,19 @@ def test_batch_behaves_like_individual_values(
 ) -> None:
     empty(store)
     models = {key: Model(mode, ("b", "a")) for key in ("", "k")}
-    told: dict[str, str] = {}
+    outcomes: dict[str, str] = {}
     for batch in batches:
         made: list[Arrival] = []
         for number, argument in batch:
             id_ = f"c{number:02}"
-            argument = told.setdefault(id_, argument)
+            argument = outcomes.setdefault(id_, argument)
             key = "k" if number % 3 == 0 else ""
             made.append(arrival(id_, argument, "b", "a", key=key, mode=mode))
         answers = store.traffic.joins.arrive(made)
-        for each in made:
-            model = models[each.slot.key]
-            expected = model.arrive(each.call.id, each.slot.argument)
-            found = answers[each.call.id]
+        for item in made:
+            model = models[item.slot.key]
+            expected = model.arrive(item.call.id, item.slot.argument)
+            found = answers[item.call.id]
             assert (found and [slot.message.id for slot in found]) == expected
     fired = {id_ for model in models.values() for id_, answer in model.answers.items() if answer}
     assert {row["call_id"] for row in store.dump()["firing"]} == fired
@@ -330,7 +330,7 @@ def test_a_replaced_call_keeps_its_record(store: Store) -> None:
         [structs.replace(made, call=structs.replace(made.call, worker="w7"))]
     )
     assert store.traffic.calls.get("l1").worker == "w7"
-    assert store.traffic.recorder.known([CallId("l1")]) == {}
+    assert store.traffic.recorder.known_calls([CallId("l1")]) == {}
 
 
 def test_waiting_values_are_counted_by_argument(store: Store) -> None:
@@ -345,7 +345,9 @@ def test_waiting_values_are_counted_by_argument(store: Store) -> None:
     assert store.traffic.joins.piles("sho") == []
     (gathering,) = store.traffic.joins.gatherings("shop")
     assert (gathering.arrived, gathering.key) == (1, "parse.rows-store.save:m")
-    assert [slot.message.id for slot in store.traffic.joins.held(SOCKET, "", limit=1)] == ["l1"]
+    assert [
+        slot.message.id for slot in store.traffic.joins.waiting_values(SOCKET, "", limit=1)
+    ] == ["l1"]
 
 
 def test_values_of_a_cancelled_run_are_not_joined(store: Store) -> None:

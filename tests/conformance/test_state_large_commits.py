@@ -17,20 +17,20 @@ from flowctl.state.db import postgres_commit
 from flowctl.state.db.postgres_commit import MANY_BYTES, MANY_CALLS
 from flowctl.state.store import Store
 from tests import stores
-from tests.stores import NOON, call, finished, message, outgoing
+from tests.stores import NOON, call, finished_commit, message, outgoing
 
 TEXTS = ("", "NULL", "null", "%s", "it's", '{"a",\\b}', "line\nbreak\t", "é\N{SNOWMAN}", "$$;")
 
 
 def alike(count: int = MANY_CALLS) -> list[Finished]:
-    return [finished(f"c{n:03}") for n in range(count)]
+    return [finished_commit(f"c{n:03}") for n in range(count)]
 
 
-def varied() -> list[Finished]:
+def varied_batch() -> list[Finished]:
     batch = []
     for n in range(MANY_CALLS):
         text = TEXTS[n % len(TEXTS)]
-        made = finished(
+        made = finished_commit(
             f"c{n:03}",
             outgoing(f"o{n}"),
             result=None if n == 1 else bytes(range(n)) + b"\xff" * (n % 2),
@@ -46,50 +46,54 @@ def varied() -> list[Finished]:
     return batch
 
 
-def recorded(store: Store, batch: Sequence[Finished]) -> list[Any]:
-    ids, traffic = [each.call.id for each in batch], store.traffic
+def read_back(store: Store, batch: Sequence[Finished]) -> list[Any]:
+    ids, traffic = [finished.call.id for finished in batch], store.traffic
     return [
         traffic.calls.outcomes(ids),
         list(map(traffic.calls.input, ids)),
-        traffic.recorder.known(ids),
+        traffic.recorder.known_calls(ids),
     ]
 
 
 @pytest.mark.parametrize(
     "batch",
-    [alike(), varied(), [finished("c", result=bytes(range(256)) * (MANY_BYTES // 256))]],
+    [
+        alike(),
+        varied_batch(),
+        [finished_commit("c", result=bytes(range(256)) * (MANY_BYTES // 256))],
+    ],
     ids=["alike", "varied", "large result"],
 )
 def test_large_commit_records_the_same_as_small_commits(
     store: Store, batch: list[Finished], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert store.traffic.recorder.commit(batch).won == {each.call.id for each in batch}
-    together = recorded(store, batch)
+    assert store.traffic.recorder.commit(batch).won == {finished.call.id for finished in batch}
+    together = read_back(store, batch)
     stores.empty(store)
     monkeypatch.setattr(postgres_commit, "MANY_BYTES", 2 * MANY_BYTES)
-    for each in batch:
-        store.traffic.recorder.commit([each])
-    assert together == recorded(store, batch)
+    for item in batch:
+        store.traffic.recorder.commit([item])
+    assert together == read_back(store, batch)
     assert len(together[0]) == len(batch)
 
 
 def test_sent_messages_leave_the_outbox(store: Store) -> None:
     sent, unsent = [outgoing("o1"), outgoing("o2")], outgoing("o3")
-    store.traffic.recorder.commit([finished("first", *sent, unsent)])
+    store.traffic.recorder.commit([finished_commit("first", *sent, unsent)])
     store.traffic.recorder.commit(alike(), sent=sent)
-    assert store.traffic.recorder.known(["first"])[CallId("first")].outgoing == (unsent,)
+    assert store.traffic.recorder.known_calls(["first"])[CallId("first")].outgoing == (unsent,)
 
 
 @pytest.mark.parametrize("is_late", [False, True], ids=["before", "after the check"])
 def test_the_first_writer_of_a_call_wins(
     store: Store, monkeypatch: pytest.MonkeyPatch, *, is_late: bool
 ) -> None:
-    store.traffic.recorder.commit([finished("c007", result=b"7", worker="another")])
+    store.traffic.recorder.commit([finished_commit("c007", result=b"7", worker="another")])
     if is_late:
         monkeypatch.setattr(postgres_commit, "_ARE_NEW", "SELECT %s <> ''")
-    assert store.traffic.recorder.commit(alike()).won == {each.call.id for each in alike()} - {
-        "c007"
-    }
+    assert store.traffic.recorder.commit(alike()).won == {
+        finished.call.id for finished in alike()
+    } - {"c007"}
     assert store.traffic.calls.result("c007").body == b"7"
 
 
@@ -112,11 +116,13 @@ def test_nothing_is_recorded_if_a_later_statement_fails(store: Store, state_url:
     batch[7].result = Value(b"1", "\0" if state_url.startswith("postgres") else "\ud800")
     with pytest.raises(InvalidInput):
         store.traffic.recorder.commit(batch)
-    assert store.traffic.calls.outcomes([each.call.id for each in batch]) == []
+    assert store.traffic.calls.outcomes([finished.call.id for finished in batch]) == []
 
 
 def test_large_commit_works_without_lz4(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
     settings = postgres_commit._SETTINGS
     for number, word in enumerate(("lz4", "default_toast_compression")):
         monkeypatch.setattr(postgres_commit, "_SETTINGS", settings.replace(word, "unknown"))
-        assert store.traffic.recorder.commit([finished(f"c{number}", result=b"1" * MANY_BYTES)]).won
+        assert store.traffic.recorder.commit(
+            [finished_commit(f"c{number}", result=b"1" * MANY_BYTES)]
+        ).won

@@ -6,8 +6,8 @@ import threading
 
 from flowctl.model.ids import CallId
 from flowctl.state.store import Store, open_store
-from tests.inbox import PATIENCE
-from tests.stores import NOON, finished, outgoing
+from tests.inbox import TIMEOUT
+from tests.stores import NOON, finished_commit, outgoing
 
 A, B, C = CallId("a"), CallId("b"), CallId("c")
 LONG = 3600.0
@@ -47,14 +47,14 @@ def test_a_worker_that_ends_releases_all_its_leases_and_no_other(store: Store) -
 
 def test_outbox_entries_of_a_leased_call_are_left_to_its_worker(store: Store) -> None:
     calls = store.traffic.owners
-    store.traffic.recorder.commit([finished(id_, outgoing(f"{id_}1")) for id_ in (A, B)])
+    store.traffic.recorder.commit([finished_commit(id_, outgoing(f"{id_}1")) for id_ in (A, B)])
     calls.lease("w1", [A], LONG)
     later = NOON.replace(year=2100)
-    assert [each.message.id for each in store.traffic.outbox.unsent(later, 10)] == ["b1"]
+    assert [item.message.id for item in store.traffic.outbox.list_unsent(later, 10)] == ["b1"]
     calls.lease("w1", [CallId("b1")], LONG)  # it runs the message itself
-    assert store.traffic.outbox.unsent(later, 10) == []
+    assert store.traffic.outbox.list_unsent(later, 10) == []
     calls.release_all("w1")
-    assert sorted(each.message.id for each in store.traffic.outbox.unsent(later, 10)) == [
+    assert sorted(item.message.id for item in store.traffic.outbox.list_unsent(later, 10)) == [
         "a1",
         "b1",
     ]
@@ -66,7 +66,7 @@ def test_one_of_many_workers_gets_the_lease(store: Store, state_url: str) -> Non
 
     def lease(worker: str) -> None:
         own = open_store(state_url)
-        together.wait(PATIENCE)
+        together.wait(TIMEOUT)
         won[worker] = own.traffic.owners.lease(worker, ids, LONG)
         own.close()
 
@@ -74,5 +74,5 @@ def test_one_of_many_workers_gets_the_lease(store: Store, state_url: str) -> Non
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
-    assert sorted(each for some in won.values() for each in some) == sorted(ids)
+        thread.join(TIMEOUT)
+    assert sorted(item for some in won.values() for item in some) == sorted(ids)

@@ -13,7 +13,7 @@ from flowctl.recipe.changes.diff import diff
 from flowctl.state.store import Store, open_store
 from tests.stores import apply, shop
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 @pytest.fixture(autouse=True)
@@ -23,46 +23,46 @@ def _without_pooler(store: Store) -> None:
 
 
 @contextmanager
-def listening(store: Store) -> Iterator[SimpleQueue[int]]:
+def listen_for_changes(store: Store) -> Iterator[SimpleQueue[int]]:
     """Give the revisions that the store had when we were told; the first is of the beginning."""
     seen: SimpleQueue[int] = SimpleQueue()
     with closing(store.listen(lambda: seen.put(0))) as listener:
-        seen.get(timeout=PATIENCE)
-        assert listener.hears
+        seen.get(timeout=TIMEOUT)
+        assert listener.is_listening
         yield seen
     assert not listener.is_alive()
 
 
 def test_change_by_another_process_is_notified_once_visible(store: Store, state_url: str) -> None:
-    with closing(open_store(state_url)) as other, listening(store) as told:
+    with closing(open_store(state_url)) as other, listen_for_changes(store) as notified:
         for _ in range(3):
             before = store.revision()
             apply(other, shop()) if not before else other.flows.restart("shop", "parse")
-            told.get(timeout=PATIENCE)
+            notified.get(timeout=TIMEOUT)
             assert store.revision() > before
 
 
 def test_rejected_and_unsubscribed_changes_are_not_notified(store: Store) -> None:
     apply(store, shop())
-    with listening(store) as told:
+    with listen_for_changes(store) as notified:
         with pytest.raises(Conflict):
             store.flows.apply(diff(None, shop()), expect=None)
         store.events.mark()
         with pytest.raises(Empty):
-            told.get_nowait()
+            notified.get_nowait()
         # Notifications keep their order: this one would come after a false one.
         store.flows.restart("shop", "parse")
-        told.get(timeout=PATIENCE)
-        assert told.empty()
+        notified.get(timeout=TIMEOUT)
+        assert notified.empty()
 
 
 def test_one_change_notifies_all_listeners(store: Store, state_url: str) -> None:
     apply(store, shop())
     with (
         closing(open_store(state_url)) as other,
-        listening(store) as here,
-        listening(other) as there,
+        listen_for_changes(store) as here,
+        listen_for_changes(other) as there,
     ):
         store.flows.restart("shop", "parse")
-        here.get(timeout=PATIENCE)
-        there.get(timeout=PATIENCE)
+        here.get(timeout=TIMEOUT)
+        there.get(timeout=TIMEOUT)

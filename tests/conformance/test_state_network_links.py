@@ -44,7 +44,7 @@ def test_link_target_must_exist(store: Store) -> None:
     assert not store.flows.networks()
 
 
-def closed(kind: str) -> NetworkSpec:
+def with_closed_socket(kind: str) -> NetworkSpec:
     """Return `billing` with a socket that plugs of other networks cannot lead to."""
     if kind == "data":
         return billing(type=ProcessorType.DATA)
@@ -56,7 +56,7 @@ REASONS = {"data": "no input", "waiting": "waits for all plugs"}
 
 @pytest.mark.parametrize("kind", REASONS)
 def test_link_target_must_accept_messages(store: Store, kind: str) -> None:
-    apply(store, closed(kind))
+    apply(store, with_closed_socket(kind))
     with pytest.raises(Refused, match=REASONS[kind]):
         apply(store, shop(plugs=(LINK,)))
 
@@ -64,7 +64,7 @@ def test_link_target_must_accept_messages(store: Store, kind: str) -> None:
 @pytest.mark.parametrize("kind", REASONS)
 def test_link_target_must_keep_accepting_messages(linked: Store, kind: str) -> None:
     with pytest.raises(Refused, match=REASONS[kind]) as caught:
-        apply(linked, closed(kind))
+        apply(linked, with_closed_socket(kind))
     assert "shop/parse.rows-billing.price.total" in caught.value.message
     assert linked.flows.spec("billing") == billing()
 
@@ -101,12 +101,12 @@ def test_link_source_must_produce_output(
     store: Store, network: NetworkSpec, end: str, fields: dict[str, Any], reason: str
 ) -> None:
     apply(store, network)
-    wanted = shop(plugs=(PlugSpec(source=f"billing/{end}", target="store.save", **fields),))
+    desired = shop(plugs=(PlugSpec(source=f"billing/{end}", target="store.save", **fields),))
     if not reason:
-        apply(store, wanted)
+        apply(store, desired)
         return
     with pytest.raises(Refused, match=reason):
-        apply(store, wanted)
+        apply(store, desired)
 
 
 def test_a_cycle_through_another_network_must_be_allowed(linked: Store) -> None:
@@ -124,7 +124,9 @@ def test_a_plug_from_another_network_has_a_queue_and_reaches_its_worker(store: S
     (plug,) = store.flows.plugs("shop")
     assert plug.queue == "shop.billing.price.total-store.save.sum"
     beat(store, "host")
-    placed = Create(network="billing", processor="price", agent="host", deployment="d1", cpus=1)
+    placed = Create(
+        network="billing", processor="price", agent="host", deployment="d1", concurrency=1
+    )
     store.fleet.place([placed], term=None)
     found = store.fleet.assignment("d1", "billing")
     assert found is not None

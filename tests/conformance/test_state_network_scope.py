@@ -13,7 +13,7 @@ from flowctl.state.db.network_scope import CONDITIONS, SHARED
 from flowctl.state.db.tables import table_name
 from flowctl.state.schema import ALL
 from flowctl.state.store import Store
-from tests.stores import NOON, apply, finished, ids, names, shop
+from tests.stores import NOON, apply, finished_commit, ids, names, shop
 
 
 @pytest.fixture
@@ -21,7 +21,9 @@ def both(store: Store) -> Store:
     """Two networks that are the same but for their names, each with a recorded call."""
     for network in ("shop", "mail"):
         apply(store, shop(name=network))
-        store.traffic.recorder.commit([finished(f"{network}-call", network=network, run_id="run")])
+        store.traffic.recorder.commit(
+            [finished_commit(f"{network}-call", network=network, run_id="run")]
+        )
     return store
 
 
@@ -31,7 +33,7 @@ def test_every_table_is_limited_or_shared() -> None:
 
 
 def test_reading_finds_only_these_networks(both: Store) -> None:
-    limited = both.limited(["shop"])
+    limited = both.limit_to(["shop"])
     assert list(names(both.flows.networks())) == ["mail", "shop"]
     assert list(names(limited.flows.networks())) == ["shop"]
     for listed in (limited.flows.processors(), limited.flows.sockets(), limited.flows.plugs()):
@@ -47,7 +49,7 @@ def test_reading_finds_only_these_networks(both: Store) -> None:
 
 
 def test_calls_and_results_of_other_networks_are_not_found(both: Store) -> None:
-    limited = both.limited(["shop"])
+    limited = both.limit_to(["shop"])
     found, total = limited.traffic.calls.page(CallFilter(since=NOON - timedelta(days=1)))
     assert (ids(found), total) == (["shop-call"], 1)
     assert ids(limited.traffic.calls.run("run")) == ["shop-call"]
@@ -63,7 +65,7 @@ def test_calls_and_results_of_other_networks_are_not_found(both: Store) -> None:
 
 def test_several_networks_are_found_together_and_can_be_changed(both: Store) -> None:
     apply(both, shop(name="secret"))
-    limited = both.limited(["mail", "shop"])
+    limited = both.limit_to(["mail", "shop"])
     assert list(names(limited.flows.networks())) == ["mail", "shop"]
     limited.flows.request("shop", "parse", Desired.STOPPED)
     assert both.flows.processor("parse", "shop").requested_status is Desired.STOPPED
@@ -73,5 +75,5 @@ def test_several_networks_are_found_together_and_can_be_changed(both: Store) -> 
 
 
 def test_one_store_serves_all_readers_of_the_same_networks(both: Store) -> None:
-    assert both.limited(["shop", "mail"]) is both.limited(["mail", "shop"])
-    assert both.limited(["shop"]) is not both.limited(["mail"])
+    assert both.limit_to(["shop", "mail"]) is both.limit_to(["mail", "shop"])
+    assert both.limit_to(["shop"]) is not both.limit_to(["mail"])

@@ -16,9 +16,9 @@ import flowctl
 from flowctl.model.calls import calls
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.state.db.postgres_commit import MANY_CALLS
-from flowctl.state.schema import wanted
+from flowctl.state.schema import required_version
 from flowctl.state.store import open_store
-from tests.stores import finished
+from tests.stores import finished_commit
 from tests.transactions import recorded_transactions
 
 PACKAGE = Path(flowctl.__file__).parent
@@ -26,14 +26,14 @@ FIELD = '    together: Annotated[str, Trait.FROM_MESSAGE] = ""\n'
 MIGRATION = "ALTER TABLE call ADD COLUMN together ${text} NOT NULL DEFAULT ''"
 NEXT_RELEASE = f"""
 import json, sys
-from agentd.worker.call.routing import running
+from agentd.worker.call.routing import running_record
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
 from flowctl.state.store import open_store
 from tests.flows import NOW, message, route
 
 def record(id_):
-    return running(route(), message(id_, together=id_), received_at=NOW, started_at=NOW)
+    return running_record(route(), message(id_, together=id_), received_at=NOW, started_at=NOW)
 
 store = open_store(sys.argv[1])
 store.migrate()
@@ -55,7 +55,9 @@ def next_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     model = copy / Path(calls.__file__).relative_to(PACKAGE)
     before, method, after = model.read_text().partition("\n    @property\n    def is_unrun")
     model.write_text(before + FIELD + method + after)
-    (copy / "state" / "migrations" / f"{wanted() + 1:04}_together.sql").write_text(MIGRATION)
+    (copy / "state" / "migrations" / f"{required_version() + 1:04}_together.sql").write_text(
+        MIGRATION
+    )
     return folder
 
 
@@ -78,6 +80,6 @@ def test_a_field_and_a_migration_make_a_column(next_release: Path, url: str) -> 
     # A worker of the present release does not know the column.
     with closing(open_store(url)) as store:
         transactions = recorded_transactions(store)
-        assert store.traffic.recorder.commit([finished("present")]).won == {"present"}
+        assert store.traffic.recorder.commit([finished_commit("present")]).won == {"present"}
         assert transactions == [] or url.startswith("sqlite")
         assert store.traffic.calls.count(CallFilter()) == len(ids) + 1

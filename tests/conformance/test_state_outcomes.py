@@ -4,16 +4,16 @@ from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store
-from tests.stores import call, finished, ids
+from tests.stores import call, finished_commit, ids
 
 
 def test_finished_calls_are_returned_with_their_results(store: Store) -> None:
     store.traffic.recorder.commit(
         [
-            finished("c1", result=b"[1]"),
-            finished("c2", result=None, status=CallStatus.FAILED),
-            finished("c3", result=None, status=CallStatus.RETRYING),
-            finished("c4", result=b"4"),
+            finished_commit("c1", result=b"[1]"),
+            finished_commit("c2", result=None, status=CallStatus.FAILED),
+            finished_commit("c3", result=None, status=CallStatus.RETRYING),
+            finished_commit("c4", result=b"4"),
         ]
     )
     found = {
@@ -26,11 +26,11 @@ def test_finished_calls_are_returned_with_their_results(store: Store) -> None:
 
 
 def test_call_input_is_stored_with_the_call(store: Store) -> None:
-    made = finished("c1")
+    made = finished_commit("c1")
     made.given = keep(Value(b'{"a": "\\u0000 \xc3\xa9"}'))
-    odd = finished("c2", replays="c1")
+    odd = finished_commit("c2", replays="c1")
     odd.given = keep(Value(b"\x00\xff", "application/octet-stream"))
-    large = finished("c3")
+    large = finished_commit("c3")
     large.given = keep(Value(b"x" * (MAX_RECORDED_INPUT + 1), "text/plain"))
     store.traffic.recorder.commit([made, odd, large])
     assert store.traffic.calls.input("c1") == Value(
@@ -48,7 +48,7 @@ def test_call_input_is_stored_with_the_call(store: Store) -> None:
 def test_input_of_a_running_call_is_stored_with_its_outcome(store: Store) -> None:
     store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, finished_at=None)])
     assert store.traffic.calls.input("c1") is None
-    made = finished("c1")
+    made = finished_commit("c1")
     made.given = keep(Value(b"7"))
     store.traffic.recorder.commit([made])
     assert store.traffic.calls.input("c1") == Value(content_type="application/json", body=b"7")

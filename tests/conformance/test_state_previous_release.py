@@ -75,8 +75,8 @@ def old_claims(old: PreviousStore) -> dict[str, str]:
 
 
 def old_request(old: PreviousStore, name: str, body: str) -> None:
-    ask = f"Ask(id='{name}', body=text({body}), asker='here', expires_at=after(60))"
-    old(f"store.log_requests.put({ask}, after(0))")
+    request = f"Ask(id='{name}', body=text({body}), asker='here', expires_at=after(60))"
+    old(f"store.log_requests.put({request}, after(0))")
 
 
 def write_every_kind(old: PreviousStore) -> None:
@@ -169,7 +169,7 @@ def test_either_scheduler_returns_the_claims_of_either_worker(
     old(f"store.traffic.lease_calls('old', ['b'], {HOUR})")
     old(f"store.traffic.claim([claim('b', 'old', {HOUR})])")
     assert claims(store) == old_claims(old) == {A: "new", B: "old", C: "new"}
-    store.traffic.recorder.commit([stores.finished(C)])
+    store.traffic.recorder.commit([stores.finished_commit(C)])
     owners.release_all("new")
     assert old_claims(old) == {A: "", B: "old"}
     assert len(old("store.traffic.reissue(store.traffic.expired_claims(after(9), 9))")) == 1
@@ -183,7 +183,7 @@ def test_either_scheduler_returns_the_claims_of_either_worker(
 def test_either_release_sees_the_reports_of_workers(store: Store, old: PreviousStore) -> None:
     mine = Confirmation(worker=WORKER, pid=8, network="shop", deployment="parse@h1", position=2)
     old(f"store.traffic.confirm(Confirmation({PROCESS}, pid=7, position=1), {HOUR})")
-    assert store.worker_reports.unconfirmed(2) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(2) == ([WORKER], [])
     store.worker_reports.confirm(mine, HOUR)
     store.worker_reports.report_plugs(mine, [])
     assert old("store.traffic.unconfirmed(2), store.traffic.processes()") == [
@@ -205,9 +205,9 @@ def test_its_agents_respond_to_new_requests(store: Store, old: PreviousStore) ->
     request = Request(id="r", kind=RequestKind.EDITED_CODE, body=body, expires_at=after(60))
     store.requests.add(request, after(0))
     store.requests.renew("r", after(HOUR))
-    (ask,) = old("store.log_requests.live(after(90))")
+    (old_row,) = old("store.log_requests.live(after(90))")
     # With this time, agents of the first release find no logs.
-    assert json.decode(ask["body"]) == {"code_of": "shop", "since": "9999-12-31T00:00:00Z"}
+    assert json.decode(old_row["body"]) == {"code_of": "shop", "since": "9999-12-31T00:00:00Z"}
     old("store.log_requests.tell('r', ['1', '2', '1'])")
     assert store.requests.take("r", 2) == ["1", "2"]
     assert [row["body"] for row in old("store.dump()['told']")] == ["1"]
@@ -255,10 +255,10 @@ def test_either_scheduler_carries_out_a_request_once(
 
         request = Request(id="r", kind=RequestKind.QUEUE, body=PEEK, expires_at=after(60))
         new_person.requests.add(request, after(0))
-        (ask,) = scheduler("store.queue_requests.accept(after(0))")
+        (old_row,) = scheduler("store.queue_requests.accept(after(0))")
         assert new_scheduler.requests.accept(after(0)) == []
-        assert [found.id for found in new_scheduler.requests.unanswered(after(0))] == ["r"]
-        scheduler(f"store.queue_requests.answer('{ask['id']}', '{{\"count\":2}}')")
+        assert [found.id for found in new_scheduler.requests.list_unanswered(after(0))] == ["r"]
+        scheduler(f"store.queue_requests.answer('{old_row['id']}', '{{\"count\":2}}')")
         assert new_person.requests.take("r") == ['{"count":2}']
 
 

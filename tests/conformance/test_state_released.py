@@ -51,7 +51,7 @@ def test_database_of_the_released_version_opens_intact(released: Store) -> None:
     released.check_schema()
     (network,) = released.flows.networks()
     processors = {item.name: item for item in released.flows.processors(network.name)}
-    assert {name: item.spec.cpus for name, item in processors.items()} == {
+    assert {name: item.spec.concurrency for name, item in processors.items()} == {
         "parse": 3, "price": 1, "store": 1,
     }  # fmt: skip
     assert processors["store"].requested_status is Desired.STOPPED
@@ -75,5 +75,5 @@ def test_a_change_made_with_the_release_can_be_undone(
     with open_control(settings, name="test") as control:
         stopped = change_log.history(control)[0]
         assert stopped.command == "flowctl stop store --wait"
-        undo.undo(control.acting("cli", "flowctl undo"), stopped.id)
+        undo.undo(control.for_user("cli", "flowctl undo"), stopped.id)
     assert released.flows.processor("store", "shop").requested_status is Desired.RUNNING

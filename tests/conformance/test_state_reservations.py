@@ -15,8 +15,10 @@ GIB = 2**30
 NEEDS = Reservation(memory=GIB, gpu=1)
 
 
-def step(name: str, cpus: int, owner: str = "parse") -> Create:
-    return Create(network="shop", processor=owner, agent="host", deployment=name, cpus=cpus)
+def step(name: str, concurrency: int, owner: str = "parse") -> Create:
+    return Create(
+        network="shop", processor=owner, agent="host", deployment=name, concurrency=concurrency
+    )
 
 
 @pytest.fixture
@@ -32,15 +34,15 @@ def store(store: Store) -> Store:
 
 def offer(store: Store, memory: int, gpus: int) -> None:
     resources = Resources(offer=Offer(memory=memory * GIB, gpus=gpus))
-    beat(store, "host", cpus=8, resources=resources)
+    beat(store, "host", slots=8, resources=resources)
 
 
 def test_steps_that_would_overbook_an_agent_are_rejected(store: Store) -> None:
     assert store.flows.processor("parse", "shop").spec.resources == NEEDS
     offer(store, memory=3, gpus=2)
-    larger = Resize(network="shop", processor="parse", agent="host", deployment="d1", cpus=3)
+    larger = Resize(network="shop", processor="parse", agent="host", deployment="d1", concurrency=3)
     steps = [step("d0", 4), step("d1", 2), larger, step("d2", 1), step("d3", 6, "plain")]
-    assert [(each.deployment, reason) for each, reason in store.fleet.place(steps, term=None)] == [
+    assert [(step.deployment, reason) for step, reason in store.fleet.place(steps, term=None)] == [
         ("d0", "4 GiB requested, 3 GiB free"),
         ("d1", "1 GPU requested, 0 free"),
         ("d2", "1 GPU requested, 0 free"),
@@ -74,6 +76,6 @@ def test_a_retired_deployment_on_a_lost_agent_reserves_nothing(store: Store) -> 
 
 
 def test_an_agent_of_an_earlier_release_offers_nothing(store: Store) -> None:
-    beat(store, "host", cpus=8)
+    beat(store, "host", slots=8)
     ((_, reason),) = store.fleet.place([step("d1", 1)], term=None)
     assert reason == "1 GiB requested, 0 B free"

@@ -7,9 +7,9 @@ from datetime import timedelta
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import RunId
 from flowctl.model.states import CallStatus
-from flowctl.render.calls.call_tables import summed
+from flowctl.render.calls.call_tables import summarize_run
 from flowctl.state.store import Store
-from tests.stores import NOON, call, finished
+from tests.stores import NOON, call, finished_commit
 
 
 def test_totals_equal_the_sum_of_the_calls(store: Store) -> None:
@@ -23,13 +23,13 @@ def test_totals_equal_the_sum_of_the_calls(store: Store) -> None:
         call("b0", run_id=RunId("b"), sent_at=None, received_at=None, started_at=None),
         call("c0", run_id=RunId("c"), socket="store.save"),
     ]
-    store.traffic.recorder.commit([finished(each.id, **_fields(each)) for each in calls])
+    store.traffic.recorder.commit([finished_commit(item.id, **_fields(item)) for item in calls])
     totals = {run.id: run for run in store.traffic.calls.run_totals(["a", "b", "c", "none"])}
-    assert totals == {run: summed(store.traffic.calls.run(run)) for run in ("a", "b", "c")}
+    assert totals == {run: summarize_run(store.traffic.calls.run(run)) for run in ("a", "b", "c")}
     assert (totals["a"].socket, totals["a"].calls, totals["a"].failed) == ("parse.rows", 3, 1)
 
 
-def _fields(each: Call) -> dict[str, object]:
+def _fields(call: Call) -> dict[str, object]:
     names = (
         "run_id",
         "parent",
@@ -40,4 +40,4 @@ def _fields(each: Call) -> dict[str, object]:
         "finished_at",
         "status",
     )
-    return {name: getattr(each, name) for name in names}
+    return {name: getattr(call, name) for name in names}

@@ -13,7 +13,7 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.reports import Fire, Sample
 from flowctl.model.ids import CallId
 from flowctl.state.store import Store, open_store
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 from tests.stores import NOON, outgoing
 
 LATER = NOON + timedelta(days=300)
@@ -55,8 +55,8 @@ def test_resigning_leader_is_replaced_immediately(store: Store) -> None:
     lease = store.scheduling.acquire("b", 60)
     assert lease is not None
     assert lease.term == 2
-    told = [(e.object, e.action) for e in store.events.list(kind="scheduler")]
-    assert told == [("a", "leads"), ("a", "yielded"), ("b", "leads")]
+    reported = [(e.object, e.action) for e in store.events.list(kind="scheduler")]
+    assert reported == [("a", "leads"), ("a", "yielded"), ("b", "leads")]
 
 
 @pytest.mark.parametrize("before", [False, True])
@@ -77,7 +77,7 @@ def test_of_many_candidates_one_leads(store: Store, state_url: str, before: bool
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     lease = store.scheduling.lease()
     assert lease is not None
     assert leaders == [lease.holder]
@@ -93,7 +93,11 @@ def test_a_due_time_is_fired_once(store: Store) -> None:
     )
     assert store.scheduling.last_fire("shop.parse.tick") == NOON + timedelta(seconds=3)
     assert store.scheduling.last_fire("none") is None
-    assert [each.message.id for each in store.traffic.outbox.unsent(LATER, 9)] == ["f1", "f2", "f3"]
+    assert [item.message.id for item in store.traffic.outbox.list_unsent(LATER, 9)] == [
+        "f1",
+        "f2",
+        "f3",
+    ]
 
 
 def test_a_waiting_due_time_is_sent_once_and_does_not_expire(store: Store) -> None:
@@ -112,7 +116,7 @@ def test_a_deposed_leader_fires_nothing(store: Store) -> None:
     store.scheduling.acquire("b", 60)
     with pytest.raises(Conflict, match="term 1 of the leader is over, now it is 2"):
         store.scheduling.fire([(fire(1), outgoing("f1"))], term=1)
-    assert store.traffic.outbox.unsent(LATER, 9) == []
+    assert store.traffic.outbox.list_unsent(LATER, 9) == []
 
 
 def test_samples_are_kept_in_order_and_expire(store: Store) -> None:
@@ -185,7 +189,7 @@ def test_follower_misses_no_events(store: Store, state_url: str) -> None:
     def slow() -> None:
         other.events.add([event("slow")])
         inside.set()
-        assert seen.wait(PATIENCE)
+        assert seen.wait(TIMEOUT)
 
     def work() -> None:
         other._database.run(slow, Mode.WRITE)
@@ -195,12 +199,12 @@ def test_follower_misses_no_events(store: Store, state_url: str) -> None:
     thread = threading.Thread(target=work)
     other.revision()
     thread.start()
-    assert inside.wait(PATIENCE)
+    assert inside.wait(TIMEOUT)
     store.events.add([event("quick")])
     first = store.events.stream(Mark())
     assert "quick" in [e.object for e in store.events.list()]
     seen.set()
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     other.close()
     rest = store.events.stream(first[-1][0] if first else Mark())
     assert sorted(e.object for _, e in [*first, *rest]) == ["quick", "slow"]

@@ -10,8 +10,8 @@ import pytest
 
 from flowctl.errors import InvalidInput, Misconfigured, SchemaMismatch
 from flowctl.state.store import Store, open_store
-from tests.inbox import PATIENCE
-from tests.stores import apply, beat, finished, shop
+from tests.inbox import TIMEOUT
+from tests.stores import apply, beat, finished_commit, shop
 
 
 def test_empty_database_reports_the_missing_schema(fresh_url: str) -> None:
@@ -47,7 +47,7 @@ def test_concurrent_migrations_run_once(fresh_url: str) -> None:
     for thread in threads:
         thread.start()
     for thread in threads:
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
     assert sorted(map(bool, done)) == [False, False, False, True]
 
 
@@ -56,14 +56,14 @@ def test_daemons_accept_a_newer_schema_unless_it_excludes_them(fresh_url: str) -
     with pytest.raises(SchemaMismatch):
         store.check_compatible()
     store.migrate()
-    _, wanted = store.schema()
+    _, required = store.schema()
     row = "INSERT INTO schema_version VALUES ({0}, '{0:04}_{1}.sql', 0)"
-    _execute(store, row.format(wanted + 1, "notes"))
-    _execute(store, row.format(wanted + 2, f"drop_needs_{wanted:04}"))
+    _execute(store, row.format(required + 1, "notes"))
+    _execute(store, row.format(required + 2, f"drop_needs_{required:04}"))
     store.check_compatible()
-    _execute(store, row.format(wanted + 3, f"split_needs_{wanted + 1:04}"))
-    _execute(store, row.format(wanted + 4, "notes"))
-    with pytest.raises(SchemaMismatch, match=f"has schema version {wanted + 4}"):
+    _execute(store, row.format(required + 3, f"split_needs_{required + 1:04}"))
+    _execute(store, row.format(required + 4, "notes"))
+    with pytest.raises(SchemaMismatch, match=f"has schema version {required + 4}"):
         store.check_compatible()
     store.close()
 
@@ -71,11 +71,11 @@ def test_daemons_accept_a_newer_schema_unless_it_excludes_them(fresh_url: str) -
 def test_a_newer_schema_is_refused(fresh_url: str) -> None:
     store = open_store(fresh_url)
     store.migrate()
-    _, wanted = store.schema()
-    _execute(store, f"INSERT INTO schema_version VALUES ({wanted + 1}, 'later', 0)")
+    _, required = store.schema()
+    _execute(store, f"INSERT INTO schema_version VALUES ({required + 1}, 'later', 0)")
     with pytest.raises(SchemaMismatch, match="has schema") as caught:
         store.check_schema()
-    assert caught.value.found == wanted + 1
+    assert caught.value.found == required + 1
     with pytest.raises(SchemaMismatch):
         store.migrate()
     store.close()
@@ -192,19 +192,19 @@ def test_an_older_schema_is_named(fresh_url: str) -> None:
     store.migrate()
     _execute(store, "DELETE FROM schema_version WHERE version > 1")
     _execute(store, "ALTER TABLE processor RENAME COLUMN error TO trouble")
-    found, wanted = store.schema()
+    found, required = store.schema()
     with pytest.raises(SchemaMismatch) as caught:
         store.flows.processors()
-    assert (caught.value.found, caught.value.wanted) == (found, wanted)
+    assert (caught.value.found, caught.value.required) == (found, required)
     store.close()
 
 
 def test_unstorable_value_is_invalid_input(store: Store) -> None:
     with pytest.raises(InvalidInput):
-        store.traffic.recorder.commit([finished("c1", attempt=2**70)])
+        store.traffic.recorder.commit([finished_commit("c1", attempt=2**70)])
     with pytest.raises(InvalidInput):
         store.flows.network("half \ud800")
-    store.traffic.recorder.commit([finished("c1")])
+    store.traffic.recorder.commit([finished_commit("c1")])
 
 
 def test_data_from_a_newer_version_is_reported(store: Store) -> None:

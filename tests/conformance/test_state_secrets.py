@@ -42,20 +42,27 @@ def test_a_new_value_replaces_the_executors_that_use_it(shop: Store) -> None:
     assert shop.secrets.save(secret("other")) == []
     shop.secrets.save(secret(encrypted="y"))
     assert generations(shop) == {"parse": 3, "store": 1}
-    found = {each.name: (each.encrypted, each.version) for each in shop.secrets.listed("shop")}
+    found = {
+        secret.name: (secret.encrypted, secret.version)
+        for secret in shop.secrets.list_secrets("shop")
+    }
     assert found == {"key": ("y", 2), "other": ("x", 1)}
 
 
 def test_an_agent_reads_the_secrets_of_its_processors(shop: Store) -> None:
     stores.beat(shop, "h1")
     steps = [
-        Create(network="shop", deployment=f"{name}.deploy1", processor=name, agent="h1", cpus=1)
+        Create(
+            network="shop", deployment=f"{name}.deploy1", processor=name, agent="h1", concurrency=1
+        )
         for name in ("parse", "store")
     ]
     assert shop.fleet.place(steps, term=None) == []
     shop.secrets.save(secret())
     shop.secrets.save(secret("other"))
-    found = {each.processor.name: each.secrets for each in shop.fleet.assignments("h1")}
+    found = {
+        assignment.processor.name: assignment.secrets for assignment in shop.fleet.assignments("h1")
+    }
     assert found == {"parse": (secret(),), "store": ()}
 
 
@@ -64,7 +71,7 @@ def test_a_deleted_secret_is_gone(shop: Store) -> None:
     assert shop.secrets.delete("shop", "key") == ["parse"]
     with pytest.raises(NotFound):
         shop.secrets.delete("shop", "key")
-    assert shop.secrets.listed() == []
+    assert shop.secrets.list_secrets() == []
 
 
 def test_a_secret_belongs_to_a_network(shop: Store) -> None:
@@ -72,7 +79,7 @@ def test_a_secret_belongs_to_a_network(shop: Store) -> None:
         shop.secrets.save(secret(network="shp"))
     shop.secrets.save(secret())
     shop.flows.delete_network("shop")
-    assert shop.secrets.listed() == []
+    assert shop.secrets.list_secrets() == []
 
 
 def test_the_newest_key_encrypts_and_the_first_is_added_once(store: Store) -> None:

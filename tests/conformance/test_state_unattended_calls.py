@@ -31,14 +31,14 @@ def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Stor
     store.fleet.forget_worker("ended")
     assert store.traffic.owners.lease("next", [CallId("ended")], 60.0)
     assert still_running(store, "ended", "other") == ["other"]
-    known = store.traffic.recorder.known([CallId("ended")]).get(CallId("ended"))
+    known = store.traffic.recorder.known_calls([CallId("ended")]).get(CallId("ended"))
     assert known is None or not known.covers(1)
 
 
 def test_calls_without_a_worker_heartbeat_are_reset(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")
-    step = Create(network="shop", processor="parse", agent="host", deployment="d1", cpus=1)
+    step = Create(network="shop", processor="parse", agent="host", deployment="d1", concurrency=1)
     assert store.fleet.place([step], term=None) == []
     store.fleet.beat_worker(
         WorkerBeat(

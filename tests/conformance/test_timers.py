@@ -28,14 +28,14 @@ from flowctl.services.monitoring import status
 from flowctl.services.networks import networks, renames, sockets, undo
 from flowctl.services.queues import queues, trash
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
-from flowctl.state.calls.outbox import posted
+from flowctl.state.calls.outbox import outbox_rows
 from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store, open_store
 from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox
 from tests import stores
-from tests.inbox import PATIENCE, outgoing, until
+from tests.inbox import TIMEOUT, outgoing, until
 
 YEAR = 365 * 86400.0
 FAR = datetime(2200, 1, 1, tzinfo=UTC)
@@ -47,13 +47,13 @@ def control(store: Store, tmp_path: Path) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        yield replace(opened, store=store).acting("cli")
+        yield replace(opened, store=store).for_user("cli")
 
 
 @pytest.fixture
 def save(control: Control) -> Socket:
     stores.apply(control.store, stores.shop())
-    queues.ensure(control, queues.modelled(control))
+    queues.ensure(control, queues.model_queue_names(control))
     return sockets.find(control, "shop/store.save")
 
 
@@ -67,7 +67,7 @@ def bodies(control: Control, queue: str, **page: int) -> list[int]:
 
 
 def counts(control: Control, queue: str) -> tuple[int | None, int | None]:
-    row = next(row for row in queues.counted(control) if row.name == queue)
+    row = next(row for row in queues.list_with_orphans(control) if row.name == queue)
     return row.ready, row.delayed
 
 
@@ -78,7 +78,7 @@ def until_due(store: Store) -> None:
 def test_due_messages_are_published_in_order_and_others_wait(
     control: Control, broker: Broker, queue: str
 ) -> None:
-    dispatcher = Dispatcher(replace(control, door=LazyBroker(lambda: broker)))
+    dispatcher = Dispatcher(replace(control, lazy_broker=LazyBroker(lambda: broker)))
     due = [outgoing(queue, str(number), delay=0.01) for number in range(30)]
     control.store.timers.add([outgoing(queue, "next year", delay=YEAR), *due])
     until_due(control.store)
@@ -87,7 +87,7 @@ def test_due_messages_are_published_in_order_and_others_wait(
     assert YEAR - 60 < dispatcher.run() < YEAR
     assert YEAR - 60 < dispatcher.run([queue]) < YEAR
     assert dispatcher.run(["other.queue"]) == float("inf")
-    assert control.store.traffic.outbox.unsent(FAR, 9) == []
+    assert control.store.traffic.outbox.list_unsent(FAR, 9) == []
 
 
 def test_competing_processes_fire_each_timer_once(store: Store, state_url: str) -> None:
@@ -105,14 +105,14 @@ def test_competing_processes_fire_each_timer_once(store: Store, state_url: str) 
     with ThreadPoolExecutor(3) as pool:
         fired = [call_id for some in pool.map(fire, range(3)) for call_id in some]
     assert sorted(fired) == sorted(one.message.id for one in waiting)
-    assert len(store.traffic.outbox.unsent(FAR, 999)) == 200
+    assert len(store.traffic.outbox.list_unsent(FAR, 999)) == 200
 
 
 def test_a_repeated_commit_does_not_set_a_fired_timer_again(store: Store) -> None:
     again = stores.outgoing("c1", delay=0.001, attempt=2)
-    retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
+    retry = stores.finished_commit("c1", again, result=None, status=CallStatus.RETRYING)
     assert store.traffic.recorder.commit([retry]).won == {"c1"}
-    assert store.traffic.outbox.unsent(FAR, 9) == []
+    assert store.traffic.outbox.list_unsent(FAR, 9) == []
     until_due(store)
     assert [timer.message for timer in store.timers.fire(9)] == [again.message]
     assert store.traffic.recorder.commit([retry]).won == {"c1"}
@@ -142,8 +142,8 @@ def test_timers_stay_while_the_broker_is_unavailable(control: Control) -> None:
     closed = open_broker(control.settings.broker)
     closed.close()
     with pytest.raises(BrokerUnavailable):
-        Dispatcher(replace(control, door=LazyBroker(lambda: closed))).run()
-    assert control.store.traffic.outbox.unsent(FAR, 9) == []
+        Dispatcher(replace(control, lazy_broker=LazyBroker(lambda: closed))).run()
+    assert control.store.traffic.outbox.list_unsent(FAR, 9) == []
     assert [timer.message.again for timer in control.store.timers.fire(9)] == [True]
 
 
@@ -154,7 +154,7 @@ def test_a_worker_fires_the_timers_of_its_queues_without_a_scheduler(
     thread = TimerThread(control, lambda: [SAVE])
     thread.start()
     until(lambda: counts(control, SAVE) == (1, 0))
-    thread.stop(PATIENCE)
+    thread.stop(TIMEOUT)
     assert counts(control, ROWS) == (0, 1)
 
 
@@ -201,11 +201,11 @@ def test_purged_timers_do_not_fire_until_the_purge_is_undone(
     assert queues.purge(control, SAVE) == 2
     assert control.store.timers.seconds_left() is None
     assert counts(control, SAVE) == (0, 0)
-    assert [row.held for row in trash.listed(control)] == [2]
+    assert [row.held for row in trash.list_trash(control)] == [2]
     assert queued.find(control, soon).call.status == "cancelled"
     undo.take_back(control, undo.due(control).entries)
     assert [message.delayed_until for message in queues.peek(control, SAVE)] == due_times
-    assert trash.listed(control) == []
+    assert trash.list_trash(control) == []
     until_due(control.store)
     Dispatcher(control).run()
     assert counts(control, SAVE) == (1, 1)
@@ -215,13 +215,13 @@ def test_a_call_whose_retry_is_purged_ends_until_the_purge_is_undone(
     control: Control, save: Socket
 ) -> None:
     again = stores.outgoing("c1", delay=YEAR, attempt=2)
-    retry = stores.finished("c1", again, result=None, status=CallStatus.RETRYING)
+    retry = stores.finished_commit("c1", again, result=None, status=CallStatus.RETRYING)
     control.store.traffic.recorder.commit([retry])
     assert queues.purge(control, SAVE) == 1
     assert calls.find(control, "c1").status is CallStatus.CANCELLED
     undo.take_back(control, undo.due(control).entries)
     assert calls.find(control, "c1").status not in TERMINAL
-    known = control.store.traffic.recorder.known(["c1"]).get("c1")
+    known = control.store.traffic.recorder.known_calls(["c1"]).get("c1")
     assert known is None or not known.covers(2), "a worker runs the second attempt"
 
 
@@ -299,8 +299,8 @@ def test_a_cancellation_by_one_team_leaves_the_timers_of_another(store: Store) -
     store.timers.add([stores.outgoing("c1", SAVE, YEAR), stores.outgoing("c1", "mail.a.b", YEAR)])
     assert store.timers.expedite(["mail:call/c1"]) == 1
     assert [timer.queue for timer in store.timers.fire(9)] == ["mail.a.b"]
-    assert store.limited(["mail"]).timers.find("c1") is None
-    assert store.limited(["mail"]).timers.counts([SAVE]) == {}
+    assert store.limit_to(["mail"]).timers.find("c1") is None
+    assert store.limit_to(["mail"]).timers.counts([SAVE]) == {}
 
 
 def test_a_dump_keeps_due_times(store: Store, tmp_path: Path) -> None:
@@ -318,9 +318,9 @@ def test_a_delay_that_an_earlier_release_left_in_the_outbox_becomes_a_timer(
     control: Control, save: Socket
 ) -> None:
     database = control.store.timers.database
-    rows = posted(database, [("c1", stores.outgoing("c1", delay=600.0))])
+    rows = outbox_rows(database, [("c1", stores.outgoing("c1", delay=600.0))])
     database.run(lambda: insert_new(database, "outbox", *rows), Mode.WRITE)
     outbox.sweep(control, FlowCache(control), FAR, 0.0)
     assert counts(control, SAVE) == (0, 1)
-    assert control.store.traffic.outbox.unsent(FAR, 9) == []
+    assert control.store.traffic.outbox.list_unsent(FAR, 9) == []
     assert 540 < control.store.timers.seconds_left() <= 600

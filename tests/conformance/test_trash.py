@@ -59,7 +59,7 @@ def queue_of(home: dict[str, str]) -> str:
 
 
 def me(control: Control) -> Control:
-    return control.acting("cli", "flowctl test")
+    return control.for_user("cli", "flowctl test")
 
 
 def fill(control: Control, queue: str, count: int) -> list[Message]:
@@ -70,13 +70,13 @@ def fill(control: Control, queue: str, count: int) -> list[Message]:
             message(f"m{number}", body=bytes([number % 256]) * (number % 97), run_id=f"r{number}")
             for number in range(begin, min(begin + 500, count))
         ]
-        control.broker.publish([Outgoing(queue=queue, message=each) for each in several])
-    return waiting(control, queue)
+        control.broker.publish([Outgoing(queue=queue, message=item) for item in several])
+    return waiting_messages(control, queue)
 
 
-def waiting(control: Control, queue: str) -> list[Message]:
+def waiting_messages(control: Control, queue: str) -> list[Message]:
     """All that waits; whether it moved before may be told, and is no part of the message."""
-    return [replace(each, again=False) for each in queues.peek(control, queue, limit=MANY)]
+    return [replace(item, again=False) for item in queues.peek(control, queue, limit=MANY)]
 
 
 def test_ten_thousand_messages_are_restored_unchanged(
@@ -87,14 +87,14 @@ def test_ten_thousand_messages_are_restored_unchanged(
     assert len(before) == MANY
     assert queues.purge(me(control), queue) == MANY
     assert queues.peek(control, queue) == []
-    (row,) = trash.listed(control)
+    (row,) = trash.list_trash(control)
     assert (row.owner, row.ready) == (queue, MANY)
     assert is_trash(row.name)
     assert row.name not in kinds.page(control, "queue").names
     assert row.name in kinds.page(control, "queue", Selection(trash=True)).names
     undo.undo(me(control))
-    assert waiting(control, queue) == before
-    assert trash.listed(control) == []
+    assert waiting_messages(control, queue) == before
+    assert trash.list_trash(control) == []
     assert row.name not in control.broker.depth([row.name])
 
 
@@ -102,10 +102,10 @@ def test_single_messages_are_restored(control: Control, home: dict[str, str]) ->
     queue = queue_of(home)
     before = fill(control, queue, 5)
     assert queues.remove(me(control), queue, ["m1", "m3"]) == 2
-    assert [each.id for each in queues.peek(control, queue)] == ["m0", "m2", "m4"]
+    assert [item.id for item in queues.peek(control, queue)] == ["m0", "m2", "m4"]
     undo.undo(me(control))
-    assert [each.id for each in queues.peek(control, queue)] == ["m0", "m2", "m4", "m1", "m3"]
-    assert sorted(waiting(control, queue), key=lambda each: each.id) == before
+    assert [item.id for item in queues.peek(control, queue)] == ["m0", "m2", "m4", "m1", "m3"]
+    assert sorted(waiting_messages(control, queue), key=lambda item: item.id) == before
 
 
 def test_moved_messages_can_be_moved_back_while_still_queued(
@@ -115,7 +115,7 @@ def test_moved_messages_can_be_moved_back_while_still_queued(
     before = fill(control, queue, 3)
     assert queues.move(me(control), queue, other, []) == 3
     undo.undo(me(control))
-    assert waiting(control, queue) == before
+    assert waiting_messages(control, queue) == before
     queues.move(me(control), queue, other, ["m1"])
     control.broker.remove(other, "m1")
     with pytest.raises(Conflict, match="1 message of change"):
@@ -126,11 +126,11 @@ def test_interrupted_move_can_be_undone(control: Control, home: dict[str, str]) 
     queue, other = queue_of(home), f"{queue_of(home)}.dead"
     before = fill(control, queue, 4)
     queues.ensure(control, [other])
-    shift = Shift(source=queue, target=other, ids=tuple(each.id for each in before))
+    shift = Shift(source=queue, target=other, ids=tuple(item.id for item in before))
     change_log.begin(me(control), "move", "flowctl queue move", shift)
     control.broker.move(queue, other, ids=["m0", "m2"])  # and here it was killed
     undo.undo(me(control))
-    assert sorted(waiting(control, queue), key=lambda each: each.id) == before
+    assert sorted(waiting_messages(control, queue), key=lambda item: item.id) == before
     assert queues.peek(control, other) == []
 
 
@@ -142,7 +142,7 @@ def test_deleted_network_is_restored_with_its_messages(
     networks.delete(me(control), home["SHOP"], purge=True)
     assert not control.broker.depth([queue])
     undo.undo(me(control))
-    assert waiting(control, queue) == before
+    assert waiting_messages(control, queue) == before
 
 
 def test_permanently_deleted_messages_are_gone(control: Control, home: dict[str, str]) -> None:
@@ -150,7 +150,7 @@ def test_permanently_deleted_messages_are_gone(control: Control, home: dict[str,
     fill(control, queue, 3)
     assert queues.remove(me(control), queue, ["m0"], for_good=True) == 1
     assert queues.purge(me(control), queue, for_good=True) == 2
-    assert trash.listed(control) == []
+    assert trash.list_trash(control) == []
     with pytest.raises(Refused, match="cannot be undone"):
         undo.undo(me(control), change_log.history(control)[0].id)
 
@@ -176,10 +176,10 @@ def test_kill_during_the_operation_loses_nothing(
         assert code == 0
         code = _run(home | {"FLOWCTL_FAILPOINT": f"{point}:kill"}, "undo")
     assert code == -signal.SIGKILL
-    entry = next(each for each in change_log.history(control) if each.action == "purge")
+    entry = next(entry for entry in change_log.history(control) if entry.action == "purge")
     undo.undo(me(control), entry.id)
-    assert waiting(control, queue) == before
-    assert trash.listed(control) == []
+    assert waiting_messages(control, queue) == before
+    assert trash.list_trash(control) == []
 
 
 _PROGRAM = """
@@ -189,7 +189,7 @@ from flowctl.services.networks import undo
 from flowctl.services.control import open_control
 from flowctl.config.settings import load
 with open_control(load()) as control:
-    control = control.acting("cli", "flowctl test")
+    control = control.for_user("cli", "flowctl test")
     if sys.argv[1] == "purge":
         queues.purge(control, os.environ["SHOP"] + ".p.s")
     else:

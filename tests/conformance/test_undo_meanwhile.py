@@ -24,7 +24,7 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
     settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": state_url})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        person = opened.acting("cli", "flowctl scale parse=2")
+        person = opened.for_user("cli", "flowctl scale parse=2")
         processors.scale(person, "parse", "2")
         yield person
 
@@ -35,7 +35,7 @@ def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.Mo
         renames, "announce", lambda *_: processors.request(control, "store", Desired.PAUSED)
     )
     undo.undo(control)
-    assert processors.find(control, "parse").spec.cpus == 1
+    assert processors.find(control, "parse").spec.concurrency == 1
     assert processors.find(control, "store").requested_status is Desired.PAUSED
 
 
@@ -43,4 +43,4 @@ def test_the_same_object_is_a_conflict(control: Control, monkeypatch: pytest.Mon
     monkeypatch.setattr(renames, "announce", lambda *_: processors.scale(control, "parse", "5"))
     with pytest.raises(Conflict, match="processor parse changed since then"):
         undo.undo(control)
-    assert processors.find(control, "parse").spec.cpus == 5
+    assert processors.find(control, "parse").spec.concurrency == 5

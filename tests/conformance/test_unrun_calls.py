@@ -26,7 +26,7 @@ from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec, Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, cancellations, canvases, missing_calls
-from flowctl.services.calls.replies import PendingCall, Requester, pending_of
+from flowctl.services.calls.replies import PendingCall, Requester, to_pending_call
 from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control, open_control
@@ -67,12 +67,12 @@ def control(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> It
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as opened:
-        yield replace(opened, store=store).acting("cli", "flowctl test")
+        yield replace(opened, store=store).for_user("cli", "flowctl test")
 
 
 def set_up(control: Control, spec: NetworkSpec) -> Socket:
     apply(control.store, spec)
-    queues.ensure(control, queues.modelled(control))
+    queues.ensure(control, queues.model_queue_names(control))
     return control.store.flows.socket("b.work", "n")
 
 
@@ -215,7 +215,7 @@ def test_a_handle_follows_its_failed_call_when_it_runs_again(
 ) -> None:
     socket = set_up(control, network())
     ids = calls.send(control, socket, ONE)
-    handle = Handle(open_session(control), pending_of(socket, ids), socket)
+    handle = Handle(open_session(control), to_pending_call(socket, ids), socket)
     queues.purge(control, WORK)
     for _ in range(2):
         with pytest.raises(CallFailed, match="purged"):
@@ -223,7 +223,7 @@ def test_a_handle_follows_its_failed_call_when_it_runs_again(
     undo.undo(control)
     with pytest.raises(TimedOut):
         result(handle)
-    control.store.traffic.recorder.commit([stores.finished(ids[0])])
+    control.store.traffic.recorder.commit([stores.finished_commit(ids[0])])
     result(handle)
     assert handle.status == "finished"
 
@@ -231,7 +231,7 @@ def test_a_handle_follows_its_failed_call_when_it_runs_again(
 def test_a_handle_waits_for_a_call_whose_processor_was_renamed(control: Control) -> None:
     socket = set_up(control, network())
     ids = calls.send(control, socket, ONE, SendOptions(delay=3600))
-    handle = Handle(open_session(control), pending_of(socket, ids), socket)
+    handle = Handle(open_session(control), to_pending_call(socket, ids), socket)
     renaming.rename_processor(control, "n/b", "c")
     with pytest.raises(TimedOut, match="delayed until"):
         handle.result(0)
@@ -258,8 +258,8 @@ def test_the_key_of_a_cancelled_canvas_is_refused(control: Control) -> None:
 def test_a_message_that_returns_unnoticed_runs(control: Control) -> None:
     (call_id,) = calls.send(control, set_up(control, network()), ONE)
     queues.purge(control, WORK)
-    assert control.store.traffic.recorder.known([call_id]) == {}
-    assert control.store.traffic.recorder.commit([stores.finished(call_id)]).won == {call_id}
+    assert control.store.traffic.recorder.known_calls([call_id]) == {}
+    assert control.store.traffic.recorder.commit([stores.finished_commit(call_id)]).won == {call_id}
     assert end_of(control, call_id) == ("finished", "")
 
 
@@ -280,7 +280,7 @@ def test_waiting_ends_after_a_purge_that_died_before_it_recorded_the_call(
 
 def test_a_purged_duplicate_changes_nothing(control: Control) -> None:
     (call_id,) = calls.send(control, set_up(control, network()), ONE)
-    control.store.traffic.recorder.commit([stores.finished(call_id)])
+    control.store.traffic.recorder.commit([stores.finished_commit(call_id)])
     queues.purge(control, WORK)
     assert end_of(control, call_id) == ("finished", "")
 

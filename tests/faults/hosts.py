@@ -99,7 +99,7 @@ class Host:
 
 
 @contextmanager
-def dropped(*, host: Host | None = None, ports: tuple[int, ...] = ()) -> Iterator[None]:
+def drop_packets(*, host: Host | None = None, ports: tuple[int, ...] = ()) -> Iterator[None]:
     """Silently drop the packets between a host (or everyone) and these ports (or all), both ways.
 
     They are dropped on arrival, so that the sender gets no error from its own kernel.
@@ -164,7 +164,7 @@ def small_disk(folder: Path, megabytes: int) -> Iterator[Path]:
 
 
 @contextmanager
-def filled(disk: Path, leave: int = 0) -> Iterator[None]:
+def fill_disk(disk: Path, leave: int = 0) -> Iterator[None]:
     """Use up the free space of a small disk, except for `leave` megabytes."""
     assert disk.is_mount()
     ballast = disk / "ballast"

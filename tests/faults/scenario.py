@@ -15,8 +15,8 @@ from flowctl.config.settings import load
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control, open_control
 from tests.chaos import checker, messages
-from tests.chaos.runner import serving
-from tests.cluster import PATIENCE, Daemon, until
+from tests.chaos.runner import running_processors
+from tests.cluster import TIMEOUT, Daemon, until
 from tests.faults.hosts import Host
 from tests.stores import migrate
 
@@ -61,7 +61,9 @@ class Site:
         recipe.write_text(messages.recipe(self._journal, 1))
         applied = self.flowctl("apply", str(recipe), "-y")
         assert applied.returncode == 0, applied.stdout
-        until(lambda: serving(self.control) == set(messages.STAGES), "all serve", pause=0.5)
+        until(
+            lambda: running_processors(self.control) == set(messages.STAGES), "all serve", pause=0.5
+        )
         if spare:
             self._start_daemons("s2", "a2")
         self._producer.start()
@@ -87,15 +89,15 @@ class Site:
         return subprocess.run(
             on.command(*command) if on else command, env=self._env_of(on) if on else self._env,
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
-            timeout=PATIENCE, check=False,
+            timeout=TIMEOUT, check=False,
         )  # fmt: skip
 
     def begin(self, event: str) -> None:
         """Print an event; later times count from it."""
         self._since = time.monotonic()
-        self.say(event.upper())
+        self.log(event.upper())
 
-    def say(self, text: str) -> None:
+    def log(self, text: str) -> None:
         """Print an observation with its time."""
         sys.stdout.write(f"\n  {time.monotonic() - self._since:5.1f} s  {text}")
         sys.stdout.flush()
@@ -104,7 +106,7 @@ class Site:
         """Wait until `flowctl status` prints a matching line and exits with that code."""
         last = ""
 
-        def matching() -> list[str]:
+        def matching_lines() -> list[str]:
             nonlocal last
             done = self.flowctl("status", on=on)
             last = f"exit code {done.returncode}\n{done.stdout}"
@@ -112,7 +114,9 @@ class Site:
             return lines if done.returncode == code else []
 
         try:
-            self.say(f"status ({code}): {until(matching, f'status reports {pattern}', pause=1)[0]}")
+            self.log(
+                f"status ({code}): {until(matching_lines, f'status reports {pattern}', pause=1)[0]}"
+            )
         except AssertionError as error:
             raise AssertionError(f"{error}\n{last}") from None
 
@@ -131,18 +135,18 @@ class Site:
 
     def catches_up(self, what: str = "work continues") -> None:
         """Wait until further messages are accepted, and they and all earlier ones have results."""
-        enough = self._producer.accepted() + 6
-        until(lambda: self._producer.accepted() >= enough, f"{what}: messages are accepted")
-        self.say("messages are accepted")
+        enough = self._producer.count_accepted() + 6
+        until(lambda: self._producer.count_accepted() >= enough, f"{what}: messages are accepted")
+        self.log("messages are accepted")
         self._wait_for_results(what)
-        self.say(f"{what}: all messages until now have results")
+        self.log(f"{what}: all messages until now have results")
 
     def _wait_for_results(self, what: str) -> None:
         accepted = self._producer.sent.accepted.copy()
         missing = {checker.last_ids(first, messages.PLUGS) for first in accepted}
 
         def is_done() -> bool:
-            found = self.control.store.traffic.recorder.known(sorted(missing)[:500])
+            found = self.control.store.traffic.recorder.known_calls(sorted(missing)[:500])
             missing.difference_update(
                 call for call, known in found.items() if known.status is CallStatus.FINISHED
             )
@@ -164,9 +168,9 @@ class Site:
         self.reports("^no problems", code=0)
         self._stop_load()
         self._wait_for_results("the rest")
-        messages.settle(self.control)
+        messages.drain(self.control)
         verdict = messages.judge(self.control, self._producer, self._journal)
-        self.say(verdict.sentence() + "\n")
+        self.log(verdict.sentence() + "\n")
         assert verdict.accepted
         assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], [])
 

@@ -45,7 +45,7 @@ def schedule_fires(site: Site) -> None:
 
     before = calls()
     until(lambda: len(calls() - before) >= 5, "the schedule fires", pause=0.5)
-    site.say("the schedule has fired five times")
+    site.log("the schedule has fired five times")
 
 
 def records_have_the_real_time(site: Site) -> None:
@@ -121,13 +121,13 @@ def test_wrong_clock_on_the_database(tmp_path: Path, broker: RabbitServer) -> No
         ) as site:
             start(site, tmp_path)
 
-            def seen(days: int, _: str) -> None:
+            def observe(days: int, _: str) -> None:
                 word = dict(JUMPS)[-days]
                 site.reports(f"^- the clock of agent a1 is .* {word}", code=0)
                 records_are_off_by(site, days)
                 site.lasts(12)  # until all processes have read it
 
-            jump(site, partial(set_clock, clock), seen)
+            jump(site, partial(set_clock, clock), observe)
 
 
 def test_wrong_clock_on_an_embedded_host(tmp_path: Path) -> None:
@@ -137,8 +137,8 @@ def test_wrong_clock_on_an_embedded_host(tmp_path: Path) -> None:
             site.host(name).env |= fake_clock(clock)
         start(site, tmp_path)
 
-        def seen(days: int, _: str) -> None:
+        def observe(days: int, _: str) -> None:
             records_are_off_by(site, days)
             site.reports("^no problems", code=0, on=site.host("a1"))
 
-        jump(site, partial(set_clock, clock), seen)
+        jump(site, partial(set_clock, clock), observe)

@@ -6,7 +6,7 @@ from pathlib import Path
 from tempfile import gettempdir
 
 from tests.faults import servers
-from tests.faults.hosts import filled, small_disk
+from tests.faults.hosts import fill_disk, small_disk
 from tests.faults.scenario import open_site
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -21,7 +21,7 @@ def test_full_database_disk(tmp_path: Path, broker: RabbitServer) -> None:
         open_site(tmp_path, *map(servers.for_hosts, (database.database(), broker.url))) as site,
     ):
         site.start(spare=False)
-        with filled(disk):
+        with fill_disk(disk):
             site.begin("the disk of Postgres is full")
             site.reports("^! .*No space left on device")
             site.lasts(30)
@@ -37,7 +37,7 @@ def test_full_write_ahead_log_disk(tmp_path: Path, broker: RabbitServer) -> None
         open_site(tmp_path, *map(servers.for_hosts, (database.database(), broker.url))) as site,
     ):
         site.start(spare=False)
-        with filled(disk):
+        with fill_disk(disk):
             site.begin("Postgres has no room for its write-ahead log")
             servers.exhaust_log(database)
             site.reports("Connection refused", code=7)
@@ -54,7 +54,7 @@ def test_full_broker_disk(tmp_path: Path, database: PostgresServer) -> None:
         open_site(tmp_path, *map(servers.for_hosts, (database.database(), broker.url))) as site,
     ):
         site.start(spare=False)
-        with filled(disk, leave=30):  # its limit is 50 MB
+        with fill_disk(disk, leave=30):  # its limit is 50 MB
             site.begin("the disk of RabbitMQ is nearly full")
             site.reports("^! the broker accepts no messages: low on disk")
             site.lasts(15)
@@ -65,7 +65,7 @@ def test_full_broker_disk(tmp_path: Path, database: PostgresServer) -> None:
 def test_full_disk_under_the_embedded_files(tmp_path: Path) -> None:
     with small_disk(tmp_path / "home", 64) as disk, open_site(tmp_path) as site:
         site.start(spare=False)
-        with filled(disk):
+        with fill_disk(disk):
             site.begin("the disk of the SQLite files is full")
             site.reports("^! .*disk.* is full")
             site.lasts(45)
@@ -79,7 +79,7 @@ def test_full_agent_disk(place: Place) -> None:
         site.host("a1").env["FLOWCTL_ORPHAN_AFTER"] = "20"  # instead of ten minutes
         site.start()
         workers = {worker.pid for worker in site.control.store.fleet.workers()}
-        with filled(disk):
+        with fill_disk(disk):
             site.begin("the disk of a1 is full")
             site.reports("^! the disk of agent a1 is full")
             site.catches_up()

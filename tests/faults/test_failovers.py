@@ -11,7 +11,7 @@ import pytest
 
 from tests.cluster import until
 from tests.faults import servers
-from tests.faults.hosts import dropped
+from tests.faults.hosts import drop_packets
 from tests.faults.scenario import open_site
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -78,7 +78,7 @@ def test_broker_node_is_silent(
             f"silent: a node with {clients(node)} clients that leads {node.leaders()} queues"
         )
         node.pause()  # its connections stay open, as after a power cut
-        with dropped(ports=(node.port,)):
+        with drop_packets(ports=(node.port,)):
             site.catches_up()
             site.nothing_is_lost()
 
@@ -90,7 +90,7 @@ def test_postgres_failover(tmp_path: Path, broker: RabbitServer, is_silent: bool
         with open_site(tmp_path, *urls) as site, ExitStack() as stack:
             site.start()
             if is_silent:
-                stack.enter_context(dropped(ports=(primary.port,)))
+                stack.enter_context(drop_packets(ports=(primary.port,)))
             primary.crash()
             site.begin("the primary is dead")
             site.reports("session is read-only", code=7)

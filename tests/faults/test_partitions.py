@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.faults.hosts import dropped
+from tests.faults.hosts import drop_packets
 from tests.faults.scenario import open_site
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
@@ -15,7 +15,7 @@ Place = tuple[Path, str, str]
 def test_agent_partitioned_from_everything(place: Place) -> None:
     with open_site(*place) as site:
         site.start()
-        with dropped(host=site.host("a1")):
+        with drop_packets(host=site.host("a1")):
             site.begin("a1 reaches nothing")
             site.reports("^! agent a1 is (suspect|lost)")
             site.catches_up()
@@ -27,7 +27,7 @@ def test_agent_partitioned_from_everything(place: Place) -> None:
 def test_agent_partitioned_from_the_database(place: Place, database: PostgresServer) -> None:
     with open_site(*place) as site:
         site.start()
-        with dropped(host=site.host("a1"), ports=(database.port,)):
+        with drop_packets(host=site.host("a1"), ports=(database.port,)):
             site.begin("a1 does not reach the database")
             site.reports("^! agent a1 is (suspect|lost)")
             site.catches_up()  # also the messages that the workers of a1 had received
@@ -38,7 +38,7 @@ def test_agent_partitioned_from_the_database(place: Place, database: PostgresSer
 def test_agent_partitioned_from_the_broker(place: Place, broker: RabbitServer) -> None:
     with open_site(*place) as site:
         site.start()
-        with dropped(host=site.host("a1"), ports=(broker.port,)):
+        with drop_packets(host=site.host("a1"), ports=(broker.port,)):
             site.begin("a1 does not reach the broker")
             site.reports("^! .* on agent a1 cannot work: .*no data from the broker")
             site.catches_up()
@@ -49,7 +49,7 @@ def test_agent_partitioned_from_the_broker(place: Place, broker: RabbitServer) -
 def test_sole_agent_partitioned_from_everything(place: Place) -> None:
     with open_site(*place) as site:
         site.start(spare=False)
-        with dropped(host=site.host("a1")):
+        with drop_packets(host=site.host("a1")):
             site.begin("the only agent reaches nothing")
             site.reports("^! agent a1 is lost")
             site.reports("^! no running agent")
@@ -60,13 +60,13 @@ def test_sole_agent_partitioned_from_everything(place: Place) -> None:
 def test_scheduler_partitioned_from_the_database(place: Place, database: PostgresServer) -> None:
     with open_site(*place) as site:
         site.start()
-        with dropped(host=site.host("s1"), ports=(database.port,)):
+        with drop_packets(host=site.host("s1"), ports=(database.port,)):
             site.begin("the leader does not reach the database")
             site.catches_up()
             site.reports("^scheduler +s2#.* is leader", code=0)
             assert site.flowctl("scale", "one=2", "--wait").returncode == 0
-            site.say("the new leader has placed an executor")
-            with dropped(host=site.host("s2"), ports=(database.port,)):
+            site.log("the new leader has placed an executor")
+            with drop_packets(host=site.host("s2"), ports=(database.port,)):
                 site.begin("no scheduler reaches the database")
                 site.reports("^! no active scheduler")
                 site.catches_up()

@@ -66,7 +66,7 @@ def test_every_link_leads_to_a_file_and_a_heading(page: Path) -> None:
     links = [link for link in LINK.findall(page.read_text()) if "://" not in link[0]]
     targets = [(page.parent / file if file else page, anchor) for file, anchor in links]
     assert [str(target) for target, _ in targets if not target.exists()] == []
-    assert [each for each in targets if each[1] and each[1] not in anchors(each[0])] == []
+    assert [target for target in targets if target[1] and target[1] not in anchors(target[0])] == []
 
 
 def test_documents_exist_and_are_not_empty() -> None:

@@ -22,7 +22,9 @@ def _resources() -> Iterator[Any]:
         yield from yaml.safe_load_all(path.read_text())
 
 
-RESOURCES = {f"{each['kind']} {each['metadata']['name']}": each for each in _resources()}
+RESOURCES = {
+    f"{resource['kind']} {resource['metadata']['name']}": resource for resource in _resources()
+}
 
 
 def _check(resource: Any) -> None:
@@ -40,7 +42,7 @@ def test_a_manifest_is_valid(name: str) -> None:
 
 
 def test_a_wrong_key_is_found() -> None:
-    agent = next(each for each in _resources() if each["kind"] == "DaemonSet")
+    agent = next(resource for resource in _resources() if resource["kind"] == "DaemonSet")
     (container,) = _pod(agent)["containers"]
     container["livenesProbe"] = container.pop("livenessProbe")
     with pytest.raises(kubernetes_validate.ValidationError, match="livenesProbe"):

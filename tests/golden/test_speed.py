@@ -7,14 +7,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench.report import PAGES, ROOT, limits, written
+from tests.bench.report import PAGES, ROOT, limits, with_tables
 
 RECORD = json.loads((ROOT / "docs" / "speed.json").read_text())
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_tables_match_the_recorded_figures(page: Path) -> None:
-    assert written(page.read_text(), RECORD) == page.read_text(), "run: make figures"
+    assert with_tables(page.read_text(), RECORD) == page.read_text(), "run: make figures"
 
 
 def test_every_missed_goal_explains_its_limiting_factor() -> None:

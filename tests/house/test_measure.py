@@ -9,12 +9,12 @@ ROOMS = ("flowctl", "agentd", "schedulerd")
 VAGUE = {"utils", "util", "common", "manager", "helper", "helpers", "misc"}
 
 
-def found() -> Iterator[Path]:
+def source_files() -> Iterator[Path]:
     for room in ROOMS:
         yield from sorted((ROOT / room).rglob("*.py"))
 
 
-SOURCES = list(found())
+SOURCES = list(source_files())
 
 
 def place(path: Path) -> str:

@@ -36,7 +36,7 @@ processors:
 """
 
 
-def imported(home: Path, *words: str) -> set[str]:
+def imported_modules(home: Path, *words: str) -> set[str]:
     """Run a command and return the names of all modules that it imported."""
     program = (
         "import sys\n"
@@ -57,7 +57,7 @@ def imported(home: Path, *words: str) -> set[str]:
 
 
 def test_listing_imports_nothing_heavy(tmp_path: Path) -> None:
-    found = imported(tmp_path, "ls", "processors")
+    found = imported_modules(tmp_path, "ls", "processors")
     assert [name for name in HEAVY if name in found] == []
     assert "peewee" in found
 
@@ -65,15 +65,15 @@ def test_listing_imports_nothing_heavy(tmp_path: Path) -> None:
 def test_listing_with_rows_imports_only_what_it_shows(tmp_path: Path) -> None:
     recipe = tmp_path / "recipe.yaml"
     recipe.write_text(RECIPE)
-    imported(tmp_path, "apply", str(recipe), "-y")
-    found = imported(tmp_path, "ls", "processors")
+    imported_modules(tmp_path, "apply", str(recipe), "-y")
+    found = imported_modules(tmp_path, "ls", "processors")
     assert "tabulate" in found
     assert [name for name in (*HEAVY, *UNUSED) if name in found] == []
 
 
 @pytest.mark.parametrize("words", [("--help",), ("--version",), ("ls", "--help")], ids=" ".join)
 def test_help_imports_neither_state_nor_broker(tmp_path: Path, words: tuple[str, ...]) -> None:
-    found = imported(tmp_path, *words)
+    found = imported_modules(tmp_path, *words)
     assert [name for name in (*HEAVY, *STATE) if name in found] == []
 
 

@@ -9,7 +9,7 @@ from tests.surface.listing import (
     options,
     python_names,
     recipe_keys,
-    released,
+    released_names,
     variables,
 )
 
@@ -25,5 +25,5 @@ from tests.surface.listing import (
     ],
 )
 def test_nothing_released_is_missing(part: str, names: Callable[[], Iterator[str]]) -> None:
-    missing = set(released()[part]) - set(names())
+    missing = set(released_names()[part]) - set(names())
     assert missing == set(), "keep the old name beside the new one"

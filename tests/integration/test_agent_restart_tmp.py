@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.needs import need
 
 UNIT = Path(__file__).parents[2] / "systemd/flowctl-agentd.service"
@@ -69,14 +69,14 @@ class Agent:
     def stop(self) -> None:
         assert self._process is not None
         self._process.terminate()
-        self._process.wait(PATIENCE)
+        self._process.wait(TIMEOUT)
         shutil.rmtree(self._tmp)
 
     def end(self) -> None:
         """End the workers too."""
         if self._process is not None and self._process.poll() is None:
             self._cluster.flowctl("agent", "stop", "a1")
-            self._process.wait(PATIENCE)
+            self._process.wait(TIMEOUT)
         shutil.rmtree(self._tmp, ignore_errors=True)
 
 

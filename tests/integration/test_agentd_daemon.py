@@ -18,7 +18,7 @@ import pytest
 
 from flowctl.model.cluster.placement import Resize
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
-from tests.hosts import DEPLOYMENT, PATIENCE, SPEC, Host
+from tests.hosts import DEPLOYMENT, SPEC, TIMEOUT, Host
 from tests.servers.ports import free_port
 
 pytestmark = pytest.mark.process
@@ -35,9 +35,9 @@ def test_deployment_is_served_and_fully_recorded(host: Host) -> None:
     host.start("--cpus", "2", "--label", "disk=ssd")
     host.place()
     pid = host.runs()
-    assert host.living() == [pid]
+    assert host.live_pids() == [pid]
     (agent,) = host.store.fleet.agents()
-    assert (agent.status, agent.cpus, agent.labels) == (AgentStatus.RUNNING, 2, {"disk": "ssd"})
+    assert (agent.status, agent.slots, agent.labels) == (AgentStatus.RUNNING, 2, {"disk": "ssd"})
     assert agent.resources.memory_total > 0
     (worker,) = host.store.fleet.workers()
     assert (worker.name, worker.deployment) == ("h1.shop.parse.worker.1", DEPLOYMENT)
@@ -65,10 +65,10 @@ def test_workers_outlive_a_killed_agent_and_are_found_again(host: Host) -> None:
     host.start()
     host.until(lambda: host.store.fleet.agent("h1").pid == host.agents[-1].pid)
     assert host.runs() == pid
-    assert host.living() == [pid]
+    assert host.live_pids() == [pid]
     host.request(Desired.STOPPED)
     host.until(host.is_in(DeploymentStatus.STOPPED))
-    assert host.living() == []
+    assert host.live_pids() == []
     host.until(lambda: host.store.fleet.workers() == [])
 
 
@@ -82,22 +82,22 @@ def test_exactly_one_worker_remains_whenever_the_agent_is_killed(host: Host) -> 
         never.wait(chance.uniform(0.0, 1.2))
         host.kill()
         host.start()
-        assert len(host.living()) <= 1
+        assert len(host.live_pids()) <= 1
     pid = host.runs()
-    assert host.living() == [pid]
+    assert host.live_pids() == [pid]
 
 
 @pytest.mark.parametrize("point", ["agent.journaled", "agent.spawned"])
 def test_exactly_one_worker_remains_after_a_kill_during_start(host: Host, point: str) -> None:
     agent = host.start(FLOWCTL_FAILPOINT=f"{point}:kill")
     host.place()
-    assert agent.wait(PATIENCE) == -signal.SIGKILL
+    assert agent.wait(TIMEOUT) == -signal.SIGKILL
     # For a moment after it was spawned, a process has no name yet.
-    before = host.until(host.living) if point == "agent.spawned" else host.living()
+    before = host.until(host.live_pids) if point == "agent.spawned" else host.live_pids()
     assert len(before) == (point == "agent.spawned")
     host.start()
     pid = host.runs()
-    assert host.living() == [pid] == (before or [pid])
+    assert host.live_pids() == [pid] == (before or [pid])
 
 
 def test_code_change_replaces_the_worker_and_scaling_does_not(host: Host) -> None:
@@ -111,10 +111,12 @@ def test_code_change_replaces_the_worker_and_scaling_does_not(host: Host) -> Non
     host.store.flows.rewrite("shop", "parse", spec, receipt=processor.receipt)
     (new,) = host.successors(pid)
     host.serves(new)
-    step = Resize(network="shop", processor="parse", agent="h1", deployment=DEPLOYMENT, cpus=1)
+    step = Resize(
+        network="shop", processor="parse", agent="h1", deployment=DEPLOYMENT, concurrency=1
+    )
     assert host.store.fleet.place([step], term=None) == []
     host.until(host.is_in(DeploymentStatus.UPDATING))
-    assert host.living() == [new]
+    assert host.live_pids() == [new]
 
 
 def test_removed_deployment_is_cleaned_up(host: Host) -> None:
@@ -123,7 +125,7 @@ def test_removed_deployment_is_cleaned_up(host: Host) -> None:
     host.runs()
     host.request(Desired.REMOVED)
     host.until(lambda: host.store.fleet.deployments() == [])
-    assert host.living() == []
+    assert host.live_pids() == []
     host.until(lambda: host.store.fleet.workers() == [])
 
 
@@ -141,7 +143,7 @@ def test_import_error_is_reported_on_the_deployment_and_the_worker_stays(host: H
     host.place()
     host.until(host.is_in(DeploymentStatus.ERROR))
     assert host.deployment().reason == "ImportError: nope"
-    assert len(host.living()) == 1
+    assert len(host.live_pids()) == 1
 
 
 def test_a_hung_worker_is_replaced(host: Host) -> None:
@@ -159,7 +161,7 @@ def test_sigterm_leaves_the_workers(host: Host) -> None:
     pid = host.runs()
     agent.terminate()
     assert "exiting; the workers keep running" in host.ends()
-    assert host.living() == [pid]
+    assert host.live_pids() == [pid]
     assert host.store.fleet.agent("h1").status is AgentStatus.RUNNING
 
 
@@ -169,7 +171,7 @@ def test_sigterm_stops_workers_when_configured(host: Host) -> None:
     host.runs()
     agent.terminate()
     host.ends()
-    assert host.living() == []
+    assert host.live_pids() == []
     assert host.store.fleet.agent("h1").status is AgentStatus.STOPPED
     assert host.store.fleet.workers() == []
     run = host.settings.paths.run
@@ -185,7 +187,7 @@ def test_second_sigterm_exits_without_waiting(host: Host) -> None:
     host.until(host.is_in(DeploymentStatus.STOPPING))
     agent.terminate()
     host.ends()
-    assert host.living() == []
+    assert host.live_pids() == []
 
 
 def test_stop_request_ends_workers_and_marks_the_agent_stopped(host: Host) -> None:
@@ -194,7 +196,7 @@ def test_stop_request_ends_workers_and_marks_the_agent_stopped(host: Host) -> No
     host.runs()
     host.store.fleet.request_agent("h1", Desired.STOPPED)
     host.ends()
-    assert host.living() == []
+    assert host.live_pids() == []
     assert host.store.fleet.agent("h1").status is AgentStatus.STOPPED
 
 
@@ -202,9 +204,9 @@ def test_second_agent_with_the_same_name_is_rejected(host: Host) -> None:
     first = host.start()
     host.until(lambda: host.store.fleet.agents() != [])
     host.start()
-    said = host.ends(expected=1)
-    assert f'agent "h1" is already running on this host, pid {first.pid}' in said
-    assert "--name" in said
+    output = host.ends(expected=1)
+    assert f'agent "h1" is already running on this host, pid {first.pid}' in output
+    assert "--name" in output
 
 
 def test_a_database_without_a_schema_is_waited_for(tmp_path: Path) -> None:
@@ -231,10 +233,10 @@ def test_a_database_without_a_schema_is_waited_for(tmp_path: Path) -> None:
     ],
 )
 def test_invalid_options_are_reported(host: Host, options: tuple[str, str]) -> None:
-    assert host.start(*options).wait(PATIENCE) in {1, 2}
-    said = host.log.read_text()
-    assert options[1] in said or "must be" in said
-    assert "Traceback" not in said
+    assert host.start(*options).wait(TIMEOUT) in {1, 2}
+    log_text = host.log.read_text()
+    assert options[1] in log_text or "must be" in log_text
+    assert "Traceback" not in log_text
 
 
 def test_health_is_served_over_http(host: Host) -> None:
@@ -243,12 +245,12 @@ def test_health_is_served_over_http(host: Host) -> None:
     host.place()
     host.runs()
 
-    def ask() -> dict[str, Any]:
-        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=PATIENCE) as answer:
+    def read_health() -> dict[str, Any]:
+        with urllib.request.urlopen(f"http://127.0.0.1:{port}/", timeout=TIMEOUT) as answer:
             return dict(json.load(answer))
 
     well = {"sentence": "1 worker running, concurrency 2", "status": "green"}
-    host.until(lambda: well.items() <= ask().items())
+    host.until(lambda: well.items() <= read_health().items())
     assert host.store.fleet.agent("h1").port == port
 
 
@@ -266,7 +268,7 @@ def test_agent_notifies_systemd(host: Host) -> None:
     )
     with listening as listener:
         listener.bind(address)
-        listener.settimeout(PATIENCE)
+        listener.settimeout(TIMEOUT)
         agent = host.start(NOTIFY_SOCKET=address, WATCHDOG_USEC="30000000")
         assert _read_until(listener, "READY=1")
         assert _read_until(listener, "STATUS=no deployments")

@@ -29,7 +29,7 @@ def test_workers_are_kept_without_the_database(host: Host, postgres_server: Post
     postgres_server.kill()
     try:
         host.until(lambda: "state database unavailable" in host.log.read_text())
-        assert host.living() == [pid]
+        assert host.live_pids() == [pid]
         os.kill(pid, signal.SIGKILL)
         (new,) = host.successors(pid)
     finally:
@@ -50,7 +50,7 @@ def test_agent_started_without_the_database_keeps_running_workers(
         host.start()
         host.until(lambda: "recovered worker" in host.log.read_text())
         host.until(lambda: "state database unavailable" in host.log.read_text())
-        assert host.living() == [pid]
+        assert host.live_pids() == [pid]
     finally:
         postgres_server.start()
     host.until(lambda: host.store.fleet.agent("h1").pid == host.agents[-1].pid)

@@ -24,11 +24,11 @@ from schedulerd.monitoring.event_adaptors import Adaptors
 from schedulerd.snapshot import SnapshotReader
 from tests import stores
 from tests.command import Command
-from tests.inbox import PATIENCE, until
+from tests.inbox import TIMEOUT, until
 from tests.servers.rabbitmq import RabbitServer
 
 pytestmark = [pytest.mark.rabbit, pytest.mark.slow]
-FOR_EVER = 10 * PATIENCE
+FOR_EVER = 10 * TIMEOUT
 
 
 @pytest.fixture
@@ -48,16 +48,16 @@ def home(rabbit_server: RabbitServer, tmp_path: Path) -> Iterator[Control]:
 def alarm(home: Control, rabbit_server: RabbitServer) -> Iterator[None]:
     """The server is low on memory."""
     rabbit_server.limit_memory("10MB")
-    until(home.broker.blocked)
+    until(home.broker.block_reason)
     yield
     rabbit_server.limit_memory("1GB")
 
 
 @pytest.fixture
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a deadline of the caller ends a wait for the broker."""
     monkeypatch.setattr("flowctl.broker.rabbit.broker.PUBLISH", FOR_EVER)
-    monkeypatch.setattr(publishing, "PATIENCE", FOR_EVER)
+    monkeypatch.setattr(publishing, "PUBLISH_TIMEOUT", FOR_EVER)
 
 
 def save(control: Control) -> Socket:
@@ -66,15 +66,17 @@ def save(control: Control) -> Socket:
 
 @pytest.mark.usefixtures("alarm")
 def test_alarm_is_shown_in_every_view(home: Control) -> None:
-    said = "the broker accepts no messages: low on memory"
-    assert any(said in problem for problem in status.read(home).problems)
-    assert [each.text for each in doctor.examine(home) if each.grade == "fail"] == [said]
-    assert said in [finding.text for finding in overview.read(home).findings]
+    expected = "the broker accepts no messages: low on memory"
+    assert any(expected in problem for problem in status.read(home).problems)
+    assert [finding.text for finding in doctor.examine(home) if finding.grade == "fail"] == [
+        expected
+    ]
+    assert expected in [finding.text for finding in overview.read(home).findings]
     term = home.store.scheduling.acquire("test", 1e6).term
     AlertMonitor(home, SnapshotReader(home, FlowCache(home)), Adaptors(home, term), term).run(
         home.clock.now()
     )
-    raised = next(alert for alert in alerts.listed(home) if alert.rule == "broker-blocked")
+    raised = next(alert for alert in alerts.list_alerts(home) if alert.rule == "broker-blocked")
     assert raised.sentence.endswith("low on memory")
 
 
@@ -86,7 +88,7 @@ def test_status_and_doctor_exit_with_8(home: Control) -> None:
         assert (answer.code, "low on memory" in answer.out) == (8, True), answer
 
 
-@pytest.mark.usefixtures("patient")
+@pytest.mark.usefixtures("long_timeout")
 def test_a_send_ends_at_its_deadline_and_does_not_arrive_after_the_alarm(
     home: Control, rabbit_server: RabbitServer
 ) -> None:
@@ -96,17 +98,17 @@ def test_a_send_ends_at_its_deadline_and_does_not_arrive_after_the_alarm(
 
     rabbit_server.limit_memory("10MB")
     try:
-        until(home.broker.blocked)
+        until(home.broker.block_reason)
         with ThreadPoolExecutor(1) as pool, pytest.raises(BrokerUnavailable, match="memory"):
-            pool.submit(send).result(PATIENCE)
+            pool.submit(send).result(TIMEOUT)
     finally:
         rabbit_server.limit_memory("1GB")
-    until(lambda: not home.broker.blocked())
+    until(lambda: not home.broker.block_reason())
     calls.send(home, save(home), [calls.json_payload('"accepted"')])
-    assert [each.body for each in queues.peek(home, save(home).queue)] == [b'"accepted"']
+    assert [message.body for message in queues.peek(home, save(home).queue)] == [b'"accepted"']
 
 
-@pytest.mark.usefixtures("alarm", "patient")
+@pytest.mark.usefixtures("alarm", "long_timeout")
 def test_a_canvas_is_on_record_at_its_deadline(home: Control) -> None:
     def send() -> list[str]:
         with within(0.5):
@@ -118,5 +120,5 @@ def test_a_canvas_is_on_record_at_its_deadline(home: Control) -> None:
             )
 
     with ThreadPoolExecutor(1) as pool:
-        (sent,) = pool.submit(send).result(PATIENCE)
+        (sent,) = pool.submit(send).result(TIMEOUT)
     assert home.store.traffic.calls.get(sent).status == "waiting"

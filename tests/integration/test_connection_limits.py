@@ -18,7 +18,7 @@ from flowctl.services.cluster import connections
 from flowctl.services.control import open_control
 from flowctl.state.store import Store, open_store
 from tests import stores
-from tests.cluster import PATIENCE, Cluster, until
+from tests.cluster import TIMEOUT, Cluster, until
 from tests.needs import need
 from tests.servers import pgbouncer
 from tests.servers.postgres import PostgresServer
@@ -101,8 +101,8 @@ def test_behind_a_pooler_workers_leave_connections_and_daemons_poll(
     command = until(lambda: connect(url), "a command connects")
     notices: SimpleQueue[None] = SimpleQueue()
     with closing(command.listen(lambda: notices.put(None))) as listener:
-        notices.get(timeout=PATIENCE)
-        assert not listener.hears
+        notices.get(timeout=TIMEOUT)
+        assert not listener.is_listening
 
 
 def test_a_plan_counts_its_workers_and_those_of_other_networks(

@@ -18,7 +18,7 @@ from flowctl.clock import SystemClock
 from flowctl.config.settings import load
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
-from tests.agent_transcript import assigned
+from tests.agent_transcript import make_assignment
 from tests.needs import need
 from tests.servers.podman import Podman
 
@@ -65,7 +65,7 @@ def test_interpreter_is_kept_while_in_use(
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     source = Source(kind=SourceKind.COMMAND, command=("busybox", "cat"))
     container = Container(image=engine.static_image, network="none")
-    assignment = assigned(container=container)
+    assignment = make_assignment(container=container)
     spec = structs.replace(assignment.processor.spec, source=source)
     processor = structs.replace(assignment.processor, spec=spec)
     built = build(structs.replace(assignment, processor=processor), settings=settings)

@@ -18,15 +18,15 @@ from flowctl.errors import StateUnavailable
 from flowctl.services.control import Control, open_control
 from flowctl.services.monitoring import status
 from flowctl.state.store import Store, open_store
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 from tests.servers.postgres import PostgresServer
 from tests.stores import apply, shop
 
-FOR_EVER = 3 * PATIENCE
+FOR_EVER = 3 * TIMEOUT
 
 
 @pytest.fixture
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a deadline of the caller ends a wait for the database."""
     monkeypatch.setattr("flowctl.state.backends.statement_timeout.LIMIT", FOR_EVER)
     for place in ("db.database", "backends.sqlite"):
@@ -41,11 +41,11 @@ def in_time(act: Callable[[], object]) -> None:
             act()
 
     with ThreadPoolExecutor(1) as pool, pytest.raises(StateUnavailable):
-        pool.submit(run).result(PATIENCE)
+        pool.submit(run).result(TIMEOUT)
 
 
 @pytest.mark.postgres
-@pytest.mark.usefixtures("patient")
+@pytest.mark.usefixtures("long_timeout")
 def test_hung_postgres_is_abandoned_at_the_deadline(shared_postgres: PostgresServer) -> None:
     store = open_store(shared_postgres.database())
     store.migrate()
@@ -96,7 +96,7 @@ def locked(control: Control) -> Iterator[Store]:
     other.close()
 
 
-@pytest.mark.usefixtures("patient")
+@pytest.mark.usefixtures("long_timeout")
 def test_wait_for_a_locked_file_ends_at_the_deadline(locked: Store) -> None:
     in_time(lambda: apply(locked, shop()))
 

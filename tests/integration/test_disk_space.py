@@ -34,10 +34,10 @@ def store(file: Path) -> Iterator[Store]:
 def fill_and_delete(store: Store) -> None:
     for number in range(10):
         store.traffic.recorder.commit(
-            [stores.finished(f"old{number}", result=os.urandom(MEGABYTE))]
+            [stores.finished_commit(f"old{number}", result=os.urandom(MEGABYTE))]
         )
     store.traffic.calls.expire(stores.NOON + timedelta(days=1), 100, "")
-    store.traffic.recorder.commit([stores.finished("kept")])
+    store.traffic.recorder.commit([stores.finished_commit("kept")])
 
 
 def make_earlier(file: Path, *statements: str) -> None:

@@ -20,7 +20,7 @@ pytestmark = pytest.mark.process
 
 PACKAGES = "lib/python3.11/site-packages"
 MIGRATIONS = "flowctl/state/migrations"
-NOW = schema.wanted()
+NOW = schema.required_version()
 
 
 @pytest.fixture
@@ -57,17 +57,17 @@ def files_of(release: Path) -> dict[str, int]:
     return {file.name: file.stat().st_ino for file in (release / PACKAGES / MIGRATIONS).iterdir()}
 
 
-def required_by(release: Path) -> int:
+def required_schema(release: Path) -> int:
     words = [sys.executable, "-c", "from flowctl.state.schema import wanted; print(wanted())"]
     return int(subprocess.check_output(words, cwd=release / PACKAGES, env={}))
 
 
 def test_the_first_release_follows_each_migration_of_the_database(first: Path, own: Path) -> None:
     (own / f"{NOW + 1:04}_later_needs_0014.sql").write_text("SELECT 1;\n")
-    assert (prepare(first, NOW), required_by(first)) == ("", NOW)
+    assert (prepare(first, NOW), required_schema(first)) == ("", NOW)
     before = files_of(first)
     assert (prepare(first, NOW), files_of(first)) == ("", before)
-    assert (prepare(first, NOW + 1), required_by(first)) == ("", NOW + 1)
+    assert (prepare(first, NOW + 1), required_schema(first)) == ("", NOW + 1)
     # The daemons run as another user.
     assert all(file.stat().st_mode & 0o004 for file in (first / PACKAGES / MIGRATIONS).iterdir())
 
@@ -79,7 +79,7 @@ def test_added_migrations_do_not_make_the_first_release_count_as_newer(
     (own / f"{name}.sql").write_text("SELECT 1;\n")
     assert prepare(first, NOW) == ""
     assert prepare(first, NOW + 1) == f"migration {name} of the database excludes it"
-    assert required_by(first) == NOW
+    assert required_schema(first) == NOW
 
 
 def test_later_releases_are_not_changed(present: Path, own: Path) -> None:
@@ -105,7 +105,7 @@ def test_a_failed_attempt_is_reported_and_can_be_repeated(first: Path) -> None:
     with pytest.raises(Refused, match=r"cannot add migrations to .*: Is a directory"):
         prepare(first, NOW)
     obstacle.rmdir()
-    assert (prepare(first, NOW), required_by(first)) == ("", NOW)
+    assert (prepare(first, NOW), required_schema(first)) == ("", NOW)
 
 
 def test_a_release_without_its_files_is_reported(tmp_path: Path) -> None:

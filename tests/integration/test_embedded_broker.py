@@ -21,7 +21,7 @@ from flowctl.broker.embedded import delivery_thread, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from tests.earlier_delays import delay_in_broker
-from tests.inbox import PATIENCE, consuming, depth, outgoing, publish, until, until_ready
+from tests.inbox import TIMEOUT, consume_into_inbox, depth, outgoing, publish, until, until_ready
 from tests.needs import need
 from tests.programs import Program
 
@@ -62,7 +62,7 @@ def short_lease(monkeypatch: pytest.MonkeyPatch) -> str:
 
 
 def test_only_the_owner_can_read_the_file(broker: EmbeddedBroker, path: Path) -> None:
-    with consuming(broker, "q"):
+    with consume_into_inbox(broker, "q"):
         publish(broker, "q", 1)
         found = [path, *path.parent.glob("broker.db*"), *path.parent.glob("*.sessions/*")]
         assert len(found) >= 4
@@ -70,7 +70,7 @@ def test_only_the_owner_can_read_the_file(broker: EmbeddedBroker, path: Path) ->
 
 
 def test_only_the_file_and_two_locks_are_created(broker: EmbeddedBroker, path: Path) -> None:
-    with consuming(broker, "q"):
+    with consume_into_inbox(broker, "q"):
         publish(broker, "q", 1)
     broker.close()
     files = sorted(file.name for file in path.parent.rglob("*"))
@@ -80,25 +80,25 @@ def test_only_the_file_and_two_locks_are_created(broker: EmbeddedBroker, path: P
 def test_publish_is_confirmed_only_after_the_disk_write(
     broker: EmbeddedBroker, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    told: list[bool] = []
+    notifications: list[bool] = []
     futures: list[Future[None]] = []
     reached, go_on = threading.Event(), threading.Event()
     sync = os.fdatasync
 
     def slow(number: int) -> None:
         reached.set()
-        assert go_on.wait(PATIENCE)
-        told.append(futures[0].done())
+        assert go_on.wait(TIMEOUT)
+        notifications.append(futures[0].done())
         sync(number)
 
     monkeypatch.setattr(os, "fdatasync", slow)
     futures.append(broker.publish_soon([outgoing("q")]))
-    assert reached.wait(PATIENCE)
+    assert reached.wait(TIMEOUT)
     # Others can work meanwhile, and see it.
     assert depth(broker, "q").ready == 1
     go_on.set()
-    futures[0].result(PATIENCE)
-    assert told == [False]
+    futures[0].result(TIMEOUT)
+    assert notifications == [False]
 
 
 def test_reopening_keeps_the_locks_of_existing_users(
@@ -135,7 +135,7 @@ def test_hung_consumer_loses_its_messages_and_its_tags_become_invalid(
     try:
         program.wait_lines("got", 5)
         program.signal(signal.SIGSTOP)
-        with consuming(broker, "q") as inbox:
+        with consume_into_inbox(broker, "q") as inbox:
             inbox.wait(5)
             assert sorted(inbox.bodies()) == bodies
             assert {one.redelivered for one in inbox.all} == {True}
@@ -157,14 +157,14 @@ def test_pause_shorter_than_the_lease_loses_nothing(broker: EmbeddedBroker, path
     try:
         program.wait_lines("got", 1)
         program.signal(signal.SIGSTOP)
-        with consuming(broker, "q") as inbox:
+        with consume_into_inbox(broker, "q") as inbox:
             publish(broker, "q", 1, start=1)
             inbox.wait_body("1")
             program.signal(signal.SIGCONT)
             inbox.ack_all()
             until(lambda: depth(broker, "q").ready == 0)
         assert inbox.bodies() == ["1"]
-        assert program.said("state") == []
+        assert program.lines_after("state") == []
         assert depth(broker, "q").unacked == 1
     finally:
         program.kill()
@@ -174,7 +174,7 @@ def test_deleted_file_is_recreated_and_consumers_continue(
     broker: EmbeddedBroker, connect: Connect, path: Path
 ) -> None:
     publish(broker, "q", 1)
-    with consuming(broker, "q") as inbox:
+    with consume_into_inbox(broker, "q") as inbox:
         (old,) = inbox.wait(1)
         for file in path.parent.glob("broker.db*"):
             if file.is_file():
@@ -183,7 +183,7 @@ def test_deleted_file_is_recreated_and_consumers_continue(
         publish(broker, "q", 1, start=1)
         inbox.wait_body("1")
         # The old tag means nothing in the new file.
-        inbox.subscribed().ack([old.tag])
+        inbox.subscription_when_ready().ack([old.tag])
         publish(connect(), "q", 1, start=2)
         inbox.wait_body("2")
     until_ready(broker, "q", 2)
@@ -197,7 +197,7 @@ def test_unreadable_message_is_delivered_as_malformed(broker: EmbeddedBroker, pa
         """UPDATE content SET properties = '{"headers": {"x-fc-hops": "many"}}' WHERE id = 2""",
     )
     assert [one.body for one in broker.peek("q")] == [b"0", b"1", b"2"]
-    with consuming(broker, "q", ack=True) as inbox:
+    with consume_into_inbox(broker, "q", ack=True) as inbox:
         inbox.wait(1)
         broken = inbox.wait_broken(2)
     assert [(one.queue, one.body) for one in broken] == [("q", b"0"), ("q", b"1")]
@@ -243,14 +243,14 @@ def test_locked_file_is_unavailable_until_unlocked(broker: EmbeddedBroker, path:
     late = broker.publish_soon([outgoing("q", "late")])
     other.execute("COMMIT")
     other.close()
-    late.result(PATIENCE)
+    late.result(TIMEOUT)
     # What was told to be unavailable did not come through the back door.
     assert [one.body for one in broker.peek("q")] == [b"late"]
 
 
 def test_acknowledgements_wait_until_the_file_is_free(broker: EmbeddedBroker, path: Path) -> None:
     publish(broker, "q", 3)
-    with consuming(broker, "q") as inbox:
+    with consume_into_inbox(broker, "q") as inbox:
         inbox.wait(3)
         other = sqlite3.connect(path, isolation_level=None)
         other.execute("BEGIN IMMEDIATE")
@@ -279,7 +279,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 def test_a_full_disk_refuses_and_recovers(connect: Connect, small_disk: Path) -> None:
     broker = connect(small_disk / "broker.db")
     broker.declare([QueueSpec(name="q")])
-    with consuming(broker, "q", prefetch=3) as inbox:
+    with consume_into_inbox(broker, "q", prefetch=3) as inbox:
         confirmed = publish(broker, "q", 3)
         inbox.wait(3)
         with pytest.raises(BrokerUnavailable, match="full") as failure:
@@ -297,7 +297,7 @@ def publish_big(broker: EmbeddedBroker) -> None:
 
 
 def test_idle_waiting_is_cheap(broker: EmbeddedBroker) -> None:
-    with consuming(broker, "q") as inbox:
+    with consume_into_inbox(broker, "q") as inbox:
         publish(broker, "q", 1)
         inbox.wait(1)
         before = busy("test-0-")
@@ -309,9 +309,9 @@ def test_idle_waiting_is_cheap(broker: EmbeddedBroker) -> None:
 def busy(name: str) -> float:
     """Return how many seconds the threads whose names begin so have worked; others do not count."""
     clocks = [
-        time.pthread_getcpuclockid(each.ident)
-        for each in threading.enumerate()
-        if each.name.startswith(name) and each.ident
+        time.pthread_getcpuclockid(item.ident)
+        for item in threading.enumerate()
+        if item.name.startswith(name) and item.ident
     ]
     return sum(map(time.clock_gettime, clocks))
 
@@ -319,15 +319,15 @@ def busy(name: str) -> float:
 def test_failed_operation_does_not_affect_others(broker: EmbeddedBroker) -> None:
     odd = outgoing("\ud800")
     futures = [broker.publish_soon([one]) for one in (outgoing("q"), odd, outgoing("q"))]
-    assert isinstance(futures[1].exception(PATIENCE), UnicodeEncodeError | PublishFailed)
-    assert (futures[0].result(PATIENCE), futures[2].result(PATIENCE)) == (None, None)
+    assert isinstance(futures[1].exception(TIMEOUT), UnicodeEncodeError | PublishFailed)
+    assert (futures[0].result(TIMEOUT), futures[2].result(TIMEOUT)) == (None, None)
     assert depth(broker, "q").ready == 2
 
 
 def test_a_long_body_is_not_copied_by_each_delivery(broker: EmbeddedBroker, path: Path) -> None:
     broker.publish([outgoing("q", b"x" * 8_000_000)])
     for _ in range(3):
-        with consuming(broker, "q") as inbox:
+        with consume_into_inbox(broker, "q") as inbox:
             inbox.wait(1)
     # The log of writes holds the body once, not once a delivery.
     assert path.with_name("broker.db-wal").stat().st_size < 17_000_000
@@ -340,7 +340,7 @@ def test_drained_backlog_frees_disk_space(
     for _ in range(10):
         broker.publish([outgoing("q", b"x" * 10_000) for _ in range(100)])
     assert broker.purge("q") == 1000
-    with consuming(broker, "q"):
+    with consume_into_inbox(broker, "q"):
         until(lambda: pages(path) < 200)
 
 
@@ -357,8 +357,8 @@ def test_counters_match_the_rows_after_all_operations(
     broker.declare([QueueSpec(name="t", ttl=0.1, dead_letter="d"), QueueSpec(name="d")])
     other = connect()
     with (
-        consuming(other, "q", "d", prefetch=7, ack=True),
-        consuming(broker, "q", prefetch=3) as held,
+        consume_into_inbox(other, "q", "d", prefetch=7, ack=True),
+        consume_into_inbox(broker, "q", prefetch=3) as held,
     ):
         for number in range(20):
             publish(broker, "q", 5, start=number * 5)
@@ -366,7 +366,7 @@ def test_counters_match_the_rows_after_all_operations(
             late = outgoing("q", delay=0.05), outgoing("q", delay=60.0)
             delay_in_broker(f"embedded:///{path}", *late)
             other.move("q", "t", limit=2)
-            held.subscribed().nack([one.tag for one in held.all[-2:]])
+            held.subscription_when_ready().nack([one.tag for one in held.all[-2:]])
             broker.purge("t")
         until(lambda: depth(broker, "q").ready == 0)
     counted = "SELECT name, ready, unacked, delayed FROM queue ORDER BY name"

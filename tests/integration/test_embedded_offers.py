@@ -14,16 +14,16 @@ from flowctl.broker.embedded import offer_receiver, offer_sender, sessions
 from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.clock import within
 from flowctl.model.calls.messages import Outgoing
-from tests.inbox import PATIENCE, consuming, depth, message, publish, until, until_ready
+from tests.inbox import TIMEOUT, consume_into_inbox, depth, message, publish, until, until_ready
 from tests.programs import Program
 
 
 @pytest.fixture(autouse=True)
-def patient(monkeypatch):
+def long_timeout(monkeypatch):
     """Neither end gives up early on a busy machine, and each offer is tried."""
-    monkeypatch.setattr(offer_sender, "PATIENCE", PATIENCE)
+    monkeypatch.setattr(offer_sender, "OFFER_TIMEOUT", TIMEOUT)
     monkeypatch.setattr(offer_sender, "BUSY_PAUSE", 0.0)
-    monkeypatch.setattr(offer_receiver, "STORE_AFTER", PATIENCE)
+    monkeypatch.setattr(offer_receiver, "STORE_AFTER", TIMEOUT)
 
 
 @pytest.fixture
@@ -68,33 +68,33 @@ def sender(path):
         made.broker.close()
 
 
-def written(path):
+def count_written(path):
     with closing(sqlite3.connect(path)) as file:
         return file.execute("SELECT next_id - 1 FROM counter").fetchone()[0]
 
 
 def reply_to(delivery):
-    asked = delivery.message
-    return Outgoing(queue=asked.reply_to, message=message(asked.body + b"!", id=asked.id))
+    request = delivery.message
+    return Outgoing(queue=request.reply_to, message=message(request.body + b"!", id=request.id))
 
 
 def test_the_reply_confirms_a_message_that_is_never_written(path, worker, sender):
     call = sender.call()
-    with consuming(worker, "q") as inbox:
+    with consume_into_inbox(worker, "q") as inbox:
         offered = sender.offer_soon(call)
         (delivery,) = inbox.wait(1)
         assert (delivery.message, delivery.redelivered) == (call.message, False)
         assert not offered.done()
-        worker.tell([reply_to(delivery)])
-        assert offered.result(PATIENCE) is None
+        worker.send_replies([reply_to(delivery)])
+        assert offered.result(TIMEOUT) is None
         assert [reply.body for reply in sender.replies] == [b"1!"]
-    assert (written(path), depth(worker, "q")) == (0, Depth())
+    assert (count_written(path), depth(worker, "q")) == (0, Depth())
 
 
 def test_acknowledgement_confirms_an_offer(path, worker, sender):
-    with consuming(worker, "q", ack=True) as inbox:
-        assert sender.offer_soon(sender.call()).result(PATIENCE) is None
-    assert (inbox.bodies(), sender.replies, written(path)) == (["1"], [], 0)
+    with consume_into_inbox(worker, "q", ack=True) as inbox:
+        assert sender.offer_soon(sender.call()).result(TIMEOUT) is None
+    assert (inbox.bodies(), sender.replies, count_written(path)) == (["1"], [], 0)
 
 
 @pytest.mark.parametrize("is_acknowledged", [True, False])
@@ -102,17 +102,17 @@ def test_a_longer_call_is_written_as_a_delivered_message(
     worker, sender, monkeypatch, is_acknowledged
 ):
     monkeypatch.setattr(offer_receiver, "STORE_AFTER", 0.01)
-    with consuming(worker, "q") as inbox:
-        assert sender.offer_soon(sender.call()).result(PATIENCE) is None
+    with consume_into_inbox(worker, "q") as inbox:
+        assert sender.offer_soon(sender.call()).result(TIMEOUT) is None
         assert depth(sender.broker, "q") == Depth(unacked=1, consumers=1)
         (delivery,) = inbox.wait(1)
-        worker.tell([reply_to(delivery)])
+        worker.send_replies([reply_to(delivery)])
         until(lambda: sender.replies, "the reply arrives")
         if is_acknowledged:
             inbox.ack_all()
     assert depth(worker, "q") == Depth(ready=0 if is_acknowledged else 1)
     if not is_acknowledged:
-        with consuming(worker, "q") as inbox:
+        with consume_into_inbox(worker, "q") as inbox:
             (again,) = inbox.wait(1)
         assert (again.message, again.redelivered) == (delivery.message, True)
 
@@ -120,16 +120,16 @@ def test_a_longer_call_is_written_as_a_delivered_message(
 @pytest.mark.parametrize("end", ["nack", "close", "close the broker"])
 def test_a_returned_message_is_left_to_its_sender_as_a_repeat(worker, sender, end):
     call = sender.call()
-    with consuming(worker, "q") as inbox:
+    with consume_into_inbox(worker, "q") as inbox:
         offered = sender.offer_soon(call)
         (delivery,) = inbox.wait(1)
         if end == "nack":
-            inbox.subscribed().nack([delivery.tag])
-            offered.result(PATIENCE)
+            inbox.subscription_when_ready().nack([delivery.tag])
+            offered.result(TIMEOUT)
         elif end == "close the broker":
             worker._delivery.close()
-            offered.result(PATIENCE)
-    assert offered.result(PATIENCE) == call.repeated()
+            offered.result(TIMEOUT)
+    assert offered.result(TIMEOUT) == call.as_repeat()
     assert depth(sender.broker, "q") == Depth()
 
 
@@ -142,7 +142,7 @@ def program(path, worker):
 
 
 def test_a_confirmed_message_survives_its_consumer(path, worker, sender, program):
-    assert sender.offer_soon(sender.call()).result(PATIENCE) is None
+    assert sender.offer_soon(sender.call()).result(TIMEOUT) is None
     (socket,) = sessions.sessions_folder(path).glob("*.socket")
     assert stat.S_IMODE(socket.stat().st_mode) == 0o600
     program.kill()
@@ -153,57 +153,57 @@ def test_a_confirmed_message_survives_its_consumer(path, worker, sender, program
 
 
 def test_a_hung_consumer_drops_the_offer_that_its_sender_gave_up(sender, program, monkeypatch):
-    monkeypatch.setattr(offer_sender, "PATIENCE", 0.1)
+    monkeypatch.setattr(offer_sender, "OFFER_TIMEOUT", 0.1)
     program.signal(signal.SIGSTOP)
     call = sender.call("given up")
-    assert sender.broker.offer(call) == call.repeated()
+    assert sender.broker.offer(call) == call.as_repeat()
     program.signal(signal.SIGCONT)
     for number in range(3):
         publish(sender.broker, "q", 1, number)
         program.wait_lines("got", number + 1)
-    assert program.said("got") == ["0", "1", "2"]
+    assert program.lines_after("got") == ["0", "1", "2"]
 
 
 def test_an_offer_is_durable_before_its_repeat_is_delivered(worker, sender):
     call = sender.call()
-    with consuming(worker, "q") as inbox:
+    with consume_into_inbox(worker, "q") as inbox:
         offered = sender.offer_soon(call)
         inbox.wait(1)
-        sender.broker.publish([call.repeated()])
+        sender.broker.publish([call.as_repeat()])
         _, repeat = inbox.wait(2)
-        inbox.subscribed().ack([repeat.tag])
-    offered.result(PATIENCE)
+        inbox.subscription_when_ready().ack([repeat.tag])
+    offered.result(TIMEOUT)
     assert worker.peek("q") == [call.message]
 
 
 def test_a_sender_waits_longer_for_a_locked_file(path, worker, sender, monkeypatch):
-    monkeypatch.setattr(sessions, "LEASE", PATIENCE)
-    monkeypatch.setattr(offer_sender, "PATIENCE", 3.0)
+    monkeypatch.setattr(sessions, "LEASE", TIMEOUT)
+    monkeypatch.setattr(offer_sender, "OFFER_TIMEOUT", 3.0)
     monkeypatch.setattr(offer_receiver, "STORE_AFTER", 0.01)
-    with consuming(worker, "q"), closing(sqlite3.connect(path)) as other:
-        assert sender.offer_soon(sender.call()).result(PATIENCE) is None
+    with consume_into_inbox(worker, "q"), closing(sqlite3.connect(path)) as other:
+        assert sender.offer_soon(sender.call()).result(TIMEOUT) is None
         other.execute("BEGIN IMMEDIATE")
         offered = sender.offer_soon(sender.call())
         assert not wait([offered], 3.5).done
         other.rollback()
-        assert offered.result(PATIENCE) is None
+        assert offered.result(TIMEOUT) is None
 
 
 def test_the_reply_reaches_a_sender_that_gave_up_its_offer(worker, sender):
     call = sender.call()
-    with consuming(worker, "q") as inbox:
+    with consume_into_inbox(worker, "q") as inbox:
         offered = sender.offer_soon(call)
         (delivery,) = inbox.wait(1)
         for connection in list(worker._delivery.offers._connections.values()):
             connection.shutdown(SHUT_RDWR)
-        assert offered.result(PATIENCE) == call.repeated()
-        worker.tell([reply_to(delivery)])
+        assert offered.result(TIMEOUT) == call.as_repeat()
+        worker.send_replies([reply_to(delivery)])
         until(lambda: sender.replies, "the reply arrives")
 
 
 def test_an_offer_never_overtakes_a_published_message(worker, sender):
     accepted = 0
-    with consuming(worker, "q", ack=True) as inbox:
+    with consume_into_inbox(worker, "q", ack=True) as inbox:
         for number in range(0, 400, 2):
             publish(sender.broker, "q", 1, number)
             left = sender.broker.offer(sender.call(str(number + 1)))
@@ -215,15 +215,15 @@ def test_an_offer_never_overtakes_a_published_message(worker, sender):
 
 
 def test_offers_count_against_the_prefetch(worker, sender):
-    with consuming(worker, "q", prefetch=1) as inbox:
+    with consume_into_inbox(worker, "q", prefetch=1) as inbox:
         first, second = sender.offer_soon(sender.call("1")), sender.call("2")
         inbox.wait(1)
         assert sender.broker.offer(second) == second
         worker.publish([second])
         assert depth(worker, "q").ready == 1
         inbox.ack_all()
-        assert first.result(PATIENCE) is None
-        inbox.subscribed().flush()
+        assert first.result(TIMEOUT) is None
+        inbox.subscription_when_ready().flush()
         assert depth(worker, "q").ready == 0
 
 
@@ -235,8 +235,8 @@ def test_unofferable_messages_are_left_unchanged(worker, sender):
         Outgoing(queue="q", message=message()),
         Outgoing(queue="missing", message=sender.call().message),
     ]
-    with consuming(worker, "q", ack=True) as inbox:
-        assert sender.offer_soon(sender.call("first")).result(PATIENCE) is None
+    with consume_into_inbox(worker, "q", ack=True) as inbox:
+        assert sender.offer_soon(sender.call("first")).result(TIMEOUT) is None
         assert [sender.broker.offer(call) for call in calls] == calls
         with within(1.0):  # too little time to publish it afterwards
             assert sender.broker.offer(sender.call()) is not None
@@ -245,7 +245,7 @@ def test_unofferable_messages_are_left_unchanged(worker, sender):
 
 def test_nothing_is_offered_to_one_of_several_consumers(worker, sender, program):
     call = sender.call()
-    with consuming(worker, "q", ack=True):
+    with consume_into_inbox(worker, "q", ack=True):
         assert sender.broker.offer(call) == call
 
 
@@ -255,9 +255,12 @@ def test_more_senders_than_connections_lose_nothing(worker, sender):
             sender.broker.publish([left])
 
     count = offer_receiver.MAX_CONNECTIONS + 10
-    with consuming(worker, "q", prefetch=1000) as inbox, ThreadPoolExecutor(count) as threads:
+    with (
+        consume_into_inbox(worker, "q", prefetch=1000) as inbox,
+        ThreadPoolExecutor(count) as threads,
+    ):
         sent = [threads.submit(send, number) for number in range(count)]
         until(lambda: len(set(inbox.bodies())) == count, "all are delivered")
-        until(lambda: inbox.ack_all() or all(each.done() for each in sent), "all are confirmed")
-    assert [each.result() for each in sent] == [None] * count
+        until(lambda: inbox.ack_all() or all(item.done() for item in sent), "all are confirmed")
+    assert [item.result() for item in sent] == [None] * count
     assert len(inbox.all) == count

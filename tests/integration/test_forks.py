@@ -22,8 +22,8 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import new_id
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
-from tests.inbox import PATIENCE
-from tests.stores import finished
+from tests.inbox import TIMEOUT
+from tests.stores import finished_commit
 
 ROOT = Path(__file__).parents[2]
 
@@ -33,7 +33,7 @@ import ctypes, faulthandler, os, signal, sys, threading, time
 from pathlib import Path
 from flowctl.services.control import open_control
 from flowctl.config.settings import load
-from tests.stores import finished, outgoing
+from tests.stores import finished_commit, outgoing
 
 faulthandler.register(signal.SIGUSR1)
 way, queue = sys.argv[1:]
@@ -62,7 +62,7 @@ def fork_in_c():
 fork = fork_in_c if way == "c" else os.fork
 
 def write(control, name):
-    control.store.traffic.recorder.commit([finished(name)])
+    control.store.traffic.recorder.commit([finished_commit(name)])
     control.broker.publish([outgoing(name, queue)])
 
 """
@@ -78,17 +78,17 @@ def _run(code: str, *arguments: str) -> str:
         env=os.environ | {"PYTHONPATH": str(ROOT)},
     )
     try:
-        said, complaints = process.communicate(timeout=PATIENCE)
+        stdout, complaints = process.communicate(timeout=TIMEOUT)
     except subprocess.TimeoutExpired:
         hung = [*psutil.Process(process.pid).children(recursive=True), psutil.Process(process.pid)]
-        for each in hung:
-            each.send_signal(signal.SIGUSR1)  # it writes where it is
+        for item in hung:
+            item.send_signal(signal.SIGUSR1)  # it writes where it is
         psutil.wait_procs(hung, timeout=2)
-        for each in hung:
-            each.kill()
-        said, complaints = process.communicate()
+        for item in hung:
+            item.kill()
+        stdout, complaints = process.communicate()
     assert process.returncode == 0, complaints
-    return said
+    return stdout
 
 
 @pytest.fixture(
@@ -122,16 +122,16 @@ def queue(store: Store) -> str:
     return name
 
 
-def _recorded(store: Store) -> set[str]:
+def _recorded_ids(store: Store) -> set[str]:
     calls, _ = store.traffic.calls.page(CallFilter(limit=100_000))
     return {str(call.id) for call in calls}
 
 
 def _is_there(store: Store, queue: str, *names: str) -> None:
-    assert _recorded(store) == set(names)
+    assert _recorded_ids(store) == set(names)
     broker = open_broker(os.environ["FLOWCTL_BROKER"])
     try:
-        assert {each.id for each in broker.peek(queue)} == set(names)
+        assert {message.id for message in broker.peek(queue)} == set(names)
     finally:
         broker.close()
 
@@ -219,7 +219,7 @@ def test_active_threads_during_a_fork_do_not_hang_the_child(store: Store, queue:
     parent = int(_run(_BUSY, "connected" if is_remote else "cold", queue))
     names = {f"child {n}" for n in range(20)} | {f"parent {n}" for n in range(parent)}
     names |= {"first"} if is_remote else set()
-    assert _recorded(store) == names
+    assert _recorded_ids(store) == names
     broker = open_broker(os.environ["FLOWCTL_BROKER"])
     try:
         assert broker.depth([queue])[queue].ready == len(names)
@@ -272,13 +272,13 @@ def shop(store: Store, tmp_path: Path) -> Iterator[str]:
             assert isinstance(delivery, Delivery)
             message, body = delivery.message, b"[" + delivery.message.body + b"]"
             if not message.reply_to or body == b"[9]":
-                store.traffic.recorder.commit([finished(message.id, result=body)])
+                store.traffic.recorder.commit([finished_commit(message.id, result=body)])
             if message.reply_to:
                 done = CallStatus.FINISHED
                 answer = Answer(
                     id=message.id, socket="price.total", status=done, result=Value(body)
                 )
-                broker.tell([reply_message(message, answer)])
+                broker.send_replies([reply_message(message, answer)])
 
     queue = f"{name}.price.total"
     broker = open_broker(os.environ["FLOWCTL_BROKER"])

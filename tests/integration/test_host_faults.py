@@ -33,7 +33,7 @@ from schedulerd.fleet.fleet_health import AgentMonitor
 from schedulerd.policy import Policy
 from tests import flows
 from tests.cluster import until
-from tests.inbox import consuming, publish
+from tests.inbox import consume_into_inbox, publish
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
 from tests.stores import beat
@@ -84,7 +84,7 @@ def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_l
 ) -> None:
     for name, seconds in (("PAUSE_AFTER", 0.0), ("LEADER_FOR", 0.1), ("INTERVAL", 0.02)):
         monkeypatch.setattr(handover, name, seconds)
-    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.05)
+    monkeypatch.setattr("flowctl.state.db.database.DATABASE_TIMEOUT", 0.05)
     broker, queue, received = control.broker, f"test.{new_id()[:10]}", SimpleQueue()
     broker.declare([QueueSpec(name=queue)])
     consumer = Consumer(broker, "cut off", control.clock, received.put, lambda *_: None)
@@ -109,13 +109,13 @@ def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_l
         ends = time.monotonic() + 5 * handover.LEADER_FOR
         until(lambda: watch.check() and time.monotonic() > ends, "the outage lasts")
         assert call.tags == [delivery.tag]
-        with consuming(broker, queue) as inbox, closing(sign):
+        with consume_into_inbox(broker, queue) as inbox, closing(sign):
             terms.append(2)
             sign.update()
             until(lambda: watch.check() and call.tags != [delivery.tag], "it is returned")
             (again,) = inbox.wait(1)
         assert not call.merge(again), "its redelivery must not be acknowledged as a duplicate"
-        proxy.mend()
+        proxy.restore()
         until(lambda: control.store.revision() >= 0, "the database answers")
         assert not watch.check()
     broker.delete(queue, if_empty=False)
@@ -143,7 +143,7 @@ def test_workers_see_their_agent_on_a_full_disk(
 def test_a_database_without_space_is_reported_and_loses_no_agent(
     control: Control, shared_postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.05)
+    monkeypatch.setattr("flowctl.state.db.database.DATABASE_TIMEOUT", 0.05)
     agent, lease = beat(control.store, "h1"), control.store.scheduling.acquire("test", 3600)
     assert lease is not None
     monitor = AgentMonitor(control, Policy(suspect_after=0.0, lost_after=0.0), lease.term)

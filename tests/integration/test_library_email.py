@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.library_entries import load, new_context
-from tests.web_server import running
+from tests.web_server import run_server
 
 
 class MailServer(TCPServer):
@@ -48,7 +48,7 @@ class Session(StreamRequestHandler):
 
 @pytest.fixture
 def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[MailServer]:
-    with running(MailServer()) as made:
+    with run_server(MailServer()) as made:
         monkeypatch.setenv("SMTP_HOST", "127.0.0.1")
         monkeypatch.setenv("SMTP_PORT", str(made.server_address[1]))
         monkeypatch.setenv("MAIL_FROM", "Flow <flow@test>")

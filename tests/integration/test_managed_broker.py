@@ -46,7 +46,7 @@ def other(rabbit_url: str) -> Iterator[Any]:
 def test_limits_of_the_virtual_host_are_named(shared_rabbit: RabbitServer, tmp_path: Path) -> None:
     with shared_rabbit.virtual_host():
         shared_rabbit.limit_host('{"max-connections": 0}')
-        with closing(open_broker(shared_rabbit.url, patience=0.2)) as broker:
+        with closing(open_broker(shared_rabbit.url, connect_timeout=0.2)) as broker:
 
             def refusal() -> BrokerUnavailable | None:
                 with pytest.raises(BrokerUnavailable) as caught:

@@ -49,7 +49,7 @@ class Installation:
         """Open a control of the owner."""
         urls = {"FLOWCTL_STATE": self.team.url(f"{OWNER}:unchecked"), "FLOWCTL_BROKER": self.broker}
         with open_control(load({"FLOWCTL_HOME": str(self.home), **urls})) as control:
-            yield control.acting("cli")
+            yield control.for_user("cli")
 
     def add(self, name: str = NAME, role: Role = Role.OPERATOR, *networks: str) -> None:
         """Add an account."""
@@ -215,7 +215,7 @@ def test_host_passwd_does_not_lock_out_another_installation(both: list[Installat
         with pytest.raises(Conflict, match="belongs to the installation"):
             change.check([])
         with pytest.raises(Refused, match=f"also serves database .*{original.team.database}"):
-            PasswordChange(control, print, management=copy.management).check_nobody_left(
+            PasswordChange(control, print, management=copy.management).check_all_reached(
                 [HostOutcome("h", READY, agent="h")]
             )
 

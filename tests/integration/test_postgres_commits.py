@@ -24,9 +24,9 @@ from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.postgres_commit import MANY_CALLS
 from flowctl.state.store import Store, open_store
-from tests.canvases import done, launched, pipeline, step
+from tests.canvases import launch_commit, pipeline, step, success_commit
 from tests.servers.postgres import PostgresServer
-from tests.stores import NOON, empty, finished, outgoing
+from tests.stores import NOON, empty, finished_commit, outgoing
 from tests.transactions import recorded_transactions
 
 pytestmark = pytest.mark.postgres
@@ -51,7 +51,7 @@ def transactions(store: Store) -> list[Mode]:
 
 
 def state_of(store: Store) -> tuple[int, list[str], list[str]]:
-    ids = [each["id"] for each in store.dump()["call"]]
+    ids = [item["id"] for item in store.dump()["call"]]
     return (
         len(store.dump()["event"]),
         sorted(ids),
@@ -60,9 +60,11 @@ def state_of(store: Store) -> tuple[int, list[str], list[str]]:
 
 
 def test_new_calls_take_one_statement(store: Store, transactions: list[Mode]) -> None:
-    batch: list[Finished] = [finished("c1", outgoing("o1")), finished("c2")]
+    batch: list[Finished] = [finished_commit("c1", outgoing("o1")), finished_commit("c2")]
     assert store.traffic.recorder.commit(batch).won == {"c1", "c2"}
-    assert store.traffic.recorder.commit([finished("c3")], sent=batch[0].outgoing).won == {"c3"}
+    assert store.traffic.recorder.commit([finished_commit("c3")], sent=batch[0].outgoing).won == {
+        "c3"
+    }
     assert transactions == []
     assert state_of(store) == (2, ["c1", "c2", "c3"], [])
 
@@ -70,8 +72,11 @@ def test_new_calls_take_one_statement(store: Store, transactions: list[Mode]) ->
 def test_recorded_calls_use_the_multi_statement_path(
     store: Store, transactions: list[Mode]
 ) -> None:
-    store.traffic.recorder.commit([finished("c1", worker="a")])
-    later = [finished("c1", outgoing("o1"), worker="b"), finished("c2", outgoing("o2"))]
+    store.traffic.recorder.commit([finished_commit("c1", worker="a")])
+    later = [
+        finished_commit("c1", outgoing("o1"), worker="b"),
+        finished_commit("c2", outgoing("o2")),
+    ]
     assert store.traffic.recorder.commit(later).won == {"c2"}
     assert transactions == [Mode.HOT]
     assert state_of(store) == (2, ["c1", "c2"], ["o2"])
@@ -97,12 +102,12 @@ def test_rows_of_a_call_slow_down_only_its_own_commit(
     url: str, store: Store, transactions: list[Mode], table: str, count: int
 ) -> None:
     def batch(prefix: str) -> list[Finished]:
-        return [finished(f"{prefix}{number}") for number in range(count)]
+        return [finished_commit(f"{prefix}{number}") for number in range(count)]
 
     execute(url, DEPENDENTS[table])
     assert len(store.traffic.recorder.commit(batch("a")).won) == count
     assert transactions == []
-    assert "old" in store.traffic.recorder.commit([*batch("b"), finished("old")]).won
+    assert "old" in store.traffic.recorder.commit([*batch("b"), finished_commit("old")]).won
     assert len(store.traffic.recorder.commit(batch("c")).won) == count
     assert transactions == [Mode.HOT]
     assert [row for row in store.dump()[table] if row.get("queue") != ""] == []  # a lease remains
@@ -111,31 +116,31 @@ def test_rows_of_a_call_slow_down_only_its_own_commit(
 def test_a_step_within_a_pipeline_takes_one_statement(
     store: Store, transactions: list[Mode]
 ) -> None:
-    (first,) = store.traffic.recorder.commit([launched(pipeline(*[step()] * 4), 5)]).next_steps[
-        "root"
-    ]
-    (second,) = store.traffic.recorder.commit([done(first)], sent=[first]).next_steps[
+    (first,) = store.traffic.recorder.commit(
+        [launch_commit(pipeline(*[step()] * 4), 5)]
+    ).next_steps["root"]
+    (second,) = store.traffic.recorder.commit([success_commit(first)], sent=[first]).next_steps[
         first.message.id
     ]
     transactions.clear()
-    (third,) = store.traffic.recorder.commit([done(second)], sent=[second]).next_steps[
+    (third,) = store.traffic.recorder.commit([success_commit(second)], sent=[second]).next_steps[
         second.message.id
     ]
     assert transactions == []
     assert state_of(store)[2] == [third.message.id]
     store.traffic.cancels.cancel_canvas("root")
-    assert store.traffic.recorder.commit([done(third)], sent=[third]).next_steps == {
+    assert store.traffic.recorder.commit([success_commit(third)], sent=[third]).next_steps == {
         third.message.id: ()
     }
     assert state_of(store)[2] == []
 
 
-def varied(count: int) -> list[Finished]:
+def varied_outcomes(count: int) -> list[Finished]:
     """Return outcomes with all that one statement can write."""
     batch = []
     for number in range(count):
         id_, is_failed = f"c{number:03}", number % 2 == 1
-        outcome = finished(
+        outcome = finished_commit(
             id_, outgoing(f"o{number}"), result=None if is_failed else bytes(range(number)),
             status=CallStatus.FAILED if is_failed else CallStatus.FINISHED,
             failure=Failure(type="Error", message="it's \0") if is_failed else None,
@@ -148,16 +153,16 @@ def varied(count: int) -> list[Finished]:
 
 
 def after_a_call(store: Store, count: int) -> Callable[[], Committed]:
-    earlier = finished("earlier", outgoing("sent"), outgoing("unsent"))
+    earlier = finished_commit("earlier", outgoing("sent"), outgoing("unsent"))
     store.traffic.recorder.commit([earlier])
-    return lambda: store.traffic.recorder.commit(varied(count), sent=earlier.outgoing[:1])
+    return lambda: store.traffic.recorder.commit(varied_outcomes(count), sent=earlier.outgoing[:1])
 
 
 def within_a_pipeline(store: Store) -> Callable[[], Committed]:
     recorder = store.traffic.recorder
-    (first,) = recorder.commit([launched(pipeline(*[step()] * 4), 5)]).next_steps["root"]
-    (second,) = recorder.commit([done(first)], sent=[first]).next_steps[first.message.id]
-    return lambda: recorder.commit([done(second)], sent=[second])
+    (first,) = recorder.commit([launch_commit(pipeline(*[step()] * 4), 5)]).next_steps["root"]
+    (second,) = recorder.commit([success_commit(first)], sent=[first]).next_steps[first.message.id]
+    return lambda: recorder.commit([success_commit(second)], sent=[second])
 
 
 def content(store: Store) -> dict[str, list[Any]]:
@@ -221,13 +226,13 @@ def test_a_new_kind_of_content_takes_a_transaction(
     addition, effect = FEATURES[feature]
     write_commit = commit.write_commit
 
-    def extended(database: Database, *args: Any, **options: Any) -> Committed:
+    def write_and_extend(database: Database, *args: Any, **options: Any) -> Committed:
         committed = write_commit(database, *args, **options)
         addition(database)
         return committed
 
-    monkeypatch.setattr(commit, "write_commit", extended)
-    assert store.traffic.recorder.commit(varied(1)).won == {"c000"}
+    monkeypatch.setattr(commit, "write_commit", write_and_extend)
+    assert store.traffic.recorder.commit(varied_outcomes(1)).won == {"c000"}
     assert transactions == [Mode.HOT]
     assert execute(url, effect) > 0
 
@@ -238,5 +243,5 @@ def test_an_upgrade_replaces_the_procedure(url: str) -> None:
         store.migrate()
         execute(url, DEPENDENTS["call_owner"])
         begun = recorded_transactions(store)
-        assert store.traffic.recorder.commit([finished("new")]).won == {"new"}
+        assert store.traffic.recorder.commit([finished_commit("new")]).won == {"new"}
     assert begun == []

@@ -11,7 +11,7 @@ from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.ids import CallId
 from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.store import Store, open_store
-from tests.stores import finished
+from tests.stores import finished_commit
 
 pytestmark = pytest.mark.postgres
 
@@ -28,9 +28,11 @@ def store(postgres_url: str) -> Iterator[Store]:
 def test_an_id_that_no_index_can_hold_is_bad_input(store: Store) -> None:
     text = "".join(random.Random(1).choices("0123456789abcdef", k=20_000))
     with pytest.raises(InvalidInput, match="index row") as caught:
-        store.traffic.recorder.commit([finished("a", parent=CallId(text))])
+        store.traffic.recorder.commit([finished_commit("a", parent=CallId(text))])
     assert not isinstance(caught.value, Unavailable)
-    assert store.traffic.recorder.commit([finished("a", parent=CallId(text[:255]))]).won == {"a"}
+    assert store.traffic.recorder.commit([finished_commit("a", parent=CallId(text[:255]))]).won == {
+        "a"
+    }
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ from tests import stores
 pytestmark = pytest.mark.postgres
 
 
-def seen(store: Store, name: str) -> list[str]:
+def read_objects(store: Store, name: str) -> list[str]:
     """Return the objects of the events after the position of a reader."""
     position = store.events.cursor(name)
     assert position is not None
@@ -39,9 +39,9 @@ def test_events_are_shown_after_a_migration(postgres_empty_url: str) -> None:
             cursor.execute("UPDATE counter SET value = 99999999999 WHERE name = 'reader.writer'")
             server.commit()
         add("new")
-        assert seen(store, "reader") == []
+        assert read_objects(store, "reader") == []
         assert store.migrate() == []
         add("newer")
-        assert "unread" in seen(store, "reader")
-        assert "read" not in seen(store, "reader")
-        assert seen(store, "reader")[-1] == "newer"
+        assert "unread" in read_objects(store, "reader")
+        assert "read" not in read_objects(store, "reader")
+        assert read_objects(store, "reader")[-1] == "newer"

@@ -27,7 +27,7 @@ from flowctl.state.store import Store, open_store
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
-from tests.stores import apply, finished, outgoing, shop
+from tests.stores import apply, finished_commit, outgoing, shop
 
 pytestmark = pytest.mark.postgres
 LONG = 240.0
@@ -59,12 +59,12 @@ def test_restart_between_two_queries_is_transparent(
 
 
 @pytest.fixture
-def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+def long_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give up only long after a server can have started, however slow the machine is."""
-    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", LONG)
+    monkeypatch.setattr("flowctl.state.db.database.DATABASE_TIMEOUT", LONG)
 
 
-@pytest.mark.usefixtures("patient")
+@pytest.mark.usefixtures("long_timeout")
 def test_crash_during_a_transaction_retries_all_of_it(
     store: Store, postgres_server: PostgresServer
 ) -> None:
@@ -88,20 +88,20 @@ def test_outage_is_reported_promptly_and_recovers_automatically(
     store: Store, postgres_server: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # Long enough for a second try: the first may still hear how the server said goodbye.
-    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 1.5)
-    store.traffic.recorder.commit([finished("c1")])
+    monkeypatch.setattr("flowctl.state.db.database.DATABASE_TIMEOUT", 1.5)
+    store.traffic.recorder.commit([finished_commit("c1")])
     postgres_server.stop()
     try:
         with pytest.raises(StateUnavailable) as caught:
-            store.traffic.recorder.commit([finished("c2", outgoing("d"))])
+            store.traffic.recorder.commit([finished_commit("c2", outgoing("d"))])
         assert re.fullmatch(r"postgresql://\S+: Connection refused", caught.value.message)
     finally:
         postgres_server.start()
-    assert store.traffic.recorder.commit([finished("c2", outgoing("d"))]).won == {"c2"}
+    assert store.traffic.recorder.commit([finished_commit("c2", outgoing("d"))]).won == {"c2"}
     assert store.traffic.calls.get("c1").id == "c1"
 
 
-@pytest.mark.usefixtures("patient")
+@pytest.mark.usefixtures("long_timeout")
 def test_many_threads_outlast_a_restart_on_one_connection(
     store: Store, postgres_server: PostgresServer
 ) -> None:
@@ -111,7 +111,7 @@ def test_many_threads_outlast_a_restart_on_one_connection(
         for turn in range(40):
             try:
                 store.traffic.recorder.commit(
-                    [finished(f"c{number}.{turn}", outgoing(f"d{number}.{turn}"))]
+                    [finished_commit(f"c{number}.{turn}", outgoing(f"d{number}.{turn}"))]
                 )
             except StateUnavailable as error:
                 failures.append(error)
@@ -193,20 +193,20 @@ def test_server_that_hangs_during_the_commit_status_check_is_abandoned(
     apply(store, shop())
     monkeypatch.setattr("flowctl.state.backends.statement_timeout.LIMIT", 2.0)
     driver = store._database.driver
-    connect, fate, made, stopped = driver.connect, driver.fate, [], []
+    connect, fate, made, stopped = driver.connect, driver.transaction_outcome, [], []
 
     def deaf() -> Any:
         made.append(1)
         return _Deaf(connect(), before=False) if len(made) == 1 else connect()
 
-    def ask(cursor: Any, transaction: str) -> bool | None:
+    def stop_then_check(cursor: Any, transaction: str) -> bool | None:
         if not stopped:
             stopped.append(cursor.connection.get_backend_pid())
             os.kill(stopped[0], signal.SIGSTOP)
         return fate(cursor, transaction)
 
     monkeypatch.setattr(driver, "connect", deaf)
-    monkeypatch.setattr(driver, "fate", ask)
+    monkeypatch.setattr(driver, "transaction_outcome", stop_then_check)
     store.close()
     try:
         store.flows.restart("shop", "parse")
@@ -228,7 +228,7 @@ def test_commit_outcome_is_unknown_if_the_server_stays_down(
             raise psycopg2.OperationalError("Connection refused")
         return _Deaf(connect(), before=False)
 
-    monkeypatch.setattr(database, "PATIENCE", 0.2)
+    monkeypatch.setattr(database, "DATABASE_TIMEOUT", 0.2)
     read = store.flows.processor("parse")
     monkeypatch.setattr(driver, "connect", once)
     store.close()
@@ -251,7 +251,7 @@ def test_lost_response_to_a_fast_path_commit_keeps_the_winners(
 
     monkeypatch.setattr(driver, "connect", deaf)
     store.close()
-    assert store.traffic.recorder.commit([finished("c1", outgoing("d1"))]).won == {"c1"}
+    assert store.traffic.recorder.commit([finished_commit("c1", outgoing("d1"))]).won == {"c1"}
     assert len(store.dump()["outbox"]) == 1
 
 
@@ -279,7 +279,7 @@ def test_each_transaction_may_use_a_different_connection(
     """As behind a transaction pooler: nothing may rest on the session."""
     monkeypatch.setattr(store._database.driver, "is_usable", lambda connection: False)
     apply(store, shop())
-    store.traffic.recorder.commit([finished("c1", outgoing("d1"))])
+    store.traffic.recorder.commit([finished_commit("c1", outgoing("d1"))])
     lease = store.scheduling.acquire("me", 600)
     assert lease is not None
     store.fleet.place([], term=lease.term)
@@ -300,7 +300,7 @@ def test_session_used_for_listen_does_not_accumulate_memory(store: Store) -> Non
 
 def test_no_session_state_is_left_behind(store: Store) -> None:
     apply(store, shop())
-    store.traffic.recorder.commit([finished("c1")])
+    store.traffic.recorder.commit([finished_commit("c1")])
 
     def look() -> list[tuple[Any, ...]]:
         changed = (
@@ -362,15 +362,15 @@ def _touch(store: Store, name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "said"),
+    ("path", "expected"),
     [("nodb", "does not exist"), ("?no_such_option=1", "invalid URI query parameter")],
 )
 def test_wrong_address_is_reported_immediately(
-    postgres_server: PostgresServer, path: str, said: str
+    postgres_server: PostgresServer, path: str, expected: str
 ) -> None:
     url = postgres_server.url_of("x").removesuffix("x") + path
     store = open_store(url)
-    with pytest.raises(Misconfigured, match=said):
+    with pytest.raises(Misconfigured, match=expected):
         store.revision()
 
 
@@ -403,7 +403,7 @@ def test_recreated_database_counts_as_a_temporary_outage(
 
 
 def test_password_is_never_shown(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.0)
+    monkeypatch.setattr("flowctl.state.db.database.DATABASE_TIMEOUT", 0.0)
     store = open_store(f"postgresql://me:s3cret-canary@127.0.0.1:{free_port()}/x")
     with pytest.raises(StateUnavailable) as caught:
         store.revision()
@@ -414,21 +414,21 @@ def test_password_is_never_shown(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_listeners_resume_after_a_restart(
     store: Store, url: str, postgres_server: PostgresServer
 ) -> None:
-    told = threading.Event()
+    notified = threading.Event()
     apply(store, shop())
-    listener = store.listen(told.set)
+    listener = store.listen(notified.set)
     try:
         for end in (postgres_server.stop, postgres_server.kill):
-            assert told.wait(60)
-            assert listener.hears
+            assert notified.wait(60)
+            assert listener.is_listening
             end()
-            told.clear()
+            notified.clear()
             postgres_server.start()
         # It begins by telling: a change may have gone by while nobody listened.
-        assert told.wait(60)
-        told.clear()
+        assert notified.wait(60)
+        notified.clear()
         store.flows.restart("shop", "parse")
-        assert told.wait(60)
+        assert notified.wait(60)
     finally:
         listener.close()
     assert not listener.is_alive()

@@ -67,13 +67,13 @@ def test_a_worker_that_its_agent_does_not_know_ends(
     preloaded: PreloadedProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     until(lambda: preloaded.fork("h1", ""), "the modules are imported").dismiss()
-    ask, forked = preloaded._ask, []
+    request_fork, forked = preloaded._request_fork, []
 
     def fail(*arguments: Any) -> int:
-        forked.append(psutil.Process(ask(*arguments)))
+        forked.append(psutil.Process(request_fork(*arguments)))
         raise TimeoutError
 
-    monkeypatch.setattr(preloaded, "_ask", fail)
+    monkeypatch.setattr(preloaded, "_request_fork", fail)
     assert preloaded.fork("h1", "") is None
     until(lambda: has_ended(forked[0]), "it ends")
     monkeypatch.undo()

@@ -47,22 +47,22 @@ def ids(broker: Broker, queue: str) -> list[str]:
 
 
 def test_arguments_change_and_messages_stay(broker: Broker, queue: str) -> None:
-    wanted = QueueSpec(name=queue, max_length=1000)
+    desired = QueueSpec(name=queue, max_length=1000)
     with pytest.raises(QueueMismatch):
-        broker.declare([wanted])
-    replace_queue(broker, wanted, atomic=False)
+        broker.declare([desired])
+    replace_queue(broker, desired, atomic=False)
     assert unfinished_replacements(broker, [queue]) == {queue}
     until(lambda: restore_messages(broker, queue), "all is back")
-    broker.declare([wanted])
+    broker.declare([desired])
     until(lambda: ids(broker, queue) == sorted(f"c{n}" for n in range(20)), "all are there")
 
 
 def test_a_queue_with_consumers_is_left_alone(broker: Broker, queue: str) -> None:
-    wanted = QueueSpec(name=queue, max_length=1000)
+    desired = QueueSpec(name=queue, max_length=1000)
     subscription = broker.consume([queue], prefetch=1, on_delivery=lambda _: None)
     until(lambda: broker.depth([queue])[queue].consumers, "a consumer")
     with pytest.raises(QueueMismatch, match="in use"):
-        replace_queue(broker, wanted, atomic=False)
+        replace_queue(broker, desired, atomic=False)
     subscription.close()
     until(lambda: not broker.depth([queue])[queue].consumers, "no consumer")
     assert unfinished_replacements(broker, [queue]) == set()

@@ -320,7 +320,7 @@ def test_closed_window_causes_no_redelivery_loop(broker: RabbitBroker, queue: st
     until_ready(broker, queue, 360)
     second = broker.consume([queue], prefetch=400, on_delivery=later.on_delivery)
     later.wait(360)
-    assert max(each.deliveries for each in later.all) <= 2
+    assert max(delivery.deliveries for delivery in later.all) <= 2
     second.close()
     subscription.close()
 
@@ -337,7 +337,7 @@ def test_dropped_queue_causes_no_redelivery_loop(broker: RabbitBroker, queue: st
     until_ready(broker, queue, 360)
     second = broker.consume([queue], prefetch=400, on_delivery=later.on_delivery)
     later.wait(360)
-    assert max(each.deliveries for each in later.all) <= 2
+    assert max(delivery.deliveries for delivery in later.all) <= 2
     assert len(inbox.all) == 40
     second.close()
     subscription.close()

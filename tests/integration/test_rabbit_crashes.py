@@ -11,7 +11,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.errors import BrokerUnavailable
 from flowctl.model.ids import new_id
-from tests.inbox import Inbox, consuming, depth, outgoing, publish, until
+from tests.inbox import Inbox, consume_into_inbox, depth, outgoing, publish, until
 from tests.servers.rabbitmq import RabbitServer
 
 pytestmark = [pytest.mark.rabbit, pytest.mark.slow]
@@ -63,13 +63,13 @@ class Sender:
 def test_a_kill_under_traffic_loses_nothing_confirmed(
     rabbit_server: RabbitServer, broker: RabbitBroker, queue: str
 ) -> None:
-    with consuming(broker, queue, prefetch=50, ack=True) as inbox:
+    with consume_into_inbox(broker, queue, prefetch=50, ack=True) as inbox:
         sender = Sender(broker, queue)
         inbox.wait(500)
         rabbit_server.pause()
         # What is under way when it dies may have arrived: it is sent again, and says so.
         waiting = broker.publish_soon([outgoing(queue, "doubtful")])
-        broker._loop.ask(lambda: None, LONG)
+        broker._loop.call_and_wait(lambda: None, LONG)
         rabbit_server.kill()
         inbox.wait_state(False)
         rabbit_server.start()
@@ -80,12 +80,12 @@ def test_a_kill_under_traffic_loses_nothing_confirmed(
         assert waiting.result(LONG) is None
         assert inbox.wait_body("doubtful").message.again
 
-        def received() -> set[str]:
+        def received_ids() -> set[str]:
             return {one.message.id for one in inbox.all}
 
-        until(lambda: confirmed <= received(), "confirmed messages are missing")
+        until(lambda: confirmed <= received_ids(), "confirmed messages are missing")
         until(lambda: depth(broker, queue).ready == 0)
-    repeats = len(inbox.all) - len(received())
+    repeats = len(inbox.all) - len(received_ids())
     # Unacknowledged ones come again, and those that were under way may have been there twice.
     assert repeats <= 50 + 512
 
@@ -104,7 +104,7 @@ def test_declared_queue_is_durable(
 def test_queued_messages_survive_an_orderly_restart(
     rabbit_server: RabbitServer, broker: RabbitBroker, queue: str
 ) -> None:
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         publish(broker, queue, 3)
         first = inbox.wait(3)
         rabbit_server.stop()
@@ -155,7 +155,7 @@ def test_hung_broker_is_detected_and_work_resumes_on_recovery(
     rabbit_server.pause()
     try:
         waiting = broker.publish_soon([outgoing(queue, "hung")])
-        until(lambda: inbox.states, "the hang was not noticed", patience=LONG)
+        until(lambda: inbox.states, "the hang was not noticed", timeout=LONG)
     finally:
         rabbit_server.resume()
     assert waiting.result(LONG) is None
@@ -173,7 +173,7 @@ def test_an_alarm_stops_publishes_and_no_acks(
         with pytest.raises(BrokerUnavailable, match="memory") as caught:
             broker.publish([outgoing(queue, "late")], timeout=5)
         assert "free memory" in caught.value.remedy
-        with consuming(broker, queue, prefetch=5, ack=True) as inbox:
+        with consume_into_inbox(broker, queue, prefetch=5, ack=True) as inbox:
             inbox.wait(30)
         until(lambda: depth(broker, queue).ready == 0)
         waiting = broker.publish_soon([outgoing(queue, "patient")])

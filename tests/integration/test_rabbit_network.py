@@ -10,7 +10,7 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import consuming, outgoing, publish, until
+from tests.inbox import consume_into_inbox, outgoing, publish, until
 from tests.servers.proxy import Proxy
 
 pytestmark = pytest.mark.rabbit
@@ -48,7 +48,7 @@ def queue(broker: RabbitBroker) -> Iterator[str]:
 def test_dropped_connection_recovers_and_messages_are_redelivered(
     broker: RabbitBroker, proxy: Proxy, queue: str
 ) -> None:
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         publish(broker, queue, 5)
         old = inbox.wait(5)
         proxy.cut()
@@ -82,11 +82,11 @@ def test_publishing_continues_through_repeated_disconnects(
 def test_silent_connection_is_abandoned_and_replaced(
     broker: RabbitBroker, proxy: Proxy, queue: str
 ) -> None:
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         proxy.swallow()
         waiting = broker.publish_soon([outgoing(queue, "swallowed")])
-        until(lambda: inbox.states, "the silence was not noticed", patience=LONG)
-        proxy.mend()
+        until(lambda: inbox.states, "the silence was not noticed", timeout=LONG)
+        proxy.restore()
         assert waiting.result(LONG) is None
         inbox.wait_state(True)
         inbox.wait_body("swallowed")
@@ -95,11 +95,11 @@ def test_silent_connection_is_abandoned_and_replaced(
 def test_refused_connection_is_retried_until_it_succeeds(
     broker: RabbitBroker, proxy: Proxy, queue: str
 ) -> None:
-    with consuming(broker, queue) as inbox:
+    with consume_into_inbox(broker, queue) as inbox:
         proxy.cut(refuse=True)
         inbox.wait_state(False)
         waiting = broker.publish_soon([outgoing(queue, "later")])
-        proxy.mend()
+        proxy.restore()
         assert waiting.result(LONG) is None
         inbox.wait_state(True)
         inbox.wait_body("later")

@@ -12,7 +12,7 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import consuming, publish, until
+from tests.inbox import consume_into_inbox, publish, until
 from tests.servers.proxy import Proxy
 
 pytestmark = pytest.mark.rabbit
@@ -42,7 +42,7 @@ def test_one_channel_is_opened_and_messages_flow(
 
         monkeypatch.setattr(broker._loop, "later", hold)
         broker.declare([QueueSpec(name=queue)])
-        with consuming(broker, queue, ack=True) as inbox:
+        with consume_into_inbox(broker, queue, ack=True) as inbox:
             publish(broker, queue, 1)
             inbox.wait(1)
             getattr(broker, f"_{role}_link").on_up.append(end_timers)

@@ -131,7 +131,7 @@ def test_all_missing_rights_are_found_at_once(
     assert user().refusals(specs) == []
     found = user(configure="^$", write="^$", read="^$").refusals(specs)
     for resource in ("exchange 'amq.default'", "exchange 'flowctl.due'", f"queue '{queue}'"):
-        assert any(resource in each.message for each in found)
+        assert any(resource in denied.message for denied in found)
 
 
 def test_doctor_names_missing_rights(shared_rabbit: RabbitServer, tmp_path: Path) -> None:
@@ -141,7 +141,7 @@ def test_doctor_names_missing_rights(shared_rabbit: RabbitServer, tmp_path: Path
     with open_control(settings, name="test") as control:
         control.store.migrate()
         stores.apply(control.store, stores.shop())
-        (found,) = [each for each in doctor.examine(control) if each.check == "rights"]
+        (found,) = [finding for finding in doctor.examine(control) if finding.check == "rights"]
     assert found.grade == "fail"
     assert "exchange 'amq.default' in vhost '/' refused for user 'web'" in found.text
     assert "set_permissions -p / web" in found.remedy
@@ -158,7 +158,7 @@ def test_a_sender_of_one_network_gets_results_of_canvases(
     try:
         sender.listen(replies.extend)
         address = sender.reply_address(queue.partition(".")[0])
-        worker.tell([outgoing(address)])
+        worker.send_replies([outgoing(address)])
         until(lambda: len(replies) == 1)
     finally:
         sender.close()

@@ -17,7 +17,7 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
-from tests.inbox import consuming, depth, outgoing, until
+from tests.inbox import consume_into_inbox, depth, outgoing, until
 from tests.needs import need
 
 pytestmark = pytest.mark.rabbit
@@ -79,7 +79,7 @@ def test_messages_of_all_sizes_arrive_whole_and_are_acknowledged(tls_url: str) -
         broker.declare([QueueSpec(name=queue)])
         sizes = [1, 16_384, LARGE, *range(1, 200), 100_000, LARGE, 7]
         bodies = [bytes([size % 251]) * size for size in sizes]
-        with consuming(broker, queue, prefetch=200) as inbox:
+        with consume_into_inbox(broker, queue, prefetch=200) as inbox:
             broker.publish([outgoing(queue, body) for body in bodies[:100]])
             inbox.wait(100)
             inbox.ack_all()

@@ -28,7 +28,7 @@ from flowctl.planning.placement import plan
 from flowctl.recipe.changes.diff import diff
 from flowctl.services.control import Control, open_control
 from tests import stores
-from tests.cluster import PATIENCE, until
+from tests.cluster import TIMEOUT, until
 from tests.fleets import SOURCE
 from tests.stores import migrate
 
@@ -37,7 +37,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 FAST = {"FLOWCTL_LEASE_TTL": "2", "FLOWCTL_LEASE_RENEW": "0.5"}
 LONG = {"FLOWCTL_LEASE_TTL": "600"}
 """For a leader that must not lose its lease where the machine stands still for a moment."""
-PATIENT = {"FLOWCTL_SUSPECT_AFTER": "600", "FLOWCTL_LOST_AFTER": "600"}
+LONG_TIMEOUTS = {"FLOWCTL_SUSPECT_AFTER": "600", "FLOWCTL_LOST_AFTER": "600"}
 """For agents that beat once, before a scheduler has begun."""
 QUEUE = "shop.parse.tick"
 
@@ -66,7 +66,7 @@ class Schedulers:
     def end(self, name: str, number: int) -> int:
         process = self.running.pop(name)
         process.send_signal(number)
-        return process.wait(PATIENCE)
+        return process.wait(TIMEOUT)
 
     def log(self, name: str) -> str:
         return (self.home / f"{name}.log").read_text()
@@ -81,7 +81,7 @@ class Schedulers:
 @pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.postgres)])
 def env(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, str]:
     own = {k: v for k, v in os.environ.items() if not k.startswith("FLOWCTL_")}
-    own |= {"FLOWCTL_HOME": str(tmp_path), **FAST, **PATIENT}
+    own |= {"FLOWCTL_HOME": str(tmp_path), **FAST, **LONG_TIMEOUTS}
     if request.param == "postgres":
         own["FLOWCTL_STATE"] = request.getfixturevalue("postgres_empty_url")
     return own
@@ -106,26 +106,26 @@ def schedulers(control: Control, env: dict[str, str], tmp_path: Path) -> Iterato
 def leader(control: Control, schedulers: Schedulers, *, but: str = "") -> tuple[str, int]:
     """Wait until one that runs leads, another than `but`; return name and term."""
 
-    def found() -> tuple[str, int] | None:
+    def leader_term() -> tuple[str, int] | None:
         lease = control.store.scheduling.lease()
         name = lease.holder.partition("#")[0] if lease else ""
         return (name, lease.term) if lease and name in schedulers.running and name != but else None
 
-    return until(found, "somebody leads")
+    return until(leader_term, "somebody leads")
 
 
 def declare(control: Control, *processors: ProcessorSpec) -> None:
-    wanted = NetworkSpec(name="shop", processors=processors)
-    control.store.flows.apply(diff(None, wanted), expect=None)
+    desired = NetworkSpec(name="shop", processors=processors)
+    control.store.flows.apply(diff(None, desired), expect=None)
 
 
-def ticking(**schedule: object) -> ProcessorSpec:
+def scheduled_processor(**schedule: object) -> ProcessorSpec:
     timed = Schedule(**schedule)
     sockets = (SocketSpec(name="tick", task="tick", schedule=timed),)
-    return ProcessorSpec(name="parse", source=SOURCE, cpus=1, sockets=sockets)
+    return ProcessorSpec(name="parse", source=SOURCE, concurrency=1, sockets=sockets)
 
 
-def beat(control: Control, name: str, cpus: int = 4) -> Agent:
+def beat(control: Control, name: str, slots: int = 4) -> Agent:
     return control.store.fleet.beat(
         AgentBeat(
             name=name,
@@ -133,11 +133,11 @@ def beat(control: Control, name: str, cpus: int = 4) -> Agent:
             boot_id="b",
             pid=1,
             version="0",
-            cpus=cpus,
+            slots=slots,
             labels={},
             port=0,
             sentence="",
-            resources=Resources(cpus=cpus),
+            resources=Resources(cores=slots),
             status=AgentStatus.RUNNING,
         )
     )
@@ -173,35 +173,38 @@ def test_a_leader_that_hung_is_fenced(control: Control, schedulers: Schedulers) 
     second, new_term = leader(control, schedulers, but=first)
     schedulers.running[first].send_signal(signal.SIGCONT)
     beat(control, "a1")
-    declare(control, ProcessorSpec(name="parse", source=SOURCE, cpus=2))
+    declare(control, ProcessorSpec(name="parse", source=SOURCE, concurrency=2))
     until(lambda: control.store.fleet.deployments(), "the new leader places")
     until(lambda: "no longer leading" in schedulers.log(first), "the old leader notices")
     assert leader(control, schedulers) == (second, new_term)
     with pytest.raises(Conflict):
         control.store.fleet.place([], term=term)
-    assert [deployment.cpus for deployment in control.store.fleet.deployments()] == [2]
+    assert [deployment.concurrency for deployment in control.store.fleet.deployments()] == [2]
 
 
 def test_due_times_fire_once_through_failovers(control: Control, schedulers: Schedulers) -> None:
-    declare(control, ticking(every=0.5, catchup=Catchup.ALL))
+    declare(control, scheduled_processor(every=0.5, catchup=Catchup.ALL))
     created = control.store.flows.sockets()[0].updated_at
     schedulers.start()
     schedulers.start()
     for number in (signal.SIGKILL, signal.SIGTERM, signal.SIGKILL):
         name, _ = leader(control, schedulers)
-        until(lambda: _fired(control) > 3, "it fires")
+        until(lambda: _count_fired(control) > 3, "it fires")
         schedulers.start()
         schedulers.end(name, number)
     leader(control, schedulers)
-    seen = _fired(control)
-    until(lambda: _fired(control) > seen + 4, "the last one fires")
+    seen = _count_fired(control)
+    until(lambda: _count_fired(control) > seen + 4, "the last one fires")
     for name in list(schedulers.running):
         schedulers.end(name, signal.SIGTERM)
     last = control.store.scheduling.last_fire(QUEUE)
     assert last is not None
     due = round((last - created).total_seconds() / 0.5)
     sent = {message.id: message for message in _messages(control)}
-    left = {each.message.id for each in control.store.traffic.outbox.unsent(_later(last), 10_000)}
+    left = {
+        outgoing.message.id
+        for outgoing in control.store.traffic.outbox.list_unsent(_later(last), 10_000)
+    }
     assert len(sent.keys() | left) == due
 
 
@@ -209,31 +212,31 @@ def test_due_times_fire_once_through_failovers(control: Control, schedulers: Sch
 def test_crash_in_each_window_loses_nothing(
     control: Control, schedulers: Schedulers, point: str
 ) -> None:
-    declare(control, ticking(every=1, catchup=Catchup.ALL))
+    declare(control, scheduled_processor(every=1, catchup=Catchup.ALL))
     beat(control, "a1")
     name = schedulers.start(FLOWCTL_FAILPOINT=point)
-    assert schedulers.running.pop(name).wait(PATIENCE) == -signal.SIGKILL
+    assert schedulers.running.pop(name).wait(TIMEOUT) == -signal.SIGKILL
     schedulers.start(FLOWCTL_SWEEP_AFTER="1")
     last = control.store.scheduling.last_fire(QUEUE)
     until(lambda: control.store.scheduling.last_fire(QUEUE) != last, "it fires on")
     until(lambda: control.store.fleet.deployments(), "it places")
     far = _later(control.store.flows.sockets()[0].updated_at)
-    until(lambda: not control.store.traffic.outbox.unsent(far, 10), "the outbox is swept")
+    until(lambda: not control.store.traffic.outbox.list_unsent(far, 10), "the outbox is swept")
     schedulers.end("s2", signal.SIGTERM)
     ids = [message.id for message in _messages(control)]
     assert len(ids) == len(set(ids))
-    assert [deployment.cpus for deployment in control.store.fleet.deployments()] == [1]
+    assert [deployment.concurrency for deployment in control.store.fleet.deployments()] == [1]
 
 
 @pytest.mark.parametrize("point", ["timer.fired:kill", "timer.published:kill"])
 def test_a_timer_survives_a_crash_while_it_fires(
     control: Control, schedulers: Schedulers, point: str
 ) -> None:
-    declare(control, ticking(every=86400))
+    declare(control, scheduled_processor(every=86400))
     control.broker.declare([QueueSpec(name=QUEUE)])
     control.store.timers.add([stores.outgoing("c1", QUEUE, delay=0.1)])
     name = schedulers.start(FLOWCTL_FAILPOINT=point)
-    assert schedulers.running.pop(name).wait(PATIENCE) == -signal.SIGKILL
+    assert schedulers.running.pop(name).wait(TIMEOUT) == -signal.SIGKILL
     schedulers.start(FLOWCTL_SWEEP_AFTER="1")
     until(lambda: not control.store.traffic.outbox.unsent_message("c1"), "the outbox is swept")
     assert control.store.timers.find("c1") is None
@@ -245,23 +248,23 @@ def test_a_timer_survives_a_crash_while_it_fires(
 def test_silent_agent_is_marked_lost_and_its_deployments_move(
     control: Control, schedulers: Schedulers
 ) -> None:
-    declare(control, ProcessorSpec(name="parse", source=SOURCE, cpus=2))
+    declare(control, ProcessorSpec(name="parse", source=SOURCE, concurrency=2))
     schedulers.start(FLOWCTL_SUSPECT_AFTER="2", FLOWCTL_LOST_AFTER="4")
 
-    def served_by(name: str) -> bool:
+    def is_served_by(name: str) -> bool:
         beat(control, name)
         return _hosts(control) == [name]
 
-    until(lambda: served_by("a1"), "placed", pause=0.3)
-    until(lambda: served_by("a2"), "what a1 had is on a2", pause=0.3)
+    until(lambda: is_served_by("a1"), "placed", pause=0.3)
+    until(lambda: is_served_by("a2"), "what a1 had is on a2", pause=0.3)
     assert control.store.fleet.agent("a1").status is AgentStatus.LOST
     assert beat(control, "a1").status is AgentStatus.RUNNING
 
 
 def test_racing_planners_never_overcommit(control: Control) -> None:
     for number in range(4):
-        beat(control, f"a{number}", cpus=3)
-    specs = [ProcessorSpec(name=f"p{n}", source=SOURCE, cpus=2) for n in range(9)]
+        beat(control, f"a{number}", slots=3)
+    specs = [ProcessorSpec(name=f"p{n}", source=SOURCE, concurrency=2) for n in range(9)]
     declare(control, *specs)
     wrong: list[str] = []
 
@@ -271,8 +274,8 @@ def test_racing_planners_never_overcommit(control: Control) -> None:
             control.store.fleet.place(steps, term=None)
             used: Counter[str] = Counter()
             for deployment in control.store.fleet.deployments():
-                used[deployment.agent] += deployment.cpus
-            wrong.extend(name for name, cpus in used.items() if cpus > 3)
+                used[deployment.agent] += deployment.concurrency
+            wrong.extend(name for name, slots in used.items() if slots > 3)
 
     threads = [threading.Thread(target=race) for _ in range(3)]
     for thread in threads:
@@ -280,7 +283,7 @@ def test_racing_planners_never_overcommit(control: Control) -> None:
     for thread in threads:
         thread.join()
     assert wrong == []
-    assert sum(deployment.cpus for deployment in control.store.fleet.deployments()) == 12
+    assert sum(deployment.concurrency for deployment in control.store.fleet.deployments()) == 12
 
 
 def test_scheduler_waits_for_the_schema_and_logs_it(
@@ -298,13 +301,13 @@ def test_scheduler_waits_for_the_schema_and_logs_it(
 
 def test_every_cycle_logs_a_summary(control: Control, schedulers: Schedulers) -> None:
     beat(control, "a1")
-    declare(control, ProcessorSpec(name="parse", source=SOURCE, cpus=6))
+    declare(control, ProcessorSpec(name="parse", source=SOURCE, concurrency=6))
     schedulers.start()
     pattern = r"leading: 1 agent, 0 of 4 slots in use.*parse needs 2 more slots, 0 free on 1 agent"
     until(lambda: re.search(pattern, schedulers.log("s1")), "the sentence")
 
 
-def _fired(control: Control) -> int:
+def _count_fired(control: Control) -> int:
     found = control.broker.depth([QUEUE]).get(QUEUE)
     return found.ready if found else 0
 

@@ -21,7 +21,7 @@ from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.db.drivers import Mode
 from flowctl.state.store import open_store
 from tests.cluster import until
-from tests.inbox import consuming, outgoing, publish
+from tests.inbox import consume_into_inbox, outgoing, publish
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
@@ -60,11 +60,11 @@ def test_the_first_node_that_answers_is_used(
     with closing(Proxy(port)) as first, closing(Proxy(port)) as second:
         second.cut(refuse=True)
         url = listing(rabbit_url, free_port(), silent, first.port, second.port)
-        with closing(open_broker(url, patience=180)) as broker:
+        with closing(open_broker(url, connect_timeout=180)) as broker:
             queue = f"test.{new_id()[:10]}"
             broker.declare([QueueSpec(name=queue)])
-            with consuming(broker, queue) as inbox:
-                second.mend()
+            with consume_into_inbox(broker, queue) as inbox:
+                second.restore()
                 first.cut(refuse=True)
                 inbox.wait_state(False)
                 publish(broker, queue, 3)
@@ -81,7 +81,7 @@ def test_a_refusal_after_a_lost_connection_is_repeated_on_a_new_channel(
     queue = f"test.{new_id()[:10]}"
     with (
         closing(Proxy(urlsplit(rabbit_url).port or 0)) as proxy,
-        closing(open_broker(listing(rabbit_url, proxy.port), patience=180)) as broker,
+        closing(open_broker(listing(rabbit_url, proxy.port), connect_timeout=180)) as broker,
     ):
         broker.declare([QueueSpec(name=queue, max_length=1)])
 
@@ -106,7 +106,7 @@ def test_a_refusal_after_a_lost_connection_is_repeated_on_a_new_channel(
 @pytest.mark.rabbit
 def test_a_wrong_password_is_reported_although_another_node_is_down(rabbit_url: str) -> None:
     url = listing(rabbit_url, urlsplit(rabbit_url).port, free_port()).replace(PASSWORD, "wrong")
-    with closing(open_broker(url, patience=180)) as broker, pytest.raises(BrokerDenied):
+    with closing(open_broker(url, connect_timeout=180)) as broker, pytest.raises(BrokerDenied):
         broker.depth(["any"])
 
 
@@ -139,10 +139,10 @@ def test_a_store_follows_the_primary_and_trusts_no_reused_transaction_number() -
                 assert until(store.flows.networks, "it reconnects")[0].name == "shop"
             connection = driver.connect()
             try:
-                assert driver.fate(connection.cursor(), unseen) is False
+                assert driver.transaction_outcome(connection.cursor(), unseen) is False
                 standby.query("CREATE TABLE other ()")
                 assert standby.query(f"SELECT pg_xact_status('{unseen.split()[0]}')") == "committed"
-                assert driver.fate(connection.cursor(), unseen) is None
+                assert driver.transaction_outcome(connection.cursor(), unseen) is None
             finally:
                 driver.hang_up(connection)
 

@@ -41,7 +41,7 @@ def cluster(
             try:
                 yield made
             finally:
-                for account in control.store.accounts.listed():
+                for account in control.store.accounts.list_accounts():
                     made.flowctl("user", "delete", account.name, "-y")
                 shared_rabbit.unmanage()
 
@@ -73,8 +73,8 @@ def isolation(cluster: Cluster) -> list[tuple[str, str]]:
 
 def test_foreign_resources_accessible_to_accounts_are_listed(cluster: Cluster) -> None:
     assert isolation(cluster) == []
-    agent, said = add(cluster, "shared_host", "--role", "agent")
-    assert "warning" not in said
+    agent, output = add(cluster, "shared_host", "--role", "agent")
+    assert "warning" not in output
     assert [grade for grade, _ in isolation(cluster)] == ["ok"]
     # The remedy: the account cannot enter the virtual host of another application.
     with pytest.raises(ProbableAccessDeniedError), channel_of(agent.rpartition("/")[0] + "/%2F"):
@@ -97,13 +97,13 @@ def test_foreign_resources_accessible_to_accounts_are_listed(cluster: Cluster) -
     ]
     assert everything in add(cluster, "shared_lead", "--role", "scheduler")[1]
 
-    person, said = add(cluster, "shared_ana", "--role", "developer", "--network", "shop")
-    assert "warning" not in said
+    person, output = add(cluster, "shared_ana", "--role", "developer", "--network", "shop")
+    assert "warning" not in output
     for exchange in ("", "billing.events"):
         with channel_of(person) as channel, pytest.raises(ChannelClosedByBroker, match="403"):
             channel.basic_publish(exchange, "celery", b"x")
-    said = cluster.invoke("user", "update", "shared_ana", "--all-networks").stderr
-    assert "other applications: billing.events\n" in said
+    output = cluster.invoke("user", "update", "shared_ana", "--all-networks").stderr
+    assert "other applications: billing.events\n" in output
     with channel_of(person) as channel:
         channel.basic_publish("billing.events", "", b"x")
         with pytest.raises(ChannelClosedByBroker, match="403"):

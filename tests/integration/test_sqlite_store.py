@@ -15,8 +15,8 @@ import pytest
 
 from flowctl.errors import StateUnavailable
 from flowctl.state.store import Store, open_store
-from tests.inbox import PATIENCE
-from tests.stores import apply, finished, shop
+from tests.inbox import TIMEOUT
+from tests.stores import apply, finished_commit, shop
 
 ROOT = Path(__file__).parents[2]
 
@@ -48,10 +48,10 @@ _COMMIT_FOR_EVER = """
 import sys
 from itertools import count
 from flowctl.state.store import open_store
-from tests.stores import finished, outgoing
+from tests.stores import finished_commit, outgoing
 store = open_store(sys.argv[1])
 for n in count():
-    won = store.traffic.recorder.commit([finished(f"{n}.{i}", outgoing(f"d{n}.{i}")) for i in range(8)]).won
+    won = store.traffic.recorder.commit([finished_commit(f"{n}.{i}", outgoing(f"d{n}.{i}")) for i in range(8)]).won
     assert len(won) == 8
     print(n, flush=True)
 """
@@ -60,25 +60,25 @@ for n in count():
 def test_confirmed_writes_of_a_killed_writer_persist(store: Store, path: Path) -> None:
     writer = _python(_COMMIT_FOR_EVER, f"sqlite:///{path}")
     assert writer.stdout is not None
-    told = [int(writer.stdout.readline()) for _ in range(25)]
+    reported = [int(writer.stdout.readline()) for _ in range(25)]
     writer.kill()
-    told += [int(line) for line in writer.stdout.read().split()]
+    reported += [int(line) for line in writer.stdout.read().split()]
     writer.wait()
     writer.stdout.close()
     dumped = store.dump()
     calls = {row["id"] for row in dumped["call"]}
-    assert {f"{n}.{i}" for n in told for i in range(8)} <= calls
+    assert {f"{n}.{i}" for n in reported for i in range(8)} <= calls
     assert len(calls) % 8 == 0
     assert {row["owner"] for row in dumped["outbox"]} == calls
     assert {row["call_id"] for row in dumped["result"]} == calls
-    store.traffic.recorder.commit([finished("after")])
+    store.traffic.recorder.commit([finished_commit("after")])
 
 
 def test_lock_of_another_writer_is_awaited_and_then_reported(
     store: Store, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flowctl.state.db.database.PATIENCE", 0.1)
-    monkeypatch.setattr("flowctl.state.backends.sqlite.PATIENCE", 0.1)
+    monkeypatch.setattr("flowctl.state.db.database.DATABASE_TIMEOUT", 0.1)
+    monkeypatch.setattr("flowctl.state.backends.sqlite.DATABASE_TIMEOUT", 0.1)
     store.close()
     other = sqlite3.connect(path, isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
@@ -104,14 +104,14 @@ def test_a_reader_blocks_no_writer(store: Store, path: Path) -> None:
 _FORK = """
 import os, sys
 from flowctl.state.store import open_store
-from tests.stores import finished
+from tests.stores import finished_commit
 store = open_store(sys.argv[1])
-store.traffic.recorder.commit([finished("before")])
+store.traffic.recorder.commit([finished_commit("before")])
 child = os.fork()
 if child == 0:
-    store.traffic.recorder.commit([finished("child")])
+    store.traffic.recorder.commit([finished_commit("child")])
     os._exit(0)
-store.traffic.recorder.commit([finished("parent")])
+store.traffic.recorder.commit([finished_commit("parent")])
 assert os.waitpid(child, 0)[1] == 0
 assert store.traffic.calls.run_count("run").calls == 3
 store.close()
@@ -120,7 +120,7 @@ store.close()
 
 def test_a_fork_opens_its_own_connection(store: Store, path: Path) -> None:
     process = _python(_FORK, f"sqlite:///{path}")
-    assert process.wait(PATIENCE) == 0
+    assert process.wait(TIMEOUT) == 0
     assert process.stdout is not None
     process.stdout.close()
 

@@ -13,10 +13,10 @@ import pytest
 
 from flowctl.errors import Denied, TimedOut, Unavailable
 from flowctl.services.hosts import host_install, ssh
-from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome
 from flowctl.services.hosts.ssh import reach
-from tests.cluster import PATIENCE, until
+from tests.cluster import TIMEOUT, until
 from tests.needs import need
 from tests.servers import sshd
 from tests.servers.sshd import SshServer
@@ -41,7 +41,7 @@ Host direct*
 @pytest.fixture(scope="module")
 def gate(tmp_path_factory: pytest.TempPathFactory) -> Iterator[SshServer]:
     """The jump host."""
-    need(sshd.installed(), "sshd")
+    need(sshd.is_installed(), "sshd")
     server = SshServer(tmp_path_factory.mktemp("gate"))
     until(server.answers, "the jump host answers")
     yield server
@@ -81,7 +81,7 @@ def logins(server: SshServer) -> int:
 
 def greeting(address: str, key: str = "") -> str:
     """Return the output of a command on a host."""
-    with reach(address, key=key, tell=print) as shell:
+    with reach(address, key=key, report=print) as shell:
         return shell.run(["echo", "hello", "$HOME"])
 
 
@@ -89,7 +89,7 @@ def test_a_host_behind_a_jump_host_is_reached_as_configured(
     gate: SshServer, node: SshServer
 ) -> None:
     before = logins(gate), logins(node)
-    with reach("node7", tell=print) as shell:
+    with reach("node7", report=print) as shell:
         assert shell.run(["echo", "one"]) == "one\n"
         assert shell.run(["echo", "two"]) == "two\n"
     assert (logins(gate), logins(node)) == (before[0] + 1, before[1] + 1)
@@ -144,7 +144,7 @@ def test_a_jump_host_that_is_down_is_named(gate: SshServer, config: Path) -> Non
 
 def test_a_lost_connection_fails_and_is_not_opened_again(node: SshServer) -> None:
     before = logins(node)
-    with reach("direct", tell=print) as shell:
+    with reach("direct", report=print) as shell:
         shell.run(["true"])
         for process in psutil.Process(node.process.pid).children(recursive=True):
             process.kill()
@@ -156,7 +156,7 @@ def test_a_lost_connection_fails_and_is_not_opened_again(node: SshServer) -> Non
 
 def test_hung_command_is_abandoned(tmp_path: Path) -> None:
     file = tmp_path / "pid"
-    with reach("direct", tell=print) as shell:
+    with reach("direct", report=print) as shell:
         with pytest.raises(TimedOut, match="no result after 1 s"):
             shell.run(["sh", "-c", f"echo $$ > {file}; exec sleep 600"], timeout=1)
         assert shell.run(["echo", "next"]) == "next\n"
@@ -166,7 +166,7 @@ def test_hung_command_is_abandoned(tmp_path: Path) -> None:
 
 def test_a_sent_file_is_complete_and_private(tmp_path: Path) -> None:
     content = os.urandom(3_000_000)
-    with reach("direct", tell=print) as shell:
+    with reach("direct", report=print) as shell:
         shell.send(content, f"{tmp_path}/a file")
     assert (tmp_path / "a file").read_bytes() == content
     assert (tmp_path / "a file").stat().st_mode & 0o777 == 0o600
@@ -177,7 +177,7 @@ def test_a_sent_file_is_complete_and_private(tmp_path: Path) -> None:
 def test_fifty_hosts_at_once_do_not_wait_for_one_that_hangs(
     config: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ssh, "PATIENCE", PATIENCE)
+    monkeypatch.setattr(ssh, "CONNECT_TIMEOUT", TIMEOUT)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
         config.write_text(f"Host direct0\n  Port {port}\nHost *\n{config.read_text()}")
@@ -188,7 +188,7 @@ def test_fifty_hosts_at_once_do_not_wait_for_one_that_hangs(
             if len(ended) == 50:
                 silent.close()
 
-        hosts = [Address(address=f"direct{number}") for number in range(51)]
+        hosts = [HostAddress(address=f"direct{number}") for number in range(51)]
         outcomes = host_install.on_each(
             hosts,
             lambda host: HostOutcome(host.name, greeting(host.address)),

@@ -31,8 +31,8 @@ from agentd.supervisor.worker_processes import MAX_LOG_SIZE, UNKNOWN_VERSION, Wo
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from flowctl.config.settings import Settings, load
 from flowctl.process import wakeup
-from tests.agent_transcript import assigned
-from tests.inbox import PATIENCE, until
+from tests.agent_transcript import make_assignment
+from tests.inbox import TIMEOUT, until
 
 STAND_IN = str(Path(__file__).parents[1] / "fake_worker.py")
 KEY = Key("shop", "parse.deploy1")
@@ -61,7 +61,7 @@ def new(settings: Settings) -> Iterator[Callable[..., WorkerProcesses]]:
         os.kill(_pid, signal.SIGKILL)
     for worker_processes in rosters:
         for process in worker_processes._processes.values():
-            select.select([process.pidfd], [], [], PATIENCE)
+            select.select([process.pidfd], [], [], TIMEOUT)
             processes.reap(process.pidfd)
 
 
@@ -71,7 +71,7 @@ def _order(name: str = NAME) -> StartWorker:
         name=name,
         version=Version(1, 0),
         environment=BuiltEnvironment(python=sys.executable, commit="c0ffee"),
-        assignment=assigned(),
+        assignment=make_assignment(),
         restarts=4,
     )
 
@@ -94,7 +94,7 @@ def _serves(worker_processes: WorkerProcesses) -> int:
 
 
 def _await_end(worker_processes: WorkerProcesses) -> None:
-    assert select.select([worker_processes.pidfd(KEY)], [], [], PATIENCE)[0]
+    assert select.select([worker_processes.pidfd(KEY)], [], [], TIMEOUT)[0]
 
 
 def test_worker_lifecycle_from_start_to_exit(
@@ -205,7 +205,7 @@ def test_unrelated_process_is_never_touched(
         assert list(worker_processes.recover()) == [WorkerGone(KEY, NAME)]
         worker_processes.kill(KEY)
         assert stranger.poll() is None
-        stranger.communicate(b"\n", timeout=PATIENCE)
+        stranger.communicate(b"\n", timeout=TIMEOUT)
         assert stranger.returncode == 0
 
 
@@ -268,18 +268,18 @@ def test_workers_are_woken_through_their_wakeup_pipes(new: Callable[..., WorkerP
     worker_processes = new()
     _start(worker_processes)
     worker_processes.notify_workers()  # nobody listens yet
-    said = msgspec.json.decode((worker_processes.folder / f"{NAME}.json").read_bytes())
-    heard = wakeup.open_pipe(Path(said["bell"]))
-    assert not select.select([heard], [], [], 0)[0]
+    identity = msgspec.json.decode((worker_processes.folder / f"{NAME}.json").read_bytes())
+    wakeup_pipe = wakeup.open_pipe(Path(identity["bell"]))
+    assert not select.select([wakeup_pipe], [], [], 0)[0]
     worker_processes.notify_workers()
-    assert select.select([heard], [], [], PATIENCE)[0]
-    wakeup.drain(heard)
-    assert not select.select([heard], [], [], 0)[0]
-    os.close(heard)
+    assert select.select([wakeup_pipe], [], [], TIMEOUT)[0]
+    wakeup.drain(wakeup_pipe)
+    assert not select.select([wakeup_pipe], [], [], 0)[0]
+    os.close(wakeup_pipe)
     worker_processes.kill(KEY)
     _await_end(worker_processes)
     worker_processes.reap(KEY)
-    assert not Path(said["bell"]).exists()
+    assert not Path(identity["bell"]).exists()
 
 
 def test_failure_to_write_a_heartbeat_is_detected(

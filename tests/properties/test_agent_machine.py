@@ -45,7 +45,7 @@ from agentd.machine.inputs import (
 )
 from agentd.machine.machine import Machine
 from flowctl.model.states import DeploymentStatus, Desired, WorkerStatus
-from tests.agent_transcript import assigned
+from tests.agent_transcript import make_assignment
 
 NUMBERS = st.integers(1, 3)
 SITE = BuiltEnvironment(python="/env/bin/python")
@@ -64,7 +64,7 @@ class Agent(RuleBasedStateMachine):
     def __init__(self) -> None:
         super().__init__()
         self.now = 0.0
-        self.wanted: dict[int, tuple[Desired, int, int]] = {}
+        self.desired: dict[int, tuple[Desired, int, int]] = {}
         self.statuses: dict[Key, tuple[DeploymentStatus, str]] = {}
         self.rows: set[str] = set()
         self.processes: dict[int, Process] = {}
@@ -100,8 +100,8 @@ class Agent(RuleBasedStateMachine):
             case FinishDeployment(key):
                 number = _number(key)
                 assert key not in self.journal, "finished while its worker runs"
-                if number in self.wanted and self.wanted[number][0] is Desired.REMOVED:
-                    del self.wanted[number]
+                if number in self.desired and self.desired[number][0] is Desired.REMOVED:
+                    del self.desired[number]
                     self.statuses.pop(key, None)
             case DeleteWorker(name):
                 assert name not in {process.name for process in self.processes.values()}
@@ -161,8 +161,8 @@ class Agent(RuleBasedStateMachine):
         self.process(AssignmentsRead(tuple(self._assignments())))
 
     def _assignments(self) -> Iterable[object]:
-        for number, (requested, generation, restarts) in self.wanted.items():
-            one = assigned(
+        for number, (requested, generation, restarts) in self.desired.items():
+            one = make_assignment(
                 number=number, requested=requested, generation=generation, restarts=restarts
             )
             status, reason = self.statuses.get(_key(number), (DeploymentStatus.PENDING, ""))
@@ -172,19 +172,19 @@ class Agent(RuleBasedStateMachine):
     # What people do.
 
     @rule(number=NUMBERS, requested=st.sampled_from(Desired))
-    def want(self, number: int, requested: Desired) -> None:
-        _, generation, restarts = self.wanted.get(number, (requested, 1, 0))
-        self.wanted[number] = requested, generation, restarts
+    def request(self, number: int, requested: Desired) -> None:
+        _, generation, restarts = self.desired.get(number, (requested, 1, 0))
+        self.desired[number] = requested, generation, restarts
 
     @rule(number=NUMBERS)
     def change(self, number: int) -> None:
-        if number in self.wanted:
-            requested, generation, restarts = self.wanted[number]
-            self.wanted[number] = requested, generation + 1, restarts
+        if number in self.desired:
+            requested, generation, restarts = self.desired[number]
+            self.desired[number] = requested, generation + 1, restarts
 
     @rule(number=NUMBERS)
     def move_away(self, number: int) -> None:
-        self.wanted.pop(number, None)
+        self.desired.pop(number, None)
         self.statuses.pop(_key(number), None)
 
     @rule()
@@ -285,12 +285,12 @@ class Agent(RuleBasedStateMachine):
         running = {_number(key): self.processes[pid].version for key, pid in self.journal.items()}
         expected = {
             number: Version(generation, restarts)
-            for number, (requested, generation, restarts) in self.wanted.items()
+            for number, (requested, generation, restarts) in self.desired.items()
             if requested in {Desired.RUNNING, Desired.PAUSED}
         }
         assert running == expected
-        assert not any(wish[0] is Desired.REMOVED for wish in self.wanted.values())
-        for number, (requested, *_) in self.wanted.items():
+        assert not any(wish[0] is Desired.REMOVED for wish in self.desired.values())
+        for number, (requested, *_) in self.desired.items():
             stopped = requested is Desired.STOPPED
             status = DeploymentStatus.STOPPED if stopped else DeploymentStatus.RUNNING
             assert self.statuses[_key(number)][0] is status

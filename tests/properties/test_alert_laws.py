@@ -24,7 +24,7 @@ STEPS = st.lists(
 )
 
 
-def told(steps: list[Step], rule: Rule = RULE) -> list[tuple[float, str]]:
+def alert_changes(steps: list[Step], rule: Rule = RULE) -> list[tuple[float, str]]:
     """Return when alerts were raised and cleared over some readings, each so long after the one before."""
     raised: frozenset[Key] = frozenset()
     since: dict[Key, float] = {}
@@ -41,7 +41,7 @@ def told(steps: list[Step], rule: Rule = RULE) -> list[tuple[float, str]]:
 
 @given(STEPS)
 def test_raise_and_clear_alternate_with_the_delay_between(steps: list[Step]) -> None:
-    found = told(steps)
+    found = alert_changes(steps)
     assert [word for _, word in found] == ["raised", "cleared"] * (len(found) // 2) + ["raised"] * (
         len(found) % 2
     )
@@ -55,23 +55,23 @@ def test_alert_is_raised_only_if_the_condition_held_throughout(steps: list[Step]
     for pause, value in steps:
         now += pause
         moments.append((now, value))
-    for at, word in told(steps):
-        patience = RULE.hold if word == "raised" else RULE.quiet
-        lately = [value for moment, value in moments if at - patience <= moment <= at]
+    for at, word in alert_changes(steps):
+        timeout = RULE.hold if word == "raised" else RULE.quiet
+        lately = [value for moment, value in moments if at - timeout <= moment <= at]
         proper = exceeds_limit if word == "raised" else is_cleared
         assert all(value is not None and proper(RULE, value) for value in lately)
 
 
 @given(st.lists(st.tuples(st.floats(0.1, 15), st.floats(50.1, 100)), max_size=60))
 def test_fluctuation_within_the_hysteresis_band_changes_nothing(steps: list[Step]) -> None:
-    assert told(steps) == []
+    assert alert_changes(steps) == []
     high: list[Step] = [(1.0, 150.0)] * 12
-    assert [word for _, word in told([*high, *steps])] == ["raised"]
+    assert [word for _, word in alert_changes([*high, *steps])] == ["raised"]
 
 
 @given(st.floats(0, 200), st.integers(1, 60))
 def test_unchanged_condition_is_reported_once(value: float, times: int) -> None:
-    assert len(told([(5.0, value)] * times)) <= 1
+    assert len(alert_changes([(5.0, value)] * times)) <= 1
 
 
 def test_alert_clears_at_once_for_removed_objects_and_stays_for_unknown_values() -> None:
@@ -93,8 +93,8 @@ def test_a_queue_grows_while_it_is_above_where_it_was_a_minute_ago(levels: list[
 
 
 @given(st.integers(1, 100))
-def test_processor_back_at_full_concurrency_is_healthy(cpus: int) -> None:
-    rule = Rule(name="few", kind="processor", metric="running", below=cpus)
-    assert exceeds_limit(rule, cpus - 1)
-    assert not is_cleared(rule, cpus - 1)
-    assert is_cleared(rule, cpus)
+def test_processor_back_at_full_concurrency_is_healthy(concurrency: int) -> None:
+    rule = Rule(name="few", kind="processor", metric="running", below=concurrency)
+    assert exceeds_limit(rule, concurrency - 1)
+    assert not is_cleared(rule, concurrency - 1)
+    assert is_cleared(rule, concurrency)

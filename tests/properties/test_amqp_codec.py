@@ -62,7 +62,7 @@ def of_pika(
 ) -> bytes:
     frames = [frame.Method(channel, method), frame.Header(channel, len(body), properties)]
     parts = [body[at : at + most] for at in range(0, len(body), most)]
-    return b"".join(each.marshal() for each in [*frames, *(frame.Body(channel, p) for p in parts)])
+    return b"".join(item.marshal() for item in [*frames, *(frame.Body(channel, p) for p in parts)])
 
 
 @given(ours, st.binary(max_size=50), channels, st.integers(1, 20), short, short, st.booleans())

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
 from flowctl.model.states import TERMINAL
 from flowctl.state.store import Store, open_store
-from tests.canvases import FUNCTIONS, expected, launched, play, value_of
+from tests.canvases import FUNCTIONS, evaluate, launch_commit, play, value_of
 
 _ids = count()
 steps = st.sampled_from(sorted(FUNCTIONS)).map(lambda name: Step(socket=name))
@@ -46,8 +46,8 @@ def test_any_canvas_tree_gives_the_same_result_as_plain_python(
     store: Store, tree: Node, seed: int, most: int
 ) -> None:
     root, run = (f"{word}-{next(_ids)}" for word in ("root", "run"))
-    ran = play(store, launched(tree, 7, root, run_id=run), seed=seed, most=most)
-    assert value_of(store, root) == expected(tree, 7)
+    ran = play(store, launch_commit(tree, 7, root, run_id=run), seed=seed, most=most)
+    assert value_of(store, root) == evaluate(tree, 7)
     assert max(Counter(ran).values(), default=1) == 1
     assert {call.status for call in store.traffic.calls.run(run)} <= TERMINAL
     assert store.traffic.calls.run_count(run).is_quiet(1)

@@ -136,11 +136,11 @@ class Rows(RuleBasedStateMachine):
                 shelf.ready.append(Row(one.message_id, expires=expires, place=self.place()))
         assert refused == expected
 
-    @rule(session=members, wanted=st.integers(1, 9), turn=st.integers(0, 9))
-    def claim(self, session: int, wanted: int, turn: int) -> None:
-        claimed = self.do(lambda tx: rows.claim(tx, session, 1, wanted, turn))
+    @rule(session=members, expected=st.integers(1, 9), turn=st.integers(0, 9))
+    def claim(self, session: int, expected: int, turn: int) -> None:
+        claimed = self.do(lambda tx: rows.claim(tx, session, 1, expected, turn))
         ready = sum(len(shelf.ready) for shelf in self.shelves.values())
-        assert len(claimed) == min(wanted, ready)
+        assert len(claimed) == min(expected, ready)
         for one in claimed:
             shelf = self.shelves[one.queue]
             row = shelf.ready.pop(0)
@@ -250,7 +250,7 @@ class Rows(RuleBasedStateMachine):
             self.follow(22)
 
     @invariant()
-    def rows_are_as_the_model_says(self) -> None:
+    def rows_match_the_model(self) -> None:
         for name, shelf in self.shelves.items():
             found = self.connection.execute(
                 "SELECT m.message_id, m.deliveries, c.properties FROM message m"
@@ -277,7 +277,7 @@ class Rows(RuleBasedStateMachine):
         assert self.connection.execute("SELECT count(*) FROM content").fetchone() == (total,)
 
     @rule()
-    def ask_for_what_is_not_there(self) -> None:
+    def use_a_missing_queue(self) -> None:
         for act in (acts.purge, lambda tx, name: acts.remove(tx, name, "1")):
             try:
                 self.do(lambda tx, act=act: act(tx, "nowhere"))

@@ -24,7 +24,7 @@ def test_a_valid_network_is_returned_as_its_text_would_be_read(spec: NetworkSpec
     assert validate(spec, source="") == parse(dump(spec)) == spec
 
 
-def changed(**fields: object) -> ProcessorSpec:
+def with_fields(**fields: object) -> ProcessorSpec:
     return structs.replace(processor("parse", "rows", "tick"), **fields)
 
 
@@ -35,17 +35,21 @@ def problems(check: Callable[[], object]) -> list[tuple[str, str, str]]:
 
 
 WRONG = {
-    "a name": shop(processors=(changed(name="no name"),), plugs=()),
-    "a number": shop(processors=(changed(cpus=-3, timeout=5.0),), plugs=()),
-    "a host": shop(processors=(changed(host="-"), processor("store", "save"))),
-    "a NUL": shop(processors=(changed(env={"A": "\0"}),), plugs=()),
+    "a name": shop(processors=(with_fields(name="no name"),), plugs=()),
+    "a number": shop(processors=(with_fields(concurrency=-3, timeout=5.0),), plugs=()),
+    "a host": shop(processors=(with_fields(host="-"), processor("store", "save"))),
+    "a NUL": shop(processors=(with_fields(env={"A": "\0"}),), plugs=()),
     "an end and a schedule": shop(
         processors=(
-            changed(sockets=(SocketSpec(name="rows", task="rows", schedule=Schedule(cron="x")),)),
+            with_fields(
+                sockets=(SocketSpec(name="rows", task="rows", schedule=Schedule(cron="x")),)
+            ),
         ),
         plugs=(PlugSpec(source="parse.rows", target="store.sav"),),
     ),
-    "several": shop(processors=(changed(cpus=-1), changed(name="a b")), strategy="NONE"),
+    "several": shop(
+        processors=(with_fields(concurrency=-1), with_fields(name="a b")), strategy="NONE"
+    ),
 }
 
 
@@ -57,5 +61,5 @@ def test_an_invalid_network_has_the_problems_of_its_text(name: str) -> None:
 
 
 def test_a_network_that_is_too_large_to_be_read_again_is_refused() -> None:
-    large = shop(processors=(changed(description="a" * LARGEST),), plugs=())
+    large = shop(processors=(with_fields(description="a" * LARGEST),), plugs=())
     assert problems(lambda: validate(large, source="")) == problems(lambda: parse(dump(large)))

@@ -4,8 +4,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from flowctl.graph.labels import Level
-from flowctl.graph.layout import Metrics, Orient, lay_out, skeletons
-from flowctl.graph.picture import Options, draw
+from flowctl.graph.layout import LayoutMetrics, Orient, lay_out, skeletons
+from flowctl.graph.picture import PictureOptions, draw
 from tests.drawings import graph, overlay, read
 
 NAMES = [f"{word}{'_x' * (n % 4)}" for n, word in enumerate("abcdefghijklmno")]
@@ -26,7 +26,7 @@ def graphs(draw_from):
 
 
 options = st.builds(
-    Options,
+    PictureOptions,
     width=st.sampled_from([0, 40, 80, 160]),
     height=st.sampled_from([0, 24]),
     orient=st.sampled_from([None, *Orient]),
@@ -38,15 +38,15 @@ options = st.builds(
 
 @settings(max_examples=150, deadline=None)
 @given(graphs(), options)
-def test_picture_matches_its_graph(drawn, wanted):
-    read(draw(drawn, wanted), overlay(drawn))
+def test_picture_matches_its_graph(drawn, options):
+    read(draw(drawn, options), overlay(drawn))
 
 
 @settings(max_examples=60, deadline=None)
 @given(graphs(), st.sampled_from(Orient))
 def test_ascii_picture_has_the_same_shape(drawn, orient):
-    fancy = draw(drawn, Options(orient=orient)).layout
-    assert fancy == draw(drawn, Options(orient=orient, ascii=True)).layout
+    fancy = draw(drawn, PictureOptions(orient=orient)).layout
+    assert fancy == draw(drawn, PictureOptions(orient=orient, ascii=True)).layout
 
 
 @settings(max_examples=150, deadline=None)
@@ -66,7 +66,7 @@ def test_a_new_vertex_leaves_the_order_of_the_others(drawn, near, far):
 
 
 def metrics(drawn):
-    return Metrics(orient=Orient.LR, cards={v.name: (9, 3) for v in drawn.vertices})
+    return LayoutMetrics(orient=Orient.LR, cards={v.name: (9, 3) for v in drawn.vertices})
 
 
 def ranks(parts):

@@ -201,7 +201,7 @@ def processors(draw: st.DrawFn, name: str) -> ProcessorSpec:
         type=type_,
         sockets=tuple(sorted(sockets, key=lambda s: s.name)),
         requirements=draw(st.just(()) | st.just(("httpx>=0.27", "x @ git+https://y/z"))),
-        cpus=draw(st.integers(scale.min, scale.max) if scale else st.integers(0, 64)),
+        concurrency=draw(st.integers(scale.min, scale.max) if scale else st.integers(0, 64)),
         scale=scale,
         timeout=draw(durations),
         retry=Retry(
@@ -231,24 +231,27 @@ def processors(draw: st.DrawFn, name: str) -> ProcessorSpec:
 
 @st.composite
 def networks(draw: st.DrawFn, name: str = "net") -> NetworkSpec:
-    made = tuple(draw(processors(each)) for each in draw(st.sets(names, max_size=3)))
+    made = tuple(draw(processors(item)) for item in draw(st.sets(names, max_size=3)))
     ends = {f"{p.name}.{s.name}": (p, s) for p in made for s in p.sockets}
     plugs = [draw(_plugs(ends)) for _ in range(draw(st.integers(0, 4)))] if ends else []
     agents = st.builds(
         AgentSpec,
         name=names,
         hostname=st.sampled_from(["", "h.example.org"]),
-        cpus=st.integers(0, 9),
+        slots=st.integers(0, 9),
         labels=st.dictionaries(texts, texts, max_size=1),
         ssh_user=st.sampled_from(["", "ops"]),
         ssh_key=st.sampled_from(["", "/k"]),
         path=st.sampled_from(["", "/opt/flow"]),
         enabled=st.booleans(),
     )
-    placed = [p for p in made if p.cpus]
+    placed = [p for p in made if p.concurrency]
     deployments = [
         DeploymentSpec(
-            name=f"{p.name}.deploy1", processor=p.name, agent=p.host or "a1", cpus=p.cpus
+            name=f"{p.name}.deploy1",
+            processor=p.name,
+            agent=p.host or "a1",
+            concurrency=p.concurrency,
         )
         for p in (
             draw(st.lists(st.sampled_from(placed), unique_by=lambda p: p.name)) if placed else ()
@@ -320,7 +323,9 @@ def test_diff_of_identical_networks_is_empty(spec: NetworkSpec) -> None:
 def test_only_startup_settings_restart_executors(spec: NetworkSpec, data: st.DataObject) -> None:
     assume(spec.processors)
     old = data.draw(st.sampled_from(spec.processors))
-    new = structs.replace(old, cpus=old.cpus + 1, timeout=old.timeout + 1.0, rate=None)
+    new = structs.replace(
+        old, concurrency=old.concurrency + 1, timeout=old.timeout + 1.0, rate=None
+    )
     rest = tuple(p for p in spec.processors if p.name != old.name)
     changes = diff(spec, in_order(structs.replace(spec, processors=(*rest, new))))
     assert changes.summary()["restart"] == 0

@@ -18,7 +18,7 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.store import Store, open_store
-from tests.stores import NOON, call, finished, message, migrate, outgoing
+from tests.stores import NOON, call, finished_commit, message, migrate, outgoing
 
 _LATER = NOON + timedelta(days=300)
 _Key = tuple[str, int, str]
@@ -86,7 +86,9 @@ class Traffic(RuleBasedStateMachine):
     ) -> Finished:
         self.turn += 1
         at = NOON + timedelta(seconds=self.turn)
-        return finished(id_, *out, worker=worker, attempt=attempt, status=status, finished_at=at)
+        return finished_commit(
+            id_, *out, worker=worker, attempt=attempt, status=status, finished_at=at
+        )
 
     @rule(id_=_IDS, worker=_WORKERS, attempt=_ATTEMPTS)
     def begin(self, id_: str, worker: str, attempt: int) -> None:
@@ -127,15 +129,15 @@ class Traffic(RuleBasedStateMachine):
         rows, total = self.store.traffic.calls.page(CallFilter())
         assert {c.id: (c.status, c.attempt, c.worker) for c in rows} == self.calls
         assert total == len(self.calls)
-        assert {_key(out) for out in self.store.traffic.outbox.unsent(_LATER, 99)} == set(
+        assert {_key(out) for out in self.store.traffic.outbox.list_unsent(_LATER, 99)} == set(
             self.outbox
         )
         assert {c.call_id for c in self.store.traffic.owners.expired_claims(_LATER, 9)} == set(
             self.claims
         )
         ended = {id_ for id_, (status, *_) in self.calls.items() if status in TERMINAL}
-        known = self.store.traffic.recorder.known(["a", "b", "c"])
-        assert {id_ for id_, each in known.items() if each.status in TERMINAL} == ended
+        known = self.store.traffic.recorder.known_calls(["a", "b", "c"])
+        assert {id_ for id_, known in known.items() if known.status in TERMINAL} == ended
 
 
 TestTraffic = Traffic.TestCase

@@ -48,7 +48,7 @@ def begin(base: Control) -> None:
 
 def me(base: Control) -> Control:
     """A command of its own, as each is."""
-    return base.acting("cli", "flowctl test")
+    return base.for_user("cli", "flowctl test")
 
 
 def do(control: Control, act: Act) -> None:
@@ -70,8 +70,8 @@ def _variant(control: Control, name: str) -> None:
         present,
         strategy="EFFICIENT",
         processors=tuple(
-            replace(each, cpus=each.cpus + 1, enabled=each.name != name, timeout=7.0)
-            for each in present.processors
+            replace(spec, concurrency=spec.concurrency + 1, enabled=spec.name != name, timeout=7.0)
+            for spec in present.processors
         ),
     )
     recipes.apply(control, recipes.plan(control, recipes.from_spec(spec)))
@@ -80,8 +80,8 @@ def _variant(control: Control, name: str) -> None:
 def _serve(control: Control, name: str) -> None:
     from flowctl.services.cluster import fleet
 
-    wanted = {"parse": Desired.PAUSED, "store": Desired.RUNNING, "extra": Desired.STOPPED}[name]
-    fleet.request_agent(control, "h1", wanted)
+    desired = {"parse": Desired.PAUSED, "store": Desired.RUNNING, "extra": Desired.STOPPED}[name]
+    fleet.request_agent(control, "h1", desired)
 
 
 _PLUG = PlugSpec(source="parse.tick", target="store.save")
@@ -104,7 +104,7 @@ _DOING: dict[str, Callable[[Control, str], object]] = {
     "pin": lambda control, name: _edit(
         control,
         network_edits.with_deployment(
-            DeploymentSpec(name=f"{name}-1", processor=name, agent="h1", cpus=1)
+            DeploymentSpec(name=f"{name}-1", processor=name, agent="h1", concurrency=1)
         ),
     ),
     "unpin": lambda control, name: _edit(control, network_edits.without_deployment(f"{name}-1")),
@@ -114,7 +114,7 @@ _DOING: dict[str, Callable[[Control, str], object]] = {
 ACTS = st.lists(st.tuples(st.sampled_from(sorted(_DOING)), st.sampled_from(NAMES)), max_size=7)
 
 
-def seen(control: Control) -> tuple[DesiredState | None, str, str]:
+def observe(control: Control) -> tuple[DesiredState | None, str, str]:
     """Everything that acts can change: the network, its recipe as text, the agent."""
     standing = control.store.journal.desired_state("shop")
     text = recipes.export(control, "shop") if standing else ""
@@ -125,22 +125,22 @@ def seen(control: Control) -> tuple[DesiredState | None, str, str]:
 @given(acts=ACTS)
 def test_every_change_can_be_undone_and_redone(base: Control, acts: Sequence[Act]) -> None:
     begin(base)
-    states = [seen(base)]
+    states = [observe(base)]
     numbers = [0]
     for act in acts:
         do(me(base), act)
         newest = change_log.history(base, limit=1)
         if newest and newest[0].id != numbers[-1] and newest[0].can_be_undone:
-            states.append(seen(base))
+            states.append(observe(base))
             numbers.append(newest[0].id)
         else:
-            assert seen(base) == states[-1]
+            assert observe(base) == states[-1]
     for number, before in zip(numbers[:0:-1], states[-2::-1], strict=True):
         undo.undo(me(base), number, force=True)
-        assert seen(base) == before
+        assert observe(base) == before
     for number, after in zip(numbers[1:], states[1:], strict=True):
         undo.redo(me(base), number, force=True)
-        assert seen(base) == after
+        assert observe(base) == after
 
 
 @settings(max_examples=15, deadline=None)
@@ -151,18 +151,18 @@ def test_out_of_order_undo_is_rejected_or_reverts_only_its_own_change(
     begin(base)
     for act in acts:
         do(me(base), act)
-    done = [each for each in change_log.history(base) if each.can_be_undone]
+    done = [entry for entry in change_log.history(base) if entry.can_be_undone]
     if not done:
         return
-    entry, before = done[chosen % len(done)], seen(base)
+    entry, before = done[chosen % len(done)], observe(base)
     try:
         undo.undo(me(base), entry.id, force=True)
     except FlowError:
-        assert seen(base) == before
+        assert observe(base) == before
         assert not change_log.find(base, entry.id).undone_by
         return
     undo.redo(me(base), entry.id, force=True)
-    assert seen(base) == before
+    assert observe(base) == before
 
 
 def test_stale_undo_is_rejected_with_a_clear_message(base: Control) -> None:
@@ -173,16 +173,16 @@ def test_stale_undo_is_rejected_with_a_clear_message(base: Control) -> None:
     with pytest.raises(Conflict, match="processor parse changed since then") as caught:
         undo.undo(me(base), first.id)
     assert "flowctl history" in caught.value.remedy
-    assert base.store.flows.processor("parse").spec.cpus == 6
+    assert base.store.flows.processor("parse").spec.concurrency == 6
 
 
 def test_one_command_is_undone_as_one(base: Control) -> None:
     begin(base)
-    before, control = seen(base), me(base)
+    before, control = observe(base), me(base)
     processors.request(control, "parse", Desired.PAUSED)
     processors.request(control, "store", Desired.STOPPED)
     assert len(undo.undo(me(base))) == 2
-    assert seen(base) == before
+    assert observe(base) == before
     assert len(undo.redo(me(base))) == 2
     assert base.store.flows.processor("store").requested_status is Desired.STOPPED
 
@@ -203,14 +203,14 @@ def test_redo_targets_the_latest_own_undo_regardless_of_the_original_author(base
     begin(base)
     processors.scale(me(base), "parse", "4")
     undo.undo(me(base))
-    bob = Author(who="bob@h2", face="cli", command="flowctl scale", batch="b")
+    bob = Author(who="bob@h2", interface="cli", command="flowctl scale", batch="b")
     processors.scale(dataclasses.replace(base, author=bob), "store", "8")
     undo.undo(me(base), change_log.history(base)[0].id)
     assert [entry.who for entry in undo.redo(me(base))] == ["bob@h2"]
-    assert base.store.flows.processor("store").spec.cpus == 8
-    assert base.store.flows.processor("parse").spec.cpus == 1
+    assert base.store.flows.processor("store").spec.concurrency == 8
+    assert base.store.flows.processor("parse").spec.concurrency == 1
     undo.redo(me(base))
-    assert base.store.flows.processor("parse").spec.cpus == 4
+    assert base.store.flows.processor("parse").spec.concurrency == 4
 
 
 def test_irreversible_change_hides_earlier_changes_from_undo(base: Control) -> None:
@@ -223,9 +223,9 @@ def test_irreversible_change_hides_earlier_changes_from_undo(base: Control) -> N
     with pytest.raises(Refused, match="cannot be undone") as caught:
         undo.undo(me(base))
     assert f"flowctl undo {first.id} undoes the one before" in caught.value.remedy
-    assert base.store.flows.processor("parse").spec.cpus == 4
+    assert base.store.flows.processor("parse").spec.concurrency == 4
     undo.undo(me(base), first.id)
-    assert base.store.flows.processor("parse").spec.cpus == 1
+    assert base.store.flows.processor("parse").spec.concurrency == 1
 
 
 def test_undo_restores_replaced_code(base: Control) -> None:
@@ -248,14 +248,14 @@ def test_undo_restores_replaced_code(base: Control) -> None:
 
 def test_journal_records_user_and_command(base: Control) -> None:
     begin(base)
-    control = base.acting("tui", "flowctl add processor x --git https://me:secret@host/x.git")
+    control = base.for_user("tui", "flowctl add processor x --git https://me:secret@host/x.git")
     processors.scale(control, "parse", "4")
     (entry,) = change_log.history(base)
     assert entry.who.count("@") == 1
-    assert entry.face == "tui"
+    assert entry.interface == "tui"
     assert entry.command == "flowctl add processor x --git https://me:***@host/x.git"
     assert entry.result == "processor parse concurrency 1 > 4"
-    processors.scale(base.acting("python"), "parse", "5")
+    processors.scale(base.for_user("python"), "parse", "5")
     assert change_log.history(base)[0].command == "flowctl scale shop/parse=5"
     processors.scale(base, "parse", "6")
     assert len(change_log.history(base)) == 2, "daemons write no journal"
@@ -286,16 +286,16 @@ def test_a_gate_is_closed_and_opened_again(base: Control) -> None:
 
 def test_undo_restores_a_plug_name_with_its_queued_messages(base: Control) -> None:
     begin(base)
-    before = seen(base)
+    before = observe(base)
     base.broker.declare([QueueSpec(name="shop.parse.rows-store.save")])
     base.broker.publish([outgoing("c1", "shop.parse.rows-store.save")])
     change = network_edits.with_plug_changed(
         "parse.rows-store.save", lambda it: replace(it, name="wide")
     )
-    network_edits.carry_out(base.acting("cli"), network_edits.edit(base, "shop", change))
+    network_edits.carry_out(base.for_user("cli"), network_edits.edit(base, "shop", change))
     assert waits(base) == {"shop.wide": 1}
     undo.undo(me(base))
-    assert (waits(base), seen(base)) == ({"shop.parse.rows-store.save": 1}, before)
+    assert (waits(base), observe(base)) == ({"shop.parse.rows-store.save": 1}, before)
     undo.redo(me(base))
     assert waits(base) == {"shop.wide": 1}
 

@@ -25,12 +25,12 @@ def present(control: Control) -> NetworkSpec | None:
 
 
 def of(control: Control, number: int) -> NetworkSpec | None:
-    return versions.spec(control, versions.Address("shop", number=number))
+    return versions.spec(control, versions.VersionAddress("shop", number=number))
 
 
 def note(control: Control, seen: list[NetworkSpec | None]) -> None:
     """Append the network if the last act made a version; else it must be as before."""
-    newest = next((entry.version for entry in versions.listed(control, "shop", limit=1)), 0)
+    newest = next((entry.version for entry in versions.list_versions(control, "shop", limit=1)), 0)
     if newest == len(seen):
         seen.append(present(control))
     assert newest == len(seen) - 1

@@ -67,7 +67,7 @@ def archive(
 
 
 def _closure(packages: Iterable[str], without: set[str]) -> Iterator[_Package]:
-    installed, seen, waiting = _installed(), set(without), list(packages)
+    installed, seen, waiting = _installed_packages(), set(without), list(packages)
     while waiting:
         name = waiting.pop()
         if name in seen:
@@ -83,7 +83,7 @@ def _closure(packages: Iterable[str], without: set[str]) -> Iterator[_Package]:
         ]
 
 
-def _installed() -> dict[str, _Package]:
+def _installed_packages() -> dict[str, _Package]:
     """Return the installed packages by their names and the names that they provide."""
     form = "${db:Status-Abbrev}\t${Package}\t${binary:Package}\t${Version}\t${Provides}\t${Pre-Depends}, ${Depends}\n"
     found: dict[str, _Package] = {}

@@ -52,7 +52,7 @@ exit $status
 """
 
 
-def installed() -> bool:
+def is_installed() -> bool:
     """Whether this machine has the programs, and this user may use them."""
     programs = ("podman", "runc", "dpkg-query")
     return os.getuid() == 0 and all(shutil.which(name) for name in programs)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import subprocess
 
-from tests.cluster import PATIENCE, until
+from tests.cluster import TIMEOUT, until
 from tests.servers.podman import Podman
 
 
@@ -31,7 +31,7 @@ class PodmanService(Podman):
 
     def _end(self) -> None:
         self._service.kill()
-        self._service.wait(PATIENCE)
+        self._service.wait(TIMEOUT)
         self._socket.unlink(missing_ok=True)
 
     def _start(self) -> subprocess.Popen[bytes]:

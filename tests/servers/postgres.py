@@ -44,7 +44,7 @@ def programs() -> Path | None:
     return Path(beside).parent if beside else None
 
 
-def installed() -> bool:
+def is_installed() -> bool:
     """Whether this machine has the programs."""
     return programs() is not None
 
@@ -159,7 +159,7 @@ class PostgresServer:
     def start(self, timeout: float = 180.0) -> None:
         """Start the server and wait until it answers."""
         deadline = time.monotonic() + timeout
-        while not self._started(deadline):
+        while not self._try_start(deadline):
             assert time.monotonic() < deadline, f"Postgres did not start\n{self.log()}"
 
     def stop(self) -> None:
@@ -210,7 +210,7 @@ class PostgresServer:
         self._guardian.stdin.close()
         self._guardian.wait(120)
 
-    def _started(self, deadline: float) -> bool:
+    def _try_start(self, deadline: float) -> bool:
         """Start the server once; False where what is left of a killed one is still in the way."""
         self._process = self._spawn()
         pause = Event()

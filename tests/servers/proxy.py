@@ -6,7 +6,7 @@ import selectors
 import socket
 from threading import Event, Thread
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 class Proxy:
@@ -25,39 +25,39 @@ class Proxy:
         self._thread.start()
 
     def cut(self, *, refuse: bool = False) -> None:
-        """Close all connections now; with `refuse` also those to come, until `mend`."""
+        """Close all connections now; with `refuse` also those to come, until `restore`."""
         self._refuse = refuse
         self._cut.clear()
-        self._wanted_cut = True
-        assert self._cut.wait(PATIENCE)
+        self._should_cut = True
+        assert self._cut.wait(TIMEOUT)
 
     def swallow(self) -> None:
-        """Keep all connections open and let nothing through, until `mend`."""
+        """Keep all connections open and let nothing through, until `restore`."""
         self._swallow = True
 
-    def mend(self) -> None:
+    def restore(self) -> None:
         """Work again; what was swallowed is gone, so old connections are cut first."""
-        self._mended = self._swallow
+        self._was_swallowing = self._swallow
         if self._swallow:
             self.cut()
         self._refuse = False
 
     def close(self) -> None:
         self._ended = True
-        self._thread.join(PATIENCE)
+        self._thread.join(TIMEOUT)
 
-    _wanted_cut = _mended = False
+    _should_cut = _was_swallowing = False
 
     def _run(self) -> None:
         while not self._ended:
             for key, _ in self._selector.select(0.02):
                 self._serve(key.fileobj)  # type: ignore[arg-type]
-            if self._wanted_cut:
-                self._wanted_cut = False
+            if self._should_cut:
+                self._should_cut = False
                 self._close_all()
                 # Before anybody can come in anew, whose first words would be swallowed.
-                self._swallow = self._swallow and not self._mended
-                self._mended = False
+                self._swallow = self._swallow and not self._was_swallowing
+                self._was_swallowing = False
                 self._cut.set()
         self._close_all()
         self._selector.close()
@@ -85,7 +85,7 @@ class Proxy:
             client.close()
             return
         try:
-            server = socket.create_connection(("127.0.0.1", self._target), PATIENCE)
+            server = socket.create_connection(("127.0.0.1", self._target), TIMEOUT)
         except OSError:
             client.close()
             return

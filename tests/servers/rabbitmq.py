@@ -41,7 +41,7 @@ rm -rf "$1" &
 """
 
 
-def installed() -> bool:
+def is_installed() -> bool:
     """Whether this machine has the programs."""
     return (SCRIPTS / "rabbitmq-server").exists() and shutil.which("epmd", path=_PATH) is not None
 
@@ -255,20 +255,20 @@ class RabbitServer:
 
     def _call(self, words: str) -> str:
         """Call a function of the node, and return its answer; rabbitmqctl would take seconds of work."""
-        return self._ask("-a", words)
+        return self._erl_call("-a", words)
 
     def _evaluate(self, expression: str) -> str:
         """Have the node evaluate an expression of Erlang and return the value."""
-        return self._ask("-e", said=f"{expression}.\n")
+        return self._erl_call("-e", expected=f"{expression}.\n")
 
-    def _ask(self, *arguments: str, said: str = "") -> str:
+    def _erl_call(self, *arguments: str, expected: str = "") -> str:
         done = subprocess.run(
             ["erl_call", "-sname", self._node, "-c", _COOKIE, *arguments],
             env=self._environment(),
             cwd=self.folder,
             capture_output=True,
             text=True,
-            input=said,
+            input=expected,
             timeout=180,
             check=False,
             **self._as,

@@ -12,7 +12,7 @@ from threading import Event
 from tests.servers.ports import free_port
 
 
-def installed() -> bool:
+def is_installed() -> bool:
     """Whether this machine has the program."""
     return shutil.which("redis-server") is not None
 

@@ -40,7 +40,7 @@ Host *
 """The configuration of the user; the default key exchange takes a third of a second."""
 
 
-def installed() -> bool:
+def is_installed() -> bool:
     """Whether this machine has the programs."""
     return SERVER.exists() and CLIENT.exists()
 
@@ -125,7 +125,7 @@ class SshServer:
         packages = self.folder / "packages"
         packages.mkdir()
         for name in ("purelib", "platlib"):
-            for each in Path(sysconfig.get_path(name)).iterdir():
-                link = packages / each.name
-                if "flowctl" not in each.name and not link.exists():
-                    link.symlink_to(each)
+            for item in Path(sysconfig.get_path(name)).iterdir():
+                link = packages / item.name
+                if "flowctl" not in item.name and not link.exists():
+                    link.symlink_to(item)

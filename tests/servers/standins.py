@@ -43,7 +43,7 @@ disk_free_limit.absolute = 50MB
 """
 
 
-def _installed(environment: str) -> Iterator[tuple[str, Path]]:
+def _installed_files(environment: str) -> Iterator[tuple[str, Path]]:
     """Yield the files of flowctl's dependencies by their place in another environment."""
     packages = (
         f"{environment}/lib/python{sys.version_info.major}.{sys.version_info.minor}/site-packages"
@@ -84,7 +84,7 @@ def python(engine: Podman) -> str:
         (*PROGRAMS, "python3", "python3-venv", "passwd"),
         {_CERTIFICATES: Path(_CERTIFICATES).read_text()},
         settings=[f"ENV {name}={_CERTIFICATES}" for name in ("PIP_CERT", "SSL_CERT_FILE")],
-        copies=dict(_installed("/opt/flowctl")),
+        copies=dict(_installed_files("/opt/flowctl")),
     )
 
 

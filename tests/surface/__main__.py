@@ -13,15 +13,15 @@ from tests.surface.listing import (
     options,
     python_names,
     recipe_keys,
-    released,
+    released_names,
     variables,
 )
-from tests.surface.running import started
+from tests.surface.running import start_sample
 
 
 def main() -> None:
-    earlier = released() if RELEASED.exists() else {}
-    with tempfile.TemporaryDirectory() as folder, started(Path(folder)) as command:
+    earlier = released_names() if RELEASED.exists() else {}
+    with tempfile.TemporaryDirectory() as folder, start_sample(Path(folder)) as command:
         now = {
             "options": options(),
             "exit codes": exit_codes(),

@@ -52,7 +52,7 @@ plugs: [{from: p.one, to: p.pair, argument: left}]
 _NAMED_BY_USERS = ("labels.", "env.", "objects.")
 
 
-def released() -> dict[str, list[str]]:
+def released_names() -> dict[str, list[str]]:
     """Return what some release offered."""
     found: dict[str, list[str]] = json.loads(RELEASED.read_text())
     return found

@@ -12,7 +12,7 @@ from tests.surface.listing import RECIPE
 
 
 @contextmanager
-def started(home: Path) -> Iterator[Command]:
+def start_sample(home: Path) -> Iterator[Command]:
     """Start daemons, apply the recipe and leave a call of each outcome, a join and an alert."""
     command = Command(home)
     try:

@@ -16,7 +16,7 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
 from tests import screen
 from tests.screen import Home, Screen
-from tests.tui.test_tui_network_editor import opened
+from tests.tui.test_tui_network_editor import open_graph
 from tests.tui.test_tui_settings import fill, spec
 
 
@@ -31,17 +31,17 @@ def test_an_entry_of_the_library_goes_into_the_draft(home: Home) -> None:
     library.add(home.control, "rows", ["shop/parse", "shop/store"], "Parse and store rows.")
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("A")
-        await shown.until_says("library: Parse and store rows.")
+        await shown.until_shows("library: Parse and store rows.")
         assert "http-request" in shown.text
         await shown.type("store rows")
         await shown.until_gone("http-request")
         await shown.press("enter")
-        await shown.until_says("draft: 2 processors, 1 plug added")
+        await shown.until_shows("draft: 2 processors, 1 plug added")
         assert [item.name for item in spec(home).processors] == ["mail", "parse", "store"]
         await shown.press("enter")
-        await shown.until_says("network shop applied: 5 added")
+        await shown.until_shows("network shop applied: 5 added")
 
     home.play(play, size=(100, 30))
     found = {item.name: item for item in spec(home).processors}
@@ -54,17 +54,17 @@ def test_an_entry_of_the_library_goes_into_the_draft(home: Home) -> None:
 
 def test_the_first_network_can_begin_with_the_library(empty: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("A")
-        await shown.until_says("http-request")
+        await shown.until_shows("http-request")
         await shown.type("http-request")
         await shown.press("down", "enter")
-        await shown.until_says("new network for http-request:")
+        await shown.until_shows("new network for http-request:")
         await shown.type("web")
         await shown.press("enter")
-        await shown.until_says("added")
+        await shown.until_shows("added")
         await shown.press("enter")
-        await shown.until_says("network web applied")
+        await shown.until_shows("network web applied")
 
     empty.play(play, size=(80, 24))
     assert [network.name for network in empty.control.store.flows.networks()] == ["web"]
@@ -72,17 +72,17 @@ def test_the_first_network_can_begin_with_the_library(empty: Home) -> None:
 
 def test_a_processor_without_code_begins_with_its_settings(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("A")
         await shown.type("both")
-        await shown.until_says("call sockets, then one with all their results")
+        await shown.until_shows("call sockets, then one with all their results")
         await shown.press("up", *["down"] * 20, "up", "enter")
-        await shown.until_says("Settings of processor both")
-        await shown.until_says("not in the draft yet")
+        await shown.until_shows("Settings of processor both")
+        await shown.until_shows("not in the draft yet")
         await fill(shown, steps="parse.do, store.do", final="mail.do")
         await shown.until_gone("not in the draft yet")
         await shown.press("escape", "enter")
-        await shown.until_says("network shop applied")
+        await shown.until_shows("network shop applied")
 
     home.play(play, size=(80, 24))
     (both,) = (item for item in spec(home).processors if item.name == "both")
@@ -91,18 +91,18 @@ def test_a_processor_without_code_begins_with_its_settings(home: Home) -> None:
 
 def test_a_program_is_added_with_its_sockets(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("A")
         await shown.type("filter")
         await shown.press("enter")
         await shown.type("command:jq --compact-output '.a'")
         await shown.press("enter")
-        await shown.until_says("sockets of filter: ")
+        await shown.until_shows("sockets of filter: ")
         await shown.type("rows names")
         await shown.press("enter")
-        await shown.until_says("draft: 1 processor added")
+        await shown.until_shows("draft: 1 processor added")
         await shown.press("enter")
-        await shown.until_says("network shop applied: 3 added")
+        await shown.until_shows("network shop applied: 3 added")
 
     home.play(play)
     made = recipes.present(home.control, "shop")[0]
@@ -118,18 +118,18 @@ def test_another_network_is_used_as_a_processor(home: Home) -> None:
     home.apply({"version": 1, "network": "billing", "processors": {"invoice": code}})
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         shown.main_screen.navigation.go(ViewPlace("graph", Target("network", "shop")))
-        await shown.until_says("parse")
+        await shown.until_shows("parse")
         await shown.ready()
         await shown.press("A")
-        await shown.until_says("billing           network: use it as a processor")
+        await shown.until_shows("billing           network: use it as a processor")
         await shown.type("use billing")
         await shown.press("enter")
-        await shown.until_says("Settings of processor billing")
+        await shown.until_shows("Settings of processor billing")
         assert "requirements" not in shown.text
         await shown.press("escape", "enter")
-        await shown.until_says("network shop applied")
+        await shown.until_shows("network shop applied")
 
     home.play(play)
     (found,) = (item for item in spec(home).processors if item.name == "billing")

@@ -19,12 +19,12 @@ def test_existing_alerts_are_a_badge_and_new_ones_are_announced(home: Home) -> N
     async def play(screen: Screen) -> None:
         rung: list[bool] = []
         screen.app.bell = lambda: rung.append(True)  # type: ignore[method-assign]
-        await screen.until_says("! 1 alert ")
+        await screen.until_shows("! 1 alert ")
         assert "alert: " not in screen.text
         home.control.store.alerts.change([alert(home, "mail")], [])
         screen.clock.pass_by(6)
         screen.main_screen.tick()
-        await screen.until_says("! 2 alerts")
+        await screen.until_shows("! 2 alerts")
         assert "alert: shop/mail has had no executor for 30s" in screen.text
         assert rung == [True]
         home.control.store.alerts.change([], [alert(home), alert(home, "mail")])
@@ -41,12 +41,12 @@ def test_alerts_link_to_their_object_and_appear_in_the_feed(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":alerts")
         await screen.press("enter")
-        await screen.until_says("1 alert")
+        await screen.until_shows("1 alert")
         assert "critical" in screen.text
         await screen.press("d")
-        await screen.until_says("processor shop/parse describe")
+        await screen.until_shows("processor shop/parse describe")
         await screen.press("8")
-        await screen.until_says("raised shop/parse has had no executor")
+        await screen.until_shows("raised shop/parse has had no executor")
 
     home.play(play)
 
@@ -61,7 +61,7 @@ def test_overview_shows_alerts_not_covered_by_other_findings(home: Home) -> None
 
     async def play(screen: Screen) -> None:
         await screen.press("1")
-        await screen.until_says("h9 uses 97% of its disk")
+        await screen.until_shows("h9 uses 97% of its disk")
         assert screen.text.count("shop/parse") == 1
 
     home.play(play)
@@ -77,10 +77,10 @@ def test_alert_without_an_object_opens_its_own_description(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":alerts")
         await screen.press("enter")
-        await screen.until_says("1 alert")
+        await screen.until_shows("1 alert")
         await screen.press("d")
-        await screen.until_says("alert adaptor-failing:file:///events describe")
-        await screen.until_says("sentence  file:///events has accepted no events")
+        await screen.until_shows("alert adaptor-failing:file:///events describe")
+        await screen.until_shows("sentence  file:///events has accepted no events")
 
     home.play(play)
 
@@ -89,7 +89,7 @@ def test_top_bar_opens_alerts_and_ignores_clicks_on_blanks(home: Home) -> None:
     home.control.store.alerts.change([alert(home)], [])
 
     async def play(screen: Screen) -> None:
-        await screen.until_says("! 1 alert ")
+        await screen.until_shows("! 1 alert ")
         await screen.pilot.click(offset=(screen.lines()[0].index("      ") + 3, 0))
         assert (screen.main_screen.view.word, screen.main_screen.panel) == ("pulse", None)
         await screen.pilot.click(offset=(screen.lines()[0].index("! 1 alert"), 0))

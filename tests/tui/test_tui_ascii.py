@@ -20,10 +20,14 @@ OTHERWISE = {"text_width.py", "yaml.py"}
 def texts(source: str) -> Iterator[str]:
     """Give the texts of a module that are not words about the code."""
     tree = ast.parse(source)
-    told = {id(each.value) for each in ast.walk(tree) if isinstance(each, ast.Expr)}
-    for each in ast.walk(tree):
-        if isinstance(each, ast.Constant) and isinstance(each.value, str) and id(each) not in told:
-            yield each.value
+    docstrings = {id(item.value) for item in ast.walk(tree) if isinstance(item, ast.Expr)}
+    for item in ast.walk(tree):
+        if (
+            isinstance(item, ast.Constant)
+            and isinstance(item.value, str)
+            and id(item) not in docstrings
+        ):
+            yield item.value
 
 
 @pytest.mark.parametrize("room", ROOMS)
@@ -37,7 +41,7 @@ def test_every_symbol_has_an_ascii_fallback(room: str) -> None:
 def test_gauges_are_ascii_and_read_only_users_are_offered_no_changes(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("6")
-        await screen.until_says("3 hosts")
+        await screen.until_shows("3 hosts")
         assert "###" in screen.text
         assert "?" not in "\n".join(screen.lines()[:-1])
         assert "drain" not in screen.lines()[-1]
@@ -48,7 +52,7 @@ def test_gauges_are_ascii_and_read_only_users_are_offered_no_changes(home: Home)
 
 def test_overview_shows_problems_first_and_truncates_no_number(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.until_says(" problems | ")
+        await screen.until_shows(" problems | ")
         (row,) = (line for line in screen.lines() if line.startswith("  orders "))
         assert row.endswith(" wait") or " dead" in row
 

@@ -10,7 +10,7 @@ from tests.stores import NOON
 TRAIL = ("calls", "call cd0c77d3e6d9", "call cd0c77d3e6d9 trace")
 
 
-def shown(width: int) -> str:
+def render(width: int) -> str:
     state = State(TRAIL, "all networks", readonly=False, alerts=1, link=Link.CONNECTED)
     found = top(state, width).text
     assert len(found) == width
@@ -18,11 +18,11 @@ def shown(width: int) -> str:
 
 
 def test_breadcrumbs_are_shown_as_far_as_they_fit() -> None:
-    assert shown(100).rstrip() == " flowctl  calls > call cd0c77d3e6d9 > call cd0c77d3e6d9 trace"
-    assert shown(80) == " flowctl  … > call cd0c77d3e6d9 trace        "
-    assert shown(62).rstrip() == " flowctl  … > call cd0c77d3e6d9 trace"
-    assert shown(60).rstrip() == " … > call cd0c77d3e6d9 trace"
-    assert shown(48).rstrip() == " … > call cd0c77d3e6d9 …"
+    assert render(100).rstrip() == " flowctl  calls > call cd0c77d3e6d9 > call cd0c77d3e6d9 trace"
+    assert render(80) == " flowctl  … > call cd0c77d3e6d9 trace        "
+    assert render(62).rstrip() == " flowctl  … > call cd0c77d3e6d9 trace"
+    assert render(60).rstrip() == " … > call cd0c77d3e6d9 trace"
+    assert render(48).rstrip() == " … > call cd0c77d3e6d9 …"
 
 
 def test_connection_error_is_shortened_to_its_cause() -> None:
@@ -38,10 +38,10 @@ def test_message_is_visible_beside_staged_changes() -> None:
         Span(" "),
         Span(" Enter applies  Esc discards", Tone.DIM),
     ]
-    said = Notice(NOON, "no bottleneck in shop", Tone.GOOD, "")
+    notice = Notice(NOON, "no bottleneck in shop", Tone.GOOD, "")
     assert bottom(chips, None, [], 80).text == "  parse 2>3   Enter applies  Esc discards"
-    assert bottom(chips, said, [], 80).text == "  parse 2>3   no bottleneck in shop"
-    assert len(bottom(chips, said, [], 20).text) == 20
+    assert bottom(chips, notice, [], 80).text == "  parse 2>3   no bottleneck in shop"
+    assert len(bottom(chips, notice, [], 20).text) == 20
 
 
 def test_message_leaves_room_for_key_hints_and_puts_the_cause_first() -> None:

@@ -13,7 +13,7 @@ def test_cockpit_opens_at_the_overview_and_confirms_quitting(home: Home) -> None
         assert "flowctl  pulse" in screen.lines()[0]
         for key in ("escape", "q"):
             await screen.press(key)
-            await screen.until_says("Quit the cockpit?")
+            await screen.until_shows("Quit the cockpit?")
             await screen.press("enter")
             await screen.until_gone("Quit the cockpit?")
         assert screen.app.is_running
@@ -26,13 +26,13 @@ def test_cockpit_opens_at_the_overview_and_confirms_quitting(home: Home) -> None
 def test_flows_can_be_entered_and_left(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("2")
-        await screen.until_says("1 network")
+        await screen.until_shows("1 network")
         assert "shop" in screen.lines()[3]
         await screen.press("enter")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         assert "flows > network shop processors" in screen.lines()[0]
         await screen.press("escape")
-        await screen.until_says("1 network")
+        await screen.until_shows("1 network")
 
     home.play(play)
 
@@ -40,15 +40,15 @@ def test_flows_can_be_entered_and_left(home: Home) -> None:
 def test_concurrency_is_staged_applied_on_enter_and_undone(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("+", "+")
         assert "2>4" in screen.text
-        assert processors.find(home.control, "shop/mail").spec.cpus == 2
+        assert processors.find(home.control, "shop/mail").spec.concurrency == 2
         await screen.press("enter")
-        await screen.until_says("shop/mail scaled to concurrency 4")
+        await screen.until_shows("shop/mail scaled to concurrency 4")
         await screen.press("z")
-        await screen.until_says("undone: scale")
-        assert processors.find(home.control, "shop/mail").spec.cpus == 2
+        await screen.until_shows("undone: scale")
+        assert processors.find(home.control, "shop/mail").spec.concurrency == 2
 
     home.play(play)
 
@@ -56,14 +56,14 @@ def test_concurrency_is_staged_applied_on_enter_and_undone(home: Home) -> None:
 def test_confirmation_dialog_defaults_to_no(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("K")
-        await screen.until_says("$ flowctl stop shop/mail")
+        await screen.until_shows("$ flowctl stop shop/mail")
         await screen.press("enter")
         assert "flowctl stop" not in screen.text
         assert processors.find(home.control, "shop/mail").requested_status == "running"
         await screen.press("K", "y")
-        await screen.until_says("shop/mail is stopped")
+        await screen.until_shows("shop/mail is stopped")
 
     home.play(play)
 
@@ -72,7 +72,7 @@ def test_answered_dialog_ignores_further_keys(home: Home) -> None:
     async def play(screen: Screen) -> None:
         done: list[str] = []
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         screen.main_screen.confirm([line("burn it?")], lambda: done.append("burnt"))
         # At once, before the box has left the screen: the second is for the view.
         for key in "yyjy":
@@ -82,7 +82,7 @@ def test_answered_dialog_ignores_further_keys(home: Home) -> None:
         assert screen.main_screen.panel is None
         await screen.press(":")
         screen.main_screen.on_paste(events.Paste("describe proc"))
-        await screen.until_says(":describe proc")
+        await screen.until_shows(":describe proc")
 
     home.play(play)
 
@@ -90,8 +90,8 @@ def test_answered_dialog_ignores_further_keys(home: Home) -> None:
 def test_read_only_changes_nothing(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("P")
-        await screen.until_says("read-only mode: changes are disabled")
+        await screen.until_shows("read-only mode: changes are disabled")
 
     home.play(play, wishes=CockpitOptions(readonly=True))

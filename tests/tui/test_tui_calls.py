@@ -26,7 +26,7 @@ def ran(home: Home) -> Home:
         return now - timedelta(seconds=10) + timedelta(seconds=seconds)
 
     def call(id_: str, socket: str, begin: float, start: float, end: float, **more):  # type: ignore[no-untyped-def]
-        return stores.finished(
+        return stores.finished_commit(
             id_, network="shop", run_id=RUN, socket=socket, duration=end - start,
             sent_at=at(begin), received_at=at(begin), started_at=at(start), finished_at=at(end),
             **more,
@@ -49,19 +49,19 @@ def ran(home: Home) -> Home:
 def test_calls_are_listed_filtered_and_opened(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("9")
-        await screen.until_says("3 calls")
+        await screen.until_shows("3 calls")
         await screen.press("/", *"status=failed", "enter")
-        await screen.until_says("ValueError: no address")
+        await screen.until_shows("ValueError: no address")
         await screen.until_gone("store.do")
         assert screen.main_screen.view.command() == "flowctl ls calls --status failed"
         await screen.press("escape", "/", *"processor=parse", "enter")
         await screen.until_gone("mail.do")
-        await screen.until_says("parse.do")
+        await screen.until_shows("parse.do")
         await screen.press("enter")
-        await screen.until_says('"order": 17')
+        await screen.until_shows('"order": 17')
         assert "17 rows" in screen.text
         assert "waiting for an executor" in screen.text
-        await screen.until_says("Next calls")
+        await screen.until_shows("Next calls")
 
     ran.play(play, size=(100, 50))
 
@@ -69,15 +69,15 @@ def test_calls_are_listed_filtered_and_opened(ran: Home) -> None:
 def test_failure_shows_its_traceback_and_can_be_retried(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("calls")
-        await screen.until_says("3 calls")
+        await screen.until_shows("3 calls")
         await screen.press("F")
         await screen.until_gone("parse.do")
         await screen.press("enter")
-        await screen.until_says("in send")
+        await screen.until_shows("in send")
         await screen.press("Q")
-        await screen.until_says("retried in its run")
+        await screen.until_shows("retried in its run")
         await screen.press("R")
-        await screen.until_says("runs again as")
+        await screen.until_shows("runs again as")
 
     ran.play(play, size=(100, 50))
     waiting = queues.peek(ran.control, "shop.mail.do")
@@ -87,28 +87,30 @@ def test_failure_shows_its_traceback_and_can_be_retried(ran: Home) -> None:
 def test_the_input_is_changed_before_it_runs_again(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("calls")
-        await screen.until_says("3 calls")
+        await screen.until_shows("3 calls")
         await screen.press("F", "e")
-        await screen.until_says('run again with: {"to": ""}')
+        await screen.until_shows('run again with: {"to": ""}')
         await screen.press("enter")
-        await screen.until_says("input unchanged")
+        await screen.until_shows("input unchanged")
         await screen.press("e")
-        await screen.until_says("run again with: ")
+        await screen.until_shows("run again with: ")
         await screen.press("left", "left", *"me", "enter")
-        await screen.until_says("runs again with a new input")
+        await screen.until_shows("runs again with a new input")
 
     ran.play(play)
-    assert [each.body for each in queues.peek(ran.control, "shop.mail.do")] == [b'{"to": "me"}']
+    assert [message.body for message in queues.peek(ran.control, "shop.mail.do")] == [
+        b'{"to": "me"}'
+    ]
 
 
 def test_failure_is_deleted_after_confirmation(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("calls")
-        await screen.until_says("3 calls")
+        await screen.until_shows("3 calls")
         await screen.press("F", "D")
-        await screen.until_says("for good")
+        await screen.until_shows("for good")
         await screen.press("y")
-        await screen.until_says("deleted")
+        await screen.until_shows("deleted")
 
     ran.play(play)
     assert not replays.failures(ran.control, replays.Choice())
@@ -117,28 +119,28 @@ def test_failure_is_deleted_after_confirmation(ran: Home) -> None:
 def test_run_is_shown_as_a_live_waterfall(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("runs")
-        await screen.until_says("1 run")
+        await screen.until_shows("1 run")
         await screen.press("enter")
-        await screen.until_says("3 calls  1 failed")
+        await screen.until_shows("3 calls  1 failed")
         rows = {line.split()[0]: line for line in screen.lines() if ".do" in line}
         assert set(rows) == {"parse.do", "├", "└"}
         bars = {line.split("do ")[1].split()[0]: line for line in screen.lines() if ".do" in line}
         assert "✗" in bars["failed"]
         assert screen.text.index("█") < screen.text.index("✗")
         await screen.press("j", "enter")
-        await screen.until_says("Times")
+        await screen.until_shows("Times")
         await screen.press("t")
-        await screen.until_says("─ waiting")
+        await screen.until_shows("─ waiting")
         now = ran.clock.now()
         ran.control.store.traffic.recorder.commit(
-            [stores.finished(
+            [stores.finished_commit(
                 f"{0xD4:032x}", network="shop", run_id=RUN, socket="mail.do", parent=SECOND,
                 status=CallStatus.RUNNING, sent_at=now, received_at=now, started_at=now,
                 finished_at=None, duration=None,
             )]
         )  # fmt: skip
         await screen.read_again()
-        await screen.until_says("4 calls")
+        await screen.until_shows("4 calls")
         assert "▶" in screen.text
 
     ran.play(play)
@@ -148,7 +150,7 @@ def test_older_calls_are_loaded_on_scroll_or_filter(home: Home) -> None:
     now = home.clock.now()
     home.control.store.traffic.recorder.commit(
         [
-            stores.finished(
+            stores.finished_commit(
                 f"{n:032x}", network="shop", socket="store.do" if n else "mail.do", duration=1.0,
                 sent_at=now, received_at=now + timedelta(seconds=n), started_at=now, finished_at=now,
             )
@@ -158,17 +160,17 @@ def test_older_calls_are_loaded_on_scroll_or_filter(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("9")
-        await screen.until_says("the newest 300 of 1,200")
+        await screen.until_shows("the newest 300 of 1,200")
         await screen.press("G")
-        await screen.until_says("the newest 1,000 of 1,200")
+        await screen.until_shows("the newest 1,000 of 1,200")
         await screen.press("g")
-        await screen.until_says("the newest 300 of 1,200")
+        await screen.until_shows("the newest 300 of 1,200")
         await screen.press("/", *"mail", "enter")
-        await screen.until_says("1 of 1,200 calls")
-        await screen.until_says("mail.do")
+        await screen.until_shows("1 of 1,200 calls")
+        await screen.until_shows("mail.do")
         await screen.press("escape")
-        await screen.until_says("1200/1200")
+        await screen.until_shows("1200/1200")
         await screen.press("g")
-        await screen.until_says("the newest 300 of 1,200")
+        await screen.until_shows("the newest 300 of 1,200")
 
     home.play(play)

@@ -9,11 +9,11 @@ import pytest
 
 from flowctl.tui.app import Cockpit
 from tests.screen import Home, Screen
-from tests.tui.test_tui_network_editor import opened
+from tests.tui.test_tui_network_editor import open_graph
 
 
 async def add_tax(shown: Screen) -> None:
-    await opened(shown)
+    await open_graph(shown)
     await shown.press("A")
     await shown.type("tax")
     await shown.press("enter", "enter")
@@ -32,10 +32,10 @@ def terminal(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
 def test_code_is_typed_in_a_panel_if_no_editor_is_set(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await add_tax(shown)
-        await shown.until_says("Code of tax")
+        await shown.until_shows("Code of tax")
         await shown.type("def total(order): return order")
         await shown.press("escape")
-        await shown.until_says("draft: 1 processor added")
+        await shown.until_shows("draft: 1 processor added")
 
     home.play(play)
 
@@ -43,9 +43,9 @@ def test_code_is_typed_in_a_panel_if_no_editor_is_set(home: Home) -> None:
 @pytest.mark.usefixtures("terminal")
 def test_code_that_is_only_read_is_not_changed(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("E", "e")
-        await shown.until_says("Code of parse")
+        await shown.until_shows("Code of parse")
         await shown.press("escape")
         await shown.until_gone("Code of parse")
         draft = shown.main_screen.drafts.of("shop")
@@ -65,6 +65,6 @@ def test_code_is_typed_in_the_editor_of_the_user(
 
     async def play(shown: Screen) -> None:
         await add_tax(shown)
-        await shown.until_says("draft: 1 processor added")
+        await shown.until_shows("draft: 1 processor added")
 
     home.play(play)

@@ -2,7 +2,7 @@
 
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.widgets import code_panel
-from flowctl.tui.widgets.code_panel import CodePanel, highlighted
+from flowctl.tui.widgets.code_panel import CodePanel, highlight
 from tests.screen import Home, Screen
 
 
@@ -76,15 +76,15 @@ def test_code_is_highlighted_as_it_is_typed(home: Home) -> None:
         assert found["# twice"] is Tone.DIM
         await shown.type(" # end")
         assert tones()["# end"] is Tone.DIM
-        assert "\n".join(row.text for row in highlighted(code.split("\n"))) == code
+        assert "\n".join(row.text for row in highlight(code.split("\n"))) == code
 
     home.play(play)
 
 
 def test_typing_in_long_code_analyses_only_the_function_that_changes() -> None:
     rows = [f"def f{n // 2}(x):" if n % 2 == 0 else "    return x" for n in range(2000)]
-    highlighted(rows)
+    highlight(rows)
     known = code_panel._lines.cache_info().misses
     rows[1001] += " + 1"
-    assert highlighted(rows)[1001].text == "    return x + 1"
+    assert highlight(rows)[1001].text == "    return x + 1"
     assert code_panel._lines.cache_info().misses == known + 1

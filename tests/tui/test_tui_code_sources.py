@@ -12,7 +12,7 @@ from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.cluster import processors
 from flowctl.services.sources.git_code import Repository
 from tests.screen import Home, Screen
-from tests.tui.test_tui_network_editor import opened
+from tests.tui.test_tui_network_editor import open_graph
 
 PRICE = '''
 def total(order: dict, rate: float = 0.2) -> float:
@@ -73,23 +73,23 @@ def test_other_addresses_are_refused(url: str, ref: str, reason: str) -> None:
 
 def test_functions_of_a_repository_are_chosen(home: Home, repository: str) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("A")
         await shown.type("tax")
         await shown.press("enter")
         await shown.type(f"{repository} v1")
         await shown.press("enter")
-        await shown.until_says("module: ")
+        await shown.until_shows("module: ")
         await shown.type("price")
-        await shown.until_says("src.shop.price")
+        await shown.until_shows("src.shop.price")
         await shown.press("tab", "enter")
-        await shown.until_says("Sockets of tax")
+        await shown.until_shows("Sockets of tax")
         assert "total(order: dict, rate: float = 0.2) -> float  Return the amount." in shown.text
         assert "_round" not in shown.text
         await shown.press("j", "space", "enter")
-        await shown.until_says("draft: 1 processor added")
+        await shown.until_shows("draft: 1 processor added")
         await shown.press("enter")
-        await shown.until_says("network shop applied: 2 added")
+        await shown.until_shows("network shop applied: 2 added")
 
     home.play(play)
     found = processors.find(home.control, "shop/tax").spec

@@ -7,7 +7,7 @@ import pytest
 from flowctl.errors import InvalidInput
 from flowctl.services.cluster import processors
 from flowctl.tui.commands.commands import (
-    Change,
+    ChangeCommand,
     CockpitCommand,
     Look,
     Open,
@@ -42,10 +42,10 @@ WORDS = Words(
         ("describe proc/shop/parse", Look("describe", "processor", "shop/parse")),
         ("describe proc parse", Look("describe", "processor", "parse")),
         ("describe", Look("describe", "", "")),
-        ("scale parse=4", Change("scale", (("", "parse"),), "4")),
-        ("pause proc/parse store", Change("pause", (("processor", "parse"), ("", "store")))),
-        ("pause", Change("pause")),
-        ("purge q/shop.parse.do", Change("purge", (("queue", "shop.parse.do"),))),
+        ("scale parse=4", ChangeCommand("scale", (("", "parse"),), "4")),
+        ("pause proc/parse store", ChangeCommand("pause", (("processor", "parse"), ("", "store")))),
+        ("pause", ChangeCommand("pause")),
+        ("purge q/shop.parse.do", ChangeCommand("purge", (("queue", "shop.parse.do"),))),
         ("quit", CockpitCommand("quit")),
         ("exit", CockpitCommand("quit")),
         ("q!", CockpitCommand("quit", "!")),
@@ -105,7 +105,7 @@ def test_a_command_opens_a_view_with_its_filter(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":queues /mail ready>=0")
         await screen.press("enter")
-        await screen.until_says("of 8 queues")
+        await screen.until_shows("of 8 queues")
         assert screen.main_screen.view.word == "queues"
         assert "/mail ready>=0" in screen.lines()[1]
         assert all("mail" in line for line in screen.lines()[3:6])
@@ -120,8 +120,8 @@ def test_tab_completes_and_up_recalls(home: Home) -> None:
         await screen.press("tab")
         await screen.type(" shop/parse=3")
         await screen.press("enter")
-        await screen.until_says("shop/parse scaled to concurrency 3")
-        assert processors.find(home.control, "shop/parse").spec.cpus == 3
+        await screen.until_shows("shop/parse scaled to concurrency 3")
+        assert processors.find(home.control, "shop/parse").spec.concurrency == 3
         await screen.press("colon", "up")
         assert screen.main_screen.prompt.typed.text == "scale shop/parse=3"
         await screen.press("escape")
@@ -134,13 +134,13 @@ def test_any_cli_command_shows_its_output(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":version")
         await screen.press("enter")
-        await screen.until_says("flowctl 0.")
+        await screen.until_shows("flowctl 0.")
         assert "output" in screen.lines()[0]
         await screen.press("escape")
-        await screen.until_says("1 network")
+        await screen.until_shows("1 network")
         await screen.type(":quue")
         await screen.press("enter")
-        await screen.until_says('"quue" (did you mean "queue"?)')
+        await screen.until_shows('"quue" (did you mean "queue"?)')
 
     from flowctl.tui.app import CockpitOptions
 

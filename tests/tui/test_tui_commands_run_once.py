@@ -13,18 +13,18 @@ from flowctl.cli.app import COMMANDS
 from flowctl.render.basics.tones import Tone
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.core.background_reads import Reading
+from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.programs import Execution, answer
-from tests.screen import PATIENCE, Home, Screen
-from tests.tui.test_tui_web import read_until, served
+from tests.screen import TIMEOUT, Home, Screen
+from tests.tui.test_tui_web import read_until, serve_cockpit
 
 SHELL = CockpitOptions(shell=dict.fromkeys(COMMANDS, ""))
 QUEUE = "shop.parse.do"
 
 
-def sent(home: Home) -> int:
+def count_sent(home: Home) -> int:
     """Return how many messages wait for the socket that the tests send to."""
-    return queues.waiting(home.control, [QUEUE]).get(QUEUE, 0)
+    return queues.count_waiting(home.control, [QUEUE]).get(QUEUE, 0)
 
 
 async def enter(screen: Screen, line: str) -> None:
@@ -32,19 +32,19 @@ async def enter(screen: Screen, line: str) -> None:
     await screen.type(f":{line}")
     await screen.press("enter")
     await screen.until(lambda: screen.main_screen.view.reading.at, f"the output of {line}")
-    await screen.until_says("ended at")
+    await screen.until_shows("ended at")
 
 
-async def output_again(screen: Screen, said: str) -> None:
+async def output_again(screen: Screen, expected: str) -> None:
     """Wait until the output is shown that the command had when it ran."""
     await screen.until(lambda: screen.main_screen.view.word == "output", "the output")
-    await screen.until_says(said)
+    await screen.until_shows(expected)
 
 
 def test_navigating_back_never_reruns_a_command(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await enter(screen, "send parse.do 5")
-        assert sent(home) == 1
+        assert count_sent(home) == 1
         (call,) = screen.main_screen.view.reading.value
         for _ in range(2):
             await screen.press("[")
@@ -57,18 +57,18 @@ def test_navigating_back_never_reruns_a_command(home: Home) -> None:
         screen.main_screen.navigation.set_network("shop")
         await output_again(screen, call)
         await screen.press("r")
-        await screen.until_says("refreshing does not repeat a command")
+        await screen.until_shows("refreshing does not repeat a command")
         screen.main_screen.report("something was done", Tone.GOOD)
-        await screen.until_says("something was done")
+        await screen.until_shows("something was done")
         screen.clock.pass_by(7200)
         screen.main_screen.tick()
         await output_again(screen, call)
         await enter(screen, "version")
         await screen.press("[")
         await output_again(screen, call)
-        assert sent(home) == 1
+        assert count_sent(home) == 1
         await enter(screen, "send parse.do 5")
-        assert sent(home) == 2, "typed again, it runs again"
+        assert count_sent(home) == 2, "typed again, it runs again"
 
     home.play(play, wishes=SHELL)
 
@@ -77,10 +77,10 @@ def test_command_runs_even_if_the_view_is_left_immediately(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":send parse.do 5")
         await screen.press("enter", "[")
-        await screen.until(lambda: sent(home), "the message")
+        await screen.until(lambda: count_sent(home), "the message")
         await screen.press("]")
-        await screen.until_says("ended at")
-        assert sent(home) == 1
+        await screen.until_shows("ended at")
+        assert count_sent(home) == 1
 
     home.play(play, wishes=SHELL)
 
@@ -89,7 +89,7 @@ def test_a_call_is_made_instead_of_opening_a_list(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await enter(screen, "call parse.do 5 --timeout 0.1s")
         assert screen.main_screen.network == ""
-        assert sent(home) == 1
+        assert count_sent(home) == 1
 
     home.play(play, wishes=SHELL)
 
@@ -117,20 +117,20 @@ def test_a_page_that_is_loaded_again_repeats_no_command(home: Home) -> None:
         base = link.partition("/?")[0]
         async with aiohttp.ClientSession(cookie_jar=aiohttp.CookieJar(unsafe=True)) as browser:
             await browser.get(link)
-            for told in ("ended at", "not run again"):
+            for expected in ("ended at", "not run again"):
                 async with browser.ws_connect(f"{base}/ws?width=100&height=30") as line:
-                    await read_until(line, told)
+                    await read_until(line, expected)
 
-    with served(home, ":send parse.do 5") as link:
+    with serve_cockpit(home, ":send parse.do 5") as link:
         asyncio.run(visit(link))
-    assert sent(home) == 1
+    assert count_sent(home) == 1
 
 
 def test_program_that_cannot_start_is_reported(home: Home) -> None:
-    found = Queue[Reading]()
+    found = Queue[FeedReading]()
     execution = Execution(lambda: answer(["no\0program"], {})[1], home.clock.now)
     execution.then(found.put)
     execution.then(found.put)
-    first, second = found.get(timeout=PATIENCE), found.get(timeout=PATIENCE)
+    first, second = found.get(timeout=TIMEOUT), found.get(timeout=TIMEOUT)
     assert first is second
     assert "embedded null byte" in first.value[0]

@@ -36,43 +36,43 @@ def named(home: Home, tmp_path: Path) -> Home:
 def test_user_switches_to_another_cluster_and_back(named: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("+")
         assert screen.main_screen.stage
         await screen.press("at")
-        await screen.until_says("Choose a cluster or a network")
+        await screen.until_shows("Choose a cluster or a network")
         assert "production" in screen.text
         left = screen.app.threads
         await screen.type("prod")
         await screen.press("enter")
-        await screen.until_says("2 processors")
+        await screen.until_shows("2 processors")
         assert "! prod" in screen.lines()[0]
         assert screen.app.color_theme.name == "light"
         assert not screen.main_screen.stage
-        await screen.until(lambda: all(not each.alive for each in left.shutdown()), "they left")
+        await screen.until(lambda: all(not thread.alive for thread in left.shutdown()), "they left")
 
         await screen.press("K")
-        await screen.until_says("type prod to confirm")
+        await screen.until_shows("type prod to confirm")
         assert "$ flowctl --context prod stop mill/first" in screen.text
         await screen.press("y", "enter")
-        await screen.until_says("the name does not match: nothing was done")
+        await screen.until_shows("the name does not match: nothing was done")
         assert processors.find(named.control, "shop/mail").requested_status == "running"
         await screen.type("prod")
         await screen.press("enter")
-        await screen.until_says("mill/first is stopped")
+        await screen.until_shows("mill/first is stopped")
 
         await screen.type(":ctx look")
         await screen.press("enter")
-        await screen.until_says("read-only")
+        await screen.until_shows("read-only")
         await screen.press("P")
-        await screen.until_says("read-only mode: changes are disabled")
+        await screen.until_shows("read-only mode: changes are disabled")
         await screen.type(":ctx default")
         await screen.press("enter")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         assert "look" not in screen.lines()[0]
         await screen.type(":ctx nowhere")
         await screen.press("enter")
-        await screen.until_says('unknown context "nowhere"')
+        await screen.until_shows('unknown context "nowhere"')
         assert "3 processors" in screen.text
 
     named.play(play, size=(120, 30))
@@ -81,7 +81,7 @@ def test_user_switches_to_another_cluster_and_back(named: Home) -> None:
 def test_unreachable_cluster_is_reported_and_can_be_left(named: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.type(":ctx dead")
         await screen.press("enter")
         await screen.until(lambda: screen.main_screen.view.link() is Link.LOST, "it is told")
@@ -89,7 +89,7 @@ def test_unreachable_cluster_is_reported_and_can_be_left(named: Home) -> None:
         assert "3 processors" not in screen.text
         await screen.type(":ctx default")
         await screen.press("enter")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
 
     named.play(play, size=(120, 30))
 
@@ -107,27 +107,27 @@ def test_context_that_fails_to_open_is_reported_and_retried(home: Home) -> None:
     async def play(screen: Screen) -> None:
         nonlocal broken
         await screen.press("5")
-        await screen.until_says("no driver for this database")
+        await screen.until_shows("no driver for this database")
         assert screen.main_screen.view.link() is Link.FAILED
         await screen.press("z")
         await screen.until(
-            lambda: [each for each in screen.main_screen.notices if "no driver" in each.text],
+            lambda: [notice for notice in screen.main_screen.notices if "no driver" in notice.text],
             "the undo",
         )
         broken = False
         screen.main_screen.view.read_again()
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
 
     home.play(play, opener=opener, size=(140, 30), ready=False)
 
 
 def test_copied_commands_name_their_target_cluster(named: Home) -> None:
-    told = {"FLOWCTL_CONFIG": str(named.settings.paths.config)}
-    prod = load(told, {"context": "prod"})
+    environ = {"FLOWCTL_CONFIG": str(named.settings.paths.config)}
+    prod = load(environ, {"context": "prod"})
     assert in_shell("flowctl queue purge q -y", prod) == (
         "flowctl --context prod queue purge q --confirm prod"
     )
-    assert in_shell("flowctl ls queues", load(told | {"FLOWCTL_CONTEXT": "prod"})) == (
+    assert in_shell("flowctl ls queues", load(environ | {"FLOWCTL_CONTEXT": "prod"})) == (
         "flowctl ls queues"
     )
     assert in_shell("less notes", prod) == "less notes"
@@ -147,7 +147,7 @@ def test_all_clusters_are_listed_and_an_unreachable_one_blocks_no_other(named: H
         await screen.until(lambda: screen.main_screen.view.target(), "a row under the cursor")
         await screen.press("j", "enter")
         await screen.until(lambda: screen.main_screen.view.word == "pulse", "its pulse")
-        await screen.until_says("! prod")
-        await screen.until_says("mill/first")
+        await screen.until_shows("! prod")
+        await screen.until_shows("mill/first")
 
     named.play(play, size=(140, 30))

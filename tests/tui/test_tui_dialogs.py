@@ -6,13 +6,13 @@ from tests.screen import Home, Screen
 def test_only_a_dialog_with_a_command_offers_to_copy_it(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("escape")
-        await screen.until_says("Quit the cockpit?")
+        await screen.until_shows("Quit the cockpit?")
         assert "copy the command" not in screen.text
         await screen.press("enter", "5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("-", "-", "enter")
-        await screen.until_says("Y: copy the command")
+        await screen.until_shows("Y: copy the command")
         await screen.press("Y")
-        await screen.until_says("copied: flowctl scale shop/")
+        await screen.until_shows("copied: flowctl scale shop/")
 
     home.play(play)

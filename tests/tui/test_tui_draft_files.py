@@ -8,7 +8,7 @@ from flowctl.graph.cursor import Item
 from flowctl.services.cluster import processors
 from flowctl.services.networks import recipes
 from tests.screen import Home, Screen
-from tests.tui.test_tui_network_editor import opened, view
+from tests.tui.test_tui_network_editor import open_graph, view
 
 RECIPE = """\
 network: sales  # ours
@@ -29,15 +29,15 @@ def test_the_draft_is_saved_in_the_file_of_the_network(home: Home, tmp_path: Pat
     async def play(shown: Screen) -> None:
         await shown.type(":graph sales")
         await shown.press("enter")
-        await shown.until_says("price")
+        await shown.until_shows("price")
         await shown.ready()
         await shown.press("E", "+")
-        await shown.until_says("sales is managed by")
+        await shown.until_shows("sales is managed by")
         await shown.press("W", "enter")
-        await shown.until_says("+    cpus: 3  # licences")
+        await shown.until_shows("+    cpus: 3  # licences")
         assert file.read_text() == RECIPE
         await shown.press("y")
-        await shown.until_says("changed: ")
+        await shown.until_shows("changed: ")
         assert file.read_text() == RECIPE.replace("cpus: 2", "cpus: 3")
 
     home.play(play, size=(160, 40))
@@ -45,17 +45,17 @@ def test_the_draft_is_saved_in_the_file_of_the_network(home: Home, tmp_path: Pat
 
 def test_a_processor_is_renamed_in_the_draft(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         view(shown).graph_widget.go(Item("store"))
         await shown.press("E", "M", "ctrl+u")
         await shown.type("depot")
         await shown.press("enter")
-        await shown.until_says("~ was store")
-        await shown.until_says("draft: 1 renamed")
+        await shown.until_shows("~ was store")
+        await shown.until_shows("draft: 1 renamed")
         assert processors.find(home.control, "shop/store")
         await shown.press("enter")
-        await shown.until_says("store renamed to depot")
+        await shown.until_shows("store renamed to depot")
         await shown.until_gone("draft: ")
 
     home.play(play)
-    assert processors.find(home.control, "shop/depot").spec.cpus == 2
+    assert processors.find(home.control, "shop/depot").spec.concurrency == 2

@@ -39,7 +39,7 @@ def view(shown: Screen) -> Graph:
     return found
 
 
-async def opened(shown: Screen) -> None:
+async def open_graph(shown: Screen) -> None:
     await shown.press("3")
     await shown.until(lambda: isinstance(shown.main_screen.view, Graph), "the graph")
     await shown.ready()
@@ -56,22 +56,22 @@ def test_a_join_is_by_run_and_names_what_it_still_needs(home: Home) -> None:
     home.apply(order())
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("}")
         await choose(shown, "order.price", ["C"], "label price")
-        await shown.until_says("! needs weight")
+        await shown.until_shows("! needs weight")
         await shown.press("E")
-        await shown.until_says(
+        await shown.until_shows(
             "order.label needs the argument weight, which no plug of the network fills"
         )
         await shown.press("escape", "enter")
-        await shown.until_says("Apply this draft?")
+        await shown.until_shows("Apply this draft?")
         assert "needs the argument weight" in shown.text
         await shown.press("escape")
         await choose(shown, "order.weight", ["C"], "label weight")
         await shown.until_gone("! needs")
         await shown.press("enter")
-        await shown.until_says("network shop applied")
+        await shown.until_shows("network shop applied")
 
     home.play(play, size=(120, 40))
     spec, _ = recipes.present(home.control, "shop")
@@ -82,40 +82,40 @@ def test_a_join_is_by_run_and_names_what_it_still_needs(home: Home) -> None:
 
 def test_undo_after_a_discarded_draft_restores_it(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("P")
-        await shown.until(lambda: requested(home) == "paused", "the live change")
+        await shown.until(lambda: requested_status(home) == "paused", "the live change")
         await shown.press("E", "+")
-        await shown.until_says("draft: 1 changed")
+        await shown.until_shows("draft: 1 changed")
         await shown.press("escape")
-        await shown.until_says("draft discarded: nothing was changed; z restores it")
+        await shown.until_shows("draft discarded: nothing was changed; z restores it")
         await shown.press("z")
-        await shown.until_says("draft: 1 changed")
-        assert requested(home) == "paused"
+        await shown.until_shows("draft: 1 changed")
+        assert requested_status(home) == "paused"
         await shown.press("z")
-        await shown.until_says("undone in the draft: scale parse by +1")
+        await shown.until_shows("undone in the draft: scale parse by +1")
         await shown.press("escape", "z")
-        await shown.until_says("undone: pause")
-        assert requested(home) == "running"
+        await shown.until_shows("undone: pause")
+        assert requested_status(home) == "running"
 
     home.play(play)
 
 
 def test_undo_after_a_live_change_does_not_restore_a_draft(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("E", "+", "escape")
-        await shown.until_says("draft discarded")
+        await shown.until_shows("draft discarded")
         await shown.press("P")
-        await shown.until(lambda: requested(home) == "paused", "the live change")
+        await shown.until(lambda: requested_status(home) == "paused", "the live change")
         await shown.press("z")
-        await shown.until_says("undone: pause")
+        await shown.until_shows("undone: pause")
         assert "draft:" not in shown.text
 
     home.play(play)
 
 
-def requested(home: Home) -> str:
+def requested_status(home: Home) -> str:
     return str(processors.find(home.control, "shop/parse").requested_status)
 
 
@@ -124,14 +124,14 @@ def test_names_stay_readable_in_a_draft_of_many_levels(home: Home) -> None:
     home.apply(screens.shop(names[:1]))
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("E")
         editor = shown.main_screen.network_editor
         spec = home.control.store.flows.spec("shop")
-        wanted = recipes.from_values(screens.shop(names), "test").spec
-        assert spec != wanted
-        editor.edit("shop", "add the others", lambda _spec: wanted)
-        await shown.until_says("draft: 4 processors, 4 plugs added")
+        desired = recipes.from_values(screens.shop(names), "test").spec
+        assert spec != desired
+        editor.edit("shop", "add the others", lambda _spec: desired)
+        await shown.until_shows("draft: 4 processors, 4 plugs added")
         for name in names:
             assert name in shown.text
 
@@ -140,18 +140,18 @@ def test_names_stay_readable_in_a_draft_of_many_levels(home: Home) -> None:
 
 def test_a_message_is_sent_from_the_graph(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         assert "J send" in shown.text
         await shown.press("J")
-        await shown.until_says("send to parse.do:")
+        await shown.until_shows("send to parse.do:")
         await shown.type('{"id": 7')
         await shown.press("enter")
-        await shown.until_says('send to parse.do: {"id": 7')
+        await shown.until_shows('send to parse.do: {"id": 7')
         await shown.type("}")
         await shown.press("enter")
-        await shown.until_says("sent to parse.do: call ")
+        await shown.until_shows("sent to parse.do: call ")
         await shown.press("E", "J")
-        await shown.until_says("a draft has no queues")
+        await shown.until_shows("a draft has no queues")
 
     home.play(play, size=(120, 30))
     (message,) = queues.peek(home.control, "shop.parse.do")
@@ -162,12 +162,12 @@ def test_a_message_for_a_join_names_its_arguments(home: Home) -> None:
     home.apply(order())
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await choose(shown, "order", ["J"], "label")
-        await shown.until_says("JSON object with price, weight")
+        await shown.until_shows("JSON object with price, weight")
         await shown.type('{"price": 1, "weight": 2}')
         await shown.press("enter")
-        await shown.until_says("sent to order.label")
+        await shown.until_shows("sent to order.label")
         assert "--arg=price=1" in shown.main_screen.notices[-1].command
 
     home.play(play)
@@ -183,10 +183,10 @@ def test_failures_are_one_key_away(home: Home, key: str) -> None:
 
     async def play(shown: Screen) -> None:
         await shown.press(key)
-        await shown.until_says("parse" if key == "3" else "shop")
+        await shown.until_shows("parse" if key == "3" else "shop")
         await shown.ready()
         await shown.press("m")
-        await shown.until_says("calls no longer on record")
+        await shown.until_shows("calls no longer on record")
         assert "parse.do" in shown.text
 
     home.play(play)

@@ -10,7 +10,7 @@ from flowctl.graph.cursor import Item
 from flowctl.services.cluster import processors
 from flowctl.services.networks import recipes, versions
 from tests.screen import Home, Screen, shop
-from tests.tui.test_tui_network_editor import opened, view
+from tests.tui.test_tui_network_editor import open_graph, view
 
 RECIPE = """\
 network: sales
@@ -34,7 +34,7 @@ def managed(home: Home, tmp_path: Path) -> Home:
 async def opened_sales(shown: Screen) -> None:
     await shown.type(":graph sales")
     await shown.press("enter")
-    await shown.until_says("price")
+    await shown.until_shows("price")
     await shown.ready()
 
 
@@ -43,13 +43,13 @@ def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
         await opened_sales(shown)
         assert "sales from sales.yaml" in shown.text
         await shown.press("M")
-        await shown.until_says("managed by sales.yaml: change it there, too")
+        await shown.until_shows("managed by sales.yaml: change it there, too")
         await shown.type("cost")
         await shown.press("enter")
-        await shown.until_says("Are you sure?")
+        await shown.until_shows("Are you sure?")
         assert "managed by sales.yaml: change it there, too" in shown.text
         await shown.press("escape", "K")
-        await shown.until_says("stop 1 processor")
+        await shown.until_shows("stop 1 processor")
         assert "change it there" not in shown.text  # a recipe does not contain this
 
     managed.play(play, size=(80, 24))
@@ -60,7 +60,7 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
         await opened_sales(shown)
         shown.main_screen.object_editor.open = lambda page: page.replace("return order", "return 1")
         await shown.press("e")
-        await shown.until_says("Apply this plan?")
+        await shown.until_shows("Apply this plan?")
         assert "managed by sales.yaml: change it there, too" in shown.text
 
     managed.play(play, size=(80, 24))
@@ -68,22 +68,22 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
 
 def test_a_change_of_another_user_is_shown_when_it_is_merged(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("E", "+")
-        await shown.until_says("draft: 1 changed")
+        await shown.until_shows("draft: 1 changed")
         values = shop()
         values["processors"]["store"]["timeout"] = "60s"
         home.apply(values)
         await shown.read_again()
-        await shown.until_says("merged from the network: processor store timeout")
-        said = len(shown.main_screen.notices)
+        await shown.until_shows("merged from the network: processor store timeout")
+        notice_count = len(shown.main_screen.notices)
         await shown.read_again()
-        assert len(shown.main_screen.notices) == said
+        assert len(shown.main_screen.notices) == notice_count
         await shown.press("enter")
-        await shown.until_says("network shop applied: 0 added, 1 changed")
+        await shown.until_shows("network shop applied: 0 added, 1 changed")
         await shown.until_gone("draft:")
         assert not [
-            notice for notice in shown.main_screen.notices[said:] if "merged" in notice.text
+            notice for notice in shown.main_screen.notices[notice_count:] if "merged" in notice.text
         ]
 
     home.play(play, size=(80, 24))
@@ -92,15 +92,15 @@ def test_a_change_of_another_user_is_shown_when_it_is_merged(home: Home) -> None
 
 def test_a_version_has_the_edits_of_its_draft_as_comment(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         view(shown).graph_widget.go(Item("store"))
         await shown.press("E", "M", "ctrl+u")
         await shown.type("depot")
         await shown.press("enter")
-        await shown.until_says("~ was store")
+        await shown.until_shows("~ was store")
         await shown.press("+", "+", "enter")
-        await shown.until_says("store renamed to depot")
+        await shown.until_shows("store renamed to depot")
 
     home.play(play)
-    newest = versions.listed(home.control, "shop")[0]
+    newest = versions.list_versions(home.control, "shop")[0]
     assert newest.comment == "rename store to depot, scale depot by +1 (2 times)"

@@ -25,14 +25,14 @@ def whole(live: Topology, draft: Draft) -> Topology:
     """Return the network of a draft, with all records made anew."""
     drafted = topology_of(draft.spec, live.network.created_at)
 
-    def merged(kind: str) -> tuple[Any, ...]:
+    def merge(kind: str) -> tuple[Any, ...]:
         found = {record.name: record for record in getattr(live, kind)}
         for record in getattr(drafted, kind):
             known = found.get(record.name)
             found[record.name] = replace(known, spec=record.spec) if known else record
         return tuple(found[name] for name in sorted(found))
 
-    return replace(live, **{kind: merged(kind) for kind in ("processors", "sockets", "plugs")})
+    return replace(live, **{kind: merge(kind) for kind in ("processors", "sockets", "plugs")})
 
 
 def check(view: DraftedView) -> None:
@@ -43,7 +43,7 @@ def check(view: DraftedView) -> None:
     assert draft is view.main_screen.drafts.of("shop")
     assert seen.topology == whole(seen.live, draft)
     assert widget.sketch
-    wish = widget.sketch.wish
+    wish = widget.sketch.request
     grain = VertexKind.SOCKET if wish.zoom is Zoom.SOCKETS else VertexKind.PROCESSOR
     part = GraphSelection(grain, focus=wish.focus, hops=wish.hops)
     assert widget.sketch.graph == graph(seen.topology, part)
@@ -60,9 +60,9 @@ def test_no_key_leaves_an_outdated_picture(home: Home) -> None:
 
     async def play(shown: Screen) -> None:
         await shown.press("3")
-        await shown.until_says("p00")
+        await shown.until_shows("p00")
         await shown.press("E")
-        await shown.until_says("draft: no changes")
+        await shown.until_shows("draft: no changes")
         view = shown.main_screen.view
         assert isinstance(view, DraftedView)
         for _ in range(60):
@@ -83,9 +83,9 @@ def test_no_size_and_no_change_by_others_leaves_an_outdated_picture(home: Home) 
 
     async def play(shown: Screen) -> None:
         await shown.press("3")
-        await shown.until_says("p00")
+        await shown.until_shows("p00")
         await shown.press("E", "+")
-        await shown.until_says("draft: 1 changed")
+        await shown.until_shows("draft: 1 changed")
         view = shown.main_screen.view
         assert isinstance(view, DraftedView)
         for number in range(8):
@@ -96,7 +96,10 @@ def test_no_size_and_no_change_by_others_leaves_an_outdated_picture(home: Home) 
             await shown.press(random_.choice(("right", "k", "}", "{", "+")))
             await shown.read_again()
             await shown.until(
-                lambda: view.graph_widget.sketch and view.graph_widget.sketch.wish == view.wish(),
+                lambda: (
+                    view.graph_widget.sketch
+                    and view.graph_widget.sketch.request == view.graph_request()
+                ),
                 "a picture for this size",
             )
             check(view)

@@ -27,22 +27,22 @@ def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
             screen, ("concurrency: 2", "concurrency: 6"), ("concurrency: 2", "concurrency: 6")
         )
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("e")
-        await screen.until_says("Apply this plan?")
+        await screen.until_shows("Apply this plan?")
         assert "concurrency: 2 -> 6" in screen.text
         assert "$ flowctl edit processor/shop/" in screen.text
         assert "def do(x)" in pages[0]
         await screen.press("enter")  # Enter alone is a no
         await screen.until_gone("Apply this plan?")
         await screen.press("e")
-        await screen.until_says("Apply this plan?")
+        await screen.until_shows("Apply this plan?")
         await screen.press("y")
-        await screen.until_says("network shop edited: 0 added, 1 changed")
-        cpus = {p.name: p.spec.cpus for p in home.control.store.flows.processors()}
-        assert sorted(cpus.values()) == [2, 2, 6]
+        await screen.until_shows("network shop edited: 0 added, 1 changed")
+        slots = {p.name: p.spec.concurrency for p in home.control.store.flows.processors()}
+        assert sorted(slots.values()) == [2, 2, 6]
         await screen.press("z")
-        await screen.until_says("undone: edit")
+        await screen.until_shows("undone: edit")
 
     home.play(play)
 
@@ -53,12 +53,12 @@ def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
             screen, ("concurrency: 2", "concurency: 2"), ("concurency: 2", "concurrency: 3")
         )
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("e")
-        await screen.until_says("has errors")
+        await screen.until_shows("has errors")
         assert 'unknown key "concurency" (did you mean "concurrency"?)' in screen.text
         await screen.press("y")
-        await screen.until_says("Apply this plan?")
+        await screen.until_shows("Apply this plan?")
         assert 'unknown key "concurency"' in pages[1]
         await screen.press("escape")
         await screen.until_gone("Apply this plan?")
@@ -69,9 +69,9 @@ def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
 def test_editing_without_a_terminal_is_reported(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("e")
-        await screen.until_says("no terminal is available for an editor")
+        await screen.until_shows("no terminal is available for an editor")
 
     home.play(play)
 
@@ -79,8 +79,8 @@ def test_editing_without_a_terminal_is_reported(home: Home) -> None:
 def test_read_only_user_cannot_edit(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("e")
-        await screen.until_says("read-only")
+        await screen.until_shows("read-only")
 
     home.play(play, wishes=CockpitOptions(readonly=True))

@@ -21,7 +21,7 @@ def failed(home: Home) -> Home:
     for number in range(5):
         kind = "KeyError" if number < 3 else "ValueError"
         failure = Failure(type=kind, message=f"bad row {number}", traceback="in parse")
-        made = stores.finished(
+        made = stores.finished_commit(
             f"{number:032x}", socket="parse.do", status=CallStatus.FAILED, failure=failure,
             run_id=f"{number:032x}",
         )  # fmt: skip
@@ -35,15 +35,15 @@ def failed(home: Home) -> Home:
 def test_failures_are_grouped_and_opened(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
-        await screen.until_says("3 failures")
+        await screen.until_shows("3 failures")
         row = next(line for line in screen.lines() if "KeyError" in line)
         assert row.split()[:3] == ["parse.do", "KeyError", "3"]
         await screen.press("/", *"KeyError", "enter", "enter")
-        await screen.until_says("3 calls")
+        await screen.until_shows("3 calls")
         await screen.press("escape")
-        await screen.until_says("1 of 3 errors  /KeyError")
+        await screen.until_shows("1 of 3 errors  /KeyError")
         await screen.press("escape", "/", *"mail", "enter", "enter")
-        await screen.until_says("1 message")
+        await screen.until_shows("1 message")
         assert "shop.mail.do.dead" in screen.text
 
     failed.play(play, size=(120, 30))
@@ -52,16 +52,16 @@ def test_failures_are_grouped_and_opened(failed: Home) -> None:
 def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
-        await screen.until_says("3 failures")
+        await screen.until_shows("3 failures")
         await screen.press("/", *"KeyError", "enter", "Q")
-        await screen.until_says("flowctl -n shop errors retry --socket parse.do --type KeyError")
+        await screen.until_shows("flowctl -n shop errors retry --socket parse.do --type KeyError")
         await screen.press("y")
-        await screen.until_says("3 calls retried")
+        await screen.until_shows("3 calls retried")
         await screen.press("escape", "/", *"mail", "enter", "Q", "y")
-        await screen.until_says("1 call retried")
+        await screen.until_shows("1 call retried")
 
     failed.play(play, size=(120, 30))
-    bodies = {each.body for each in queues.peek(failed.control, "shop.parse.do")}
+    bodies = {message.body for message in queues.peek(failed.control, "shop.parse.do")}
     assert bodies == {b"[0]", b"[1]", b"[2]"}
     assert len(queues.peek(failed.control, "shop.mail.do")) == 1
 
@@ -71,24 +71,24 @@ def test_calls_of_cancelled_runs_are_not_retried_with_their_group(failed: Home) 
 
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
-        await screen.until_says("3 failures")
+        await screen.until_shows("3 failures")
         await screen.press("/", *"KeyError", "enter", "Q", "y")
-        await screen.until_says("2 calls retried; 1 call of cancelled runs skipped")
+        await screen.until_shows("2 calls retried; 1 call of cancelled runs skipped")
 
     failed.play(play, size=(120, 30))
-    bodies = {each.body for each in queues.peek(failed.control, "shop.parse.do")}
+    bodies = {message.body for message in queues.peek(failed.control, "shop.parse.do")}
     assert bodies == {b"[0]", b"[2]"}
 
 
 def test_deleting_failures_requires_typing_the_name(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
-        await screen.until_says("3 failures")
+        await screen.until_shows("3 failures")
         await screen.press("/", *"ValueError", "enter", "D")
-        await screen.until_says("type parse.do ValueError to confirm")
+        await screen.until_shows("type parse.do ValueError to confirm")
         await screen.type("parse.do ValueError")
         await screen.press("enter")
-        await screen.until_says("2 failures deleted")
+        await screen.until_shows("2 failures deleted")
 
     failed.play(play, size=(120, 30))
     assert len(replays.failures(failed.control, replays.Choice())) == 3

@@ -23,7 +23,7 @@ def feed(screen: Screen) -> EventList:
 
 async def at_events(screen: Screen) -> None:
     await screen.press("8")
-    await screen.until_says("following")
+    await screen.until_shows("following")
     await screen.until(lambda: feed(screen).grid.rows, "events")
 
 
@@ -64,7 +64,7 @@ def test_events_are_filtered_and_lead_to_their_object(busy: Home) -> None:
         await screen.type("/ enrich")
         await screen.press("enter", "enter")
         await screen.until(lambda: screen.main_screen.view.word == "describe", "the object")
-        await screen.until_says("adds prices")
+        await screen.until_shows("adds prices")
         assert "processor orders/enrich" in screen.lines()[0]
         await screen.press("escape")
         await screen.until(lambda: screen.main_screen.view.word == "events", "back")
@@ -99,9 +99,9 @@ def test_journal_shows_user_change_and_command(busy: Home) -> None:
         assert "processor enrich concurrency 2 > 4" in rows
         await screen.type("/scale")
         await screen.press("enter", "e")
-        await screen.until_says("copied: flowctl scale orders/enrich=4")
+        await screen.until_shows("copied: flowctl scale orders/enrich=4")
         await screen.press("enter")
-        await screen.until_says("flowctl scale orders/enrich=4")
+        await screen.until_shows("flowctl scale orders/enrich=4")
         assert screen.main_screen.view.word == "describe"
         await screen.press("escape")
         await screen.until(lambda: screen.main_screen.view.word == "history", "back")
@@ -112,36 +112,36 @@ def test_journal_shows_user_change_and_command(busy: Home) -> None:
 
 
 def test_change_is_undone_and_redone_from_the_journal(busy: Home) -> None:
-    acting = busy.control.acting("cli", "flowctl scale orders/enrich=7")
+    acting = busy.control.for_user("cli", "flowctl scale orders/enrich=7")
     processors.scale(acting, "orders/enrich", "7")
-    processors.scale(busy.control.acting("cli", "flowctl scale shop/parse=3"), "shop/parse", "3")
+    processors.scale(busy.control.for_user("cli", "flowctl scale shop/parse=3"), "shop/parse", "3")
 
-    def cpus() -> int:
-        return processors.find(busy.control, "orders/enrich").spec.cpus
+    def concurrency() -> int:
+        return processors.find(busy.control, "orders/enrich").spec.concurrency
 
     async def play(screen: Screen) -> None:
         await at_history(screen)
         await screen.press("j", "z")
-        await screen.until_says("Undo change")
+        await screen.until_shows("Undo change")
         await screen.press("n")
-        assert cpus() == 7
+        assert concurrency() == 7
         await screen.press("z", "y")
-        await screen.until_says("undone: scale processor/enrich")
-        assert cpus() == 4
-        await screen.until_says("undone by")
+        await screen.until_shows("undone: scale processor/enrich")
+        assert concurrency() == 4
+        await screen.until_shows("undone by")
         await screen.press("Z", "y")
-        await screen.until_says("redone: scale processor/enrich")
-        assert cpus() == 7
+        await screen.until_shows("redone: scale processor/enrich")
+        assert concurrency() == 7
 
     busy.play(play, size=(140, 24))
 
 
 def test_read_only_mode_cannot_undo(busy: Home) -> None:
-    processors.scale(busy.control.acting("cli", "flowctl scale shop/parse=3"), "shop/parse", "3")
+    processors.scale(busy.control.for_user("cli", "flowctl scale shop/parse=3"), "shop/parse", "3")
 
     async def play(screen: Screen) -> None:
         await at_history(screen)
         await screen.press("z")
-        await screen.until_says("read-only mode: changes are disabled")
+        await screen.until_shows("read-only mode: changes are disabled")
 
     busy.play(play, size=(120, 24), wishes=CockpitOptions(readonly=True))

@@ -13,17 +13,17 @@ from tests.screen import Home, Screen
 def test_view_is_exported_in_every_format(home: Home, tmp_path: Path) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         screen.main_screen.view.search("!mail")
         await screen.type(f":write {tmp_path}/typed.txt")
         await screen.press("enter")
-        await screen.until_says("written: ")
+        await screen.until_shows("written: ")
         assert ":write" not in (tmp_path / "typed.txt").read_text()
         for ending in ("csv", "json", "txt", "ansi", "svg"):
             screen.main_screen.call_later(
                 screen.main_screen.command_line.run, f"write {tmp_path}/shown.{ending}"
             )
-            await screen.until_says(f"shown.{ending}")
+            await screen.until_shows(f"shown.{ending}")
         with (tmp_path / "shown.csv").open(newline="", encoding="utf-8-sig") as stream:
             rows = list(csv.DictReader(stream))
         assert [row["name"] for row in rows] == ["parse", "store"]
@@ -45,27 +45,27 @@ def test_export_failure_is_reported_and_nothing_is_overwritten(home: Home, tmp_p
     taken.write_text("mine")
 
     async def play(screen: Screen) -> None:
-        for line, said in (
+        for line, expected in (
             (f"write {taken}", "already exists"),
             ("write shown.pdf", "has no known extension; end it with .csv"),
             (f"write {tmp_path}/no/where.txt", "No such file"),
         ):
             screen.main_screen.call_later(screen.main_screen.command_line.run, line)
-            await screen.until_says(said)
+            await screen.until_shows(expected)
         await screen.press("1")
-        await screen.until_says("no active scheduler")
+        await screen.until_shows("no active scheduler")
         screen.main_screen.call_later(
             screen.main_screen.command_line.run, f"write {tmp_path}/pulse.csv"
         )
-        await screen.until_says("pulse is not a list")
+        await screen.until_shows("pulse is not a list")
         assert taken.read_text() == "mine"
         await screen.press(";")
         await screen.type("export the view")
         await screen.press("enter")
-        await screen.until_says("write to: ")
+        await screen.until_shows("write to: ")
         await screen.type(f"{tmp_path}/asked.txt")
         await screen.press("enter")
-        await screen.until_says("written: ")
+        await screen.until_shows("written: ")
 
     home.play(play, size=(140, 30))
 
@@ -74,11 +74,11 @@ def test_command_history_persists_across_sessions(home: Home) -> None:
     async def first(screen: Screen) -> None:
         await screen.type(":queues /dead")
         await screen.press("enter")
-        await screen.until_says("queues")
+        await screen.until_shows("queues")
 
     async def second(screen: Screen) -> None:
         await screen.press("colon", "up")
-        await screen.until_says(":queues /dead")
+        await screen.until_shows(":queues /dead")
 
     home.play(first)
     home.play(second)

@@ -11,7 +11,7 @@ from tests.screen import Screen, home
 def test_the_overview_leads_to_the_graph(tmp_path: Path) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("1")
-        await screen.until_says("to build one in the graph")
+        await screen.until_shows("to build one in the graph")
         view = screen.main_screen.view
         assert isinstance(view, OverviewView)
         for _ in range(20):
@@ -19,7 +19,7 @@ def test_the_overview_leads_to_the_graph(tmp_path: Path) -> None:
                 break
             await screen.press("j")
         await screen.press("enter")
-        await screen.until_says("There are no networks yet. A adds a first processor.")
+        await screen.until_shows("There are no networks yet. A adds a first processor.")
 
     with home(tmp_path / "empty") as made:
         made.play(play)

@@ -52,10 +52,10 @@ def view(screen: Screen) -> GraphView:
     return found
 
 
-async def opened(screen: Screen, network: str = "shop") -> GraphView:
+async def open_graph(screen: Screen, network: str = "shop") -> GraphView:
     await screen.type(f":graph {network}")
     await screen.press("enter")
-    await screen.until_says(f" {network} ")
+    await screen.until_shows(f" {network} ")
     await screen.until(lambda: view(screen).graph_widget.cursor, "a cursor")
     return view(screen)
 
@@ -72,20 +72,20 @@ def play(
 def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.press("2")
-        await screen.until_says("1 network")
+        await screen.until_shows("1 network")
         await screen.press("3")
-        await screen.until_says("shop  parse")
+        await screen.until_shows("shop  parse")
         assert "network shop graph" in screen.lines()[0]
         await screen.press("right")
-        await screen.until_says("parse > store")
+        await screen.until_shows("parse > store")
         await screen.press("right")
-        await screen.until_says("shop  store")
+        await screen.until_shows("shop  store")
         await screen.press("left")
-        await screen.until_says("parse > store")
+        await screen.until_shows("parse > store")
         await screen.press("G")
-        await screen.until_says("shop  mail")
+        await screen.until_shows("shop  mail")
         await screen.press("g")
-        await screen.until_says("shop  parse")
+        await screen.until_shows("shop  parse")
 
     play(home, act)
 
@@ -93,11 +93,11 @@ def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
 def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         name = screen.main_screen.view.target().name  # type: ignore[union-attr]
         await screen.press("j", "3")
         await screen.until(lambda: screen.main_screen.view.word == "graph", "the graph")
-        await screen.until_says("shop  ")
+        await screen.until_shows("shop  ")
         assert view(screen).target().name not in ("", name)  # type: ignore[union-attr]
 
     play(home, act)
@@ -105,14 +105,14 @@ def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
 
 def test_concurrency_is_staged_on_the_card_and_applied(home: Home) -> None:
     async def act(screen: Screen) -> None:
-        await opened(screen)
+        await open_graph(screen)
         await screen.press("+", "+")
         assert any("2>4" in line for line in screen.lines()[2:6])
         await screen.press("escape")
         assert "2>4" not in screen.text
         await screen.press("+", "enter")
-        await screen.until_says("shop/parse scaled to concurrency 3")
-        assert processors.find(home.control, "shop/parse").spec.cpus == 3
+        await screen.until_shows("shop/parse scaled to concurrency 3")
+        assert processors.find(home.control, "shop/parse").spec.concurrency == 3
 
     play(home, act)
 
@@ -124,30 +124,30 @@ def test_queued_messages_of_a_plug_are_purged_from_the_graph(home: Home) -> None
     home.control.broker.publish([Outgoing(queue=plug.queue, message=message)])
 
     async def act(screen: Screen) -> None:
-        await opened(screen)
+        await open_graph(screen)
         await screen.press("right")
-        await screen.until_says("1 wait")
+        await screen.until_shows("1 wait")
         await screen.press("X")
-        await screen.until_says("$ flowctl queue purge")
+        await screen.until_shows("$ flowctl queue purge")
         await screen.press("y")
-        await screen.until_says("1 message removed")
+        await screen.until_shows("1 message removed")
 
     play(home, act)
-    assert not queues.waiting(home.control, [plug.queue])
+    assert not queues.count_waiting(home.control, [plug.queue])
 
 
 def test_enter_goes_into_a_processor_and_escape_out(ref: Home) -> None:
     async def act(screen: Screen) -> None:
-        await opened(screen, "ref")
+        await open_graph(screen, "ref")
         view(screen).graph_widget.go(Item("merge"))
         await screen.press("enter")
-        await screen.until_says("processor ref/merge graph")
-        await screen.until_says("ref as sockets")
+        await screen.until_shows("processor ref/merge graph")
+        await screen.until_shows("ref as sockets")
         shown = {vertex.name for vertex in view(screen).graph_widget.sketch.graph.vertices}  # type: ignore[union-attr]
         assert shown == {"merge.do", "enrich_a.do", "enrich_b.do", "score.do", "audit.do"}
         assert view(screen).target().kind == "socket"  # type: ignore[union-attr]
         await screen.press("escape")
-        await screen.until_says("ref  ")
+        await screen.until_shows("ref  ")
         assert view(screen).graph_widget.cursor == Item("merge")
 
     play(ref, act)
@@ -155,16 +155,16 @@ def test_enter_goes_into_a_processor_and_escape_out(ref: Home) -> None:
 
 def test_zoom_goes_from_the_map_to_the_sockets(ref: Home) -> None:
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
+        shown = await open_graph(screen, "ref")
         seen = []
         for _ in range(4):
             await screen.press("left_curly_bracket")
             seen.append(shown.graph_widget.sketch.zoom)  # type: ignore[union-attr]
         assert seen[-2:] == [Zoom.MAP, Zoom.MAP]
         assert any("\u2801" <= char <= "\u28ff" for char in screen.text)
-        for wanted in (Zoom.BOXES, Zoom.CARDS, Zoom.SOCKETS):
+        for desired in (Zoom.BOXES, Zoom.CARDS, Zoom.SOCKETS):
             await screen.press("right_curly_bracket")
-            assert shown.graph_widget.sketch.zoom is wanted  # type: ignore[union-attr]
+            assert shown.graph_widget.sketch.zoom is desired  # type: ignore[union-attr]
             assert shown.graph_widget.cursor is not None
         assert "http_in.do" in screen.text
 
@@ -173,7 +173,7 @@ def test_zoom_goes_from_the_map_to_the_sockets(ref: Home) -> None:
 
 def test_around_shows_neighbours_and_then_the_whole_graph(ref: Home) -> None:
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
+        shown = await open_graph(screen, "ref")
         shown.graph_widget.go(Item("score"))
         await screen.press("a")
         assert "within 1 plug of score" in screen.text
@@ -191,7 +191,7 @@ def test_around_shows_neighbours_and_then_the_whole_graph(ref: Home) -> None:
 
 def test_graph_orientation_can_be_switched(ref: Home) -> None:
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
+        shown = await open_graph(screen, "ref")
         seen = []
         for _ in range(3):
             await screen.press("v")
@@ -205,14 +205,14 @@ def test_keys_jump_to_problems_and_the_bottleneck(ref: Home) -> None:
     plug = next(p for p in networks.topology(ref.control, "ref").plugs if "score" in p.spec.target)
     queues.ensure(ref.control, [plug.queue])
     made = [Message(id=new_id(), run_id=new_id(), body=b"1", plug=plug.name) for _ in range(5)]
-    ref.control.broker.publish([Outgoing(queue=plug.queue, message=each) for each in made])
+    ref.control.broker.publish([Outgoing(queue=plug.queue, message=message) for message in made])
 
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
-        await screen.until_says("b score limits the flow")
+        shown = await open_graph(screen, "ref")
+        await screen.until_shows("b score limits the flow")
         await screen.press("b")
         assert shown.graph_widget.cursor == Item("score")
-        await screen.until_says("no executor runs, 5 wait")
+        await screen.until_shows("no executor runs, 5 wait")
         await screen.press("g", "n")
         assert shown.graph_widget.cursor == Item("score")
         await screen.press("N")
@@ -223,18 +223,18 @@ def test_keys_jump_to_problems_and_the_bottleneck(ref: Home) -> None:
 
 def test_graph_without_bottleneck_or_problem(home: Home) -> None:
     async def act(screen: Screen) -> None:
-        await opened(screen)
+        await open_graph(screen)
         await screen.press("b")
-        await screen.until_says("no bottleneck: all processors keep up")
+        await screen.until_shows("no bottleneck: all processors keep up")
         await screen.press("n")
-        await screen.until_says("no problem")
+        await screen.until_shows("no problem")
 
     play(home, act)
 
 
 def test_search_highlights_matches_and_wraps_around(ref: Home) -> None:
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
+        shown = await open_graph(screen, "ref")
         await screen.type("/sink_")
         await screen.press("enter")
         first = shown.graph_widget.cursor
@@ -249,7 +249,7 @@ def test_search_highlights_matches_and_wraps_around(ref: Home) -> None:
 
 def test_large_graph_scrolls_with_the_cursor_and_has_a_minimap(ref: Home) -> None:
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
+        shown = await open_graph(screen, "ref")
         await screen.press("right_curly_bracket")
         assert not shown.graph_widget.sketch.fits  # type: ignore[union-attr]
         assert "\u28ff" in screen.text
@@ -272,7 +272,7 @@ def test_rendered_screen_parses_back_to_the_graph(
     ref: Home, size: tuple[int, int], plain: bool
 ) -> None:
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
+        shown = await open_graph(screen, "ref")
         while not shown.graph_widget.sketch.fits:  # type: ignore[union-attr]
             await screen.press("left_curly_bracket")
         for item in [Item("merge"), Item("merge.do-audit.do", True)]:
@@ -302,7 +302,7 @@ def read_back(screen: Screen, plain: bool) -> None:
 
 def test_walking_reaches_every_card(ref: Home) -> None:
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
+        shown = await open_graph(screen, "ref")
         graph_widget = shown.graph_widget
         assert graph_widget.sketch is not None
         assert graph_widget.cursor is not None
@@ -321,7 +321,7 @@ def test_walking_reaches_every_card(ref: Home) -> None:
 
 def test_a_new_processor_leaves_the_others_where_they_are(ref: Home) -> None:
     async def act(screen: Screen) -> None:
-        shown = await opened(screen, "ref")
+        shown = await open_graph(screen, "ref")
         before = dict(shown.graph_widget.sketch.drawing.layout.boxes)  # type: ignore[union-attr]
         more = reference()
         more["processors"]["sink_mail"] = more["processors"]["audit"]
@@ -346,7 +346,7 @@ def test_a_new_processor_leaves_the_others_where_they_are(ref: Home) -> None:
 def test_the_path_of_a_run_follows_its_hops(home: Home) -> None:
     begun = home.clock.now() - timedelta(seconds=30)
     sent = [
-        stores.finished(
+        stores.finished_commit(
             f"{number:032x}", network="shop", run_id="f" * 32, socket=f"{name}.do",
             plug=plug, status=CallStatus.FINISHED,
             sent_at=begun + timedelta(seconds=number),
@@ -361,15 +361,15 @@ def test_the_path_of_a_run_follows_its_hops(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.type(":path call/" + "0" * 32)
         await screen.press("enter")
-        await screen.until_says("2 calls, ran 500ms")
+        await screen.until_shows("2 calls, ran 500ms")
         assert "wait 500ms" in screen.text
         assert "parse  1 call, ran 250ms" in screen.text
         await screen.press("n")
-        await screen.until_says("1 message, waited 500ms")
+        await screen.until_shows("1 message, waited 500ms")
         await screen.press("n")
-        await screen.until_says("store  1 call, ran 250ms")
+        await screen.until_shows("store  1 call, ran 250ms")
         await screen.press("G")
-        await screen.until_says("not part of this run")
+        await screen.until_shows("not part of this run")
         assert view(screen).command().startswith("flowctl trace ffff")
 
     play(home, act)

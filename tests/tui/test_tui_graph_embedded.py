@@ -17,13 +17,13 @@ def test_a_network_is_one_card_that_opens_it(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.type(":graph shop")
         await screen.press("enter")
-        await screen.until_says("billing/")
+        await screen.until_shows("billing/")
         assert "pay-price" not in screen.text
         graph = screen.main_screen.view
         assert isinstance(graph, Graph)
         graph.go_to(Item("pay"))
         await screen.press("enter")
-        await screen.until_says("price")
+        await screen.until_shows("price")
         opened = screen.main_screen.view
         assert isinstance(opened, Graph)
         assert opened.network == "billing"

@@ -17,16 +17,16 @@ def test_groups_are_framed_and_another_network_opens(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.type(":graph shop")
         await screen.press("enter")
-        await screen.until_says("billing/")
+        await screen.until_shows("billing/")
         graph = screen.main_screen.view
         assert isinstance(graph, Graph)
         assert "· intake ·" in screen.text
         graph.go_to(Item("parse"))
-        await screen.until_says("* Reads orders.")
+        await screen.until_shows("* Reads orders.")
         graph.go_to(Item("billing/"))
         assert graph.target() == Target("network", "billing")
-        await screen.until_says("in another network")
+        await screen.until_shows("in another network")
         await screen.press("enter")
-        await screen.until_says("price")
+        await screen.until_shows("price")
 
     home.play(act, size=(140, 30), wishes=PLAIN)

@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.tui.core import view_history
 from flowctl.tui.core.view_history import History, ViewPlace
-from tests.growth import Afternoon, grown, hire, kept, watch
+from tests.growth import Afternoon, count_objects, growth_by_type, hire, watch
 from tests.screen import Home, Screen
 
 SECONDS = 5
@@ -22,7 +22,7 @@ CLERKS = 6
 
 @pytest.fixture
 def unfrozen() -> Iterator[None]:
-    """Show `kept` the caches of imported modules: tests/conftest.py hides them from the collector."""
+    """Show `count_objects` the caches of imported modules: tests/conftest.py hides them from the collector."""
     gc.unfreeze()
     yield
     gc.collect()
@@ -39,10 +39,10 @@ def test_memory_does_not_grow_over_time(home: Home) -> None:
             await watch(screen, afternoon, rounds, SECONDS)
             # The history has a limit, which the next test checks.
             screen.main_screen.history = History(ViewPlace("pulse"))
-            counted.append(kept())
+            counted.append(count_objects())
 
     home.play(play, size=(80, 24))
-    first, second = (grown(*pair, SLACK) for pair in pairwise(counted))
+    first, second = (growth_by_type(*pair, SLACK) for pair in pairwise(counted))
     assert first.keys() & second.keys() == set(), f"grew twice: {first}, {second}"
 
 

@@ -19,15 +19,15 @@ def busy(home: Home) -> Home:
 
 async def at_hosts(screen: Screen) -> None:
     await screen.press("6")
-    await screen.until_says("3 hosts")
+    await screen.until_shows("3 hosts")
 
 
 def test_gauges_and_the_last_sentence_fit_into_80_columns(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
         row = next(line for line in screen.lines() if line.startswith(" h1"))
-        for said in ("running", "71%", "75%", "40%", "5.2", "6 workers ready", "█"):
-            assert said in row, said
+        for expected in ("running", "71%", "75%", "40%", "5.2", "6 workers ready", "█"):
+            assert expected in row, expected
         assert "10 of 20 slots in use" in screen.lines()[1]
         await screen.press("greater_than_sign")
         await screen.type("/cpu_percent>50")
@@ -39,9 +39,9 @@ def test_gauges_and_the_last_sentence_fit_into_80_columns(busy: Home) -> None:
 def test_slots_of_a_gone_host_are_not_counted(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
-        beat(busy.control.store, "h4", cpus=8, status=AgentStatus.STOPPED)
+        beat(busy.control.store, "h4", slots=8, status=AgentStatus.STOPPED)
         await screen.read_again()
-        await screen.until_says("4 hosts")
+        await screen.until_shows("4 hosts")
         assert "10 of 20 slots in use" in screen.lines()[1]
 
     busy.play(play, size=(80, 24))
@@ -51,14 +51,14 @@ def test_enter_shows_the_workers_of_a_host(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
         await screen.press("enter")
-        await screen.until_says("3 workers")
+        await screen.until_shows("3 workers")
         rows = "\n".join(screen.lines()[3:])
         assert "h1.orders.enrich.worker.1" in rows
         assert "50%" in rows
         assert "MiB" in rows
         assert "h2." not in rows
         await screen.press("escape")
-        await screen.until_says("3 hosts")
+        await screen.until_shows("3 hosts")
 
     busy.play(play, size=(140, 24))
 
@@ -67,7 +67,7 @@ def test_a_host_is_drained_and_resumed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
         await screen.press("C")
-        await screen.until_says("agent h1 accepts no new work")
+        await screen.until_shows("agent h1 accepts no new work")
         assert fleet.agent(busy.control, "h1").requested_status == "paused"
         await screen.until(
             lambda: (
@@ -77,9 +77,9 @@ def test_a_host_is_drained_and_resumed(busy: Home) -> None:
             "it is seen",
         )
         await screen.press("C")
-        await screen.until_says("agent h1 accepts new work")
+        await screen.until_shows("agent h1 accepts new work")
         await screen.press("z")
-        await screen.until_says("undone: resume agent/h1")
+        await screen.until_shows("undone: resume agent/h1")
         assert fleet.agent(busy.control, "h1").requested_status == "paused"
 
     busy.play(play, size=(80, 24))
@@ -89,7 +89,7 @@ def test_a_host_is_drained_and_resumed(busy: Home) -> None:
 def test_every_alias_opens_the_hosts_view(busy: Home, word: str) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(f":{word}")
-        await screen.until_says("3 hosts")
+        await screen.until_shows("3 hosts")
 
     busy.play(play)
 
@@ -98,15 +98,15 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
         await screen.press("s")
-        await screen.until_says("CPU usage, % of all cores")
+        await screen.until_shows("CPU usage, % of all cores")
         assert "last 1h" in screen.lines()[1]
         assert "100 ┤" in screen.text
         assert "1h ago" in screen.text
         assert any("⠀" < char <= "⣿" for char in screen.text)
         for span in ("6h", "24h", "15m"):
             await screen.press("apostrophe")
-            await screen.until_says(f"last {span}")
-        await screen.until_says("15m ago")
+            await screen.until_shows(f"last {span}")
+        await screen.until_shows("15m ago")
         await screen.press("s")
         assert screen.main_screen.view.word == "stats"
 
@@ -116,9 +116,9 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
 def test_charts_without_unicode_and_without_data(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":stats agent/h1")
-        await screen.until_says("CPU usage, % of all cores")
+        await screen.until_shows("CPU usage, % of all cores")
         assert screen.text.isascii()
         screen.main_screen.command_line.run(":stats agent/h3")
-        await screen.until_says("No metrics yet")
+        await screen.until_shows("No metrics yet")
 
     busy.play(play, size=(80, 24), wishes=CockpitOptions(ascii=True))

@@ -77,15 +77,15 @@ def _more(control: Control) -> None:
     """
     control.store.flows.request("shop", "store", Desired.PAUSED)
     for amount in ("+1", "+1"):
-        processors.scale(control.acting("cli", "flowctl scale"), "shop/parse", amount)
+        processors.scale(control.for_user("cli", "flowctl scale"), "shop/parse", amount)
     stores.beat(control.store, "h4", status=AgentStatus.LOST)
     running = stores.call("a" * 32, network="shop", status=CallStatus.RUNNING, finished_at=None)
     control.store.traffic.recorder.begin([running])
     failure = Failure(type="ValueError", message="no price", traceback="")
     ended = [
-        stores.finished("b" * 32, network="shop", run_id="b" * 32),
+        stores.finished_commit("b" * 32, network="shop", run_id="b" * 32),
         *(
-            stores.finished(
+            stores.finished_commit(
                 name * 32,
                 network="shop",
                 run_id=name * 32,
@@ -94,10 +94,10 @@ def _more(control: Control) -> None:
             )
             for name in "cde"
         ),
-        stores.finished("f" * 32, network="shop", run_id="e" * 32, replays="e" * 32),
+        stores.finished_commit("f" * 32, network="shop", run_id="e" * 32, replays="e" * 32),
     ]
-    for each in ended:
-        each.given = keep(Value(b'{"n": 1}'))
+    for finished in ended:
+        finished.given = keep(Value(b'{"n": 1}'))
     control.store.traffic.recorder.commit(ended)
     cancellations.cancel_run(control, "d" * 32)
 
@@ -110,7 +110,7 @@ def twin(filled: Path, tmp_path: Path) -> Opened:
     """Opens a copy of the filled home, by name; the copy is made at the first time."""
 
     @contextlib.contextmanager
-    def opened(name: str) -> Iterator[Control]:
+    def open_home(name: str) -> Iterator[Control]:
         folder = tmp_path / name
         if not folder.exists():
             shutil.copytree(filled, folder)
@@ -118,24 +118,24 @@ def twin(filled: Path, tmp_path: Path) -> Opened:
         with open_control(settings, name="test", clock=screen.StillClock()) as control:
             yield control
 
-    return opened
+    return open_home
 
 
 def targets(control: Control, action: Action) -> Iterator[Target]:
     """Give the objects that an action fits, as the views know them."""
     for kind in sorted(action.kinds):
-        for target in known(control, kind):
+        for target in all_targets(control, kind):
             if action.when is None or action.when(target):
                 yield target
 
 
-def known(control: Control, kind: str) -> Iterator[Target]:
+def all_targets(control: Control, kind: str) -> Iterator[Target]:
     """Give all objects of a kind."""
     if kind == "message":
         for queue in ("orders.mail.send.dead", "orders.parse.rows-enrich.one"):
-            for each in queues.peek(control, queue, limit=2):
-                document = {"queue": queue, "id": each.id}
-                yield Target("message", each.id, queue.partition(".")[0], document)
+            for message in queues.peek(control, queue, limit=2):
+                document = {"queue": queue, "id": message.id}
+                yield Target("message", message.id, queue.partition(".")[0], document)
         return
     if kind == "failure":
         table = failures_view(failures.groups(control, ""), control.clock.now())
@@ -145,11 +145,13 @@ def known(control: Control, kind: str) -> Iterator[Target]:
         yield Target(kind, row.name, row.network, row.document)
 
 
-def standing(control: Control) -> dict[str, Any]:
+def desired_state(control: Control) -> dict[str, Any]:
     """Return all that people can change, without ids and times."""
     store = control.store
     names = sorted(network.name for network in store.flows.networks())
-    held = {row.name: row.ready for row in [*queues.listed(control), *trash.listed(control)]}
+    held = {
+        row.name: row.ready for row in [*queues.list_queues(control), *trash.list_trash(control)]
+    }
     # A restored message has a record where it had none, and waits as before.
     started = CallFilter(status=tuple(set(CallStatus) - {CallStatus.QUEUED}))
     recorded = kinds.page(control, "call", Selection(rows=1000, calls=started)).items
@@ -158,32 +160,32 @@ def standing(control: Control) -> dict[str, Any]:
         "agents": {agent.name: str(agent.requested_status) for agent in store.fleet.agents()},
         "queues": {name: ready for name, ready in held.items() if ready},
         "calls": Counter(f"{call['socket']} {call['status']}" for call in recorded),
-        "cancelled": len(store.traffic.cancels.dropped(0)[1]),
+        "cancelled": len(store.traffic.cancels.cancelled_after(0)[1]),
     }
-    return cleaned(found)
+    return normalize(found)
 
 
-def cleaned(value: Any) -> Any:
+def normalize(value: Any) -> Any:
     """Return a value without ids and moments; JSON in texts may be spaced in any way."""
     if isinstance(value, dict):
-        return {cleaned(key): cleaned(each) for key, each in value.items()}
+        return {normalize(key): normalize(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [cleaned(each) for each in value]
+        return [normalize(item) for item in value]
     return _ID.sub("*", value).replace('": ', '":') if isinstance(value, str) else value
 
 
-def traced(control: Control, after: int) -> list[Any]:
+def journal_since(control: Control, after: int) -> list[Any]:
     """Return what the journal says since an entry."""
-    found = [each for each in change_log.history(control, limit=500) if each.id > after]
+    found = [entry for entry in change_log.history(control, limit=500) if entry.id > after]
     return [
-        cleaned((each.action, each.network, each.objects, each.result, each.command))
-        for each in reversed(found)
+        normalize((entry.action, entry.network, entry.objects, entry.result, entry.command))
+        for entry in reversed(found)
     ]
 
 
 def last(control: Control) -> int:
     """Return the number of the newest entry of the journal."""
-    return max((each.id for each in change_log.history(control, limit=500)), default=0)
+    return max((entry.id for entry in change_log.history(control, limit=500)), default=0)
 
 
 def act(control: Control, action: Action, target: Target) -> str:
@@ -191,20 +193,20 @@ def act(control: Control, action: Action, target: Target) -> str:
     assert action.effect is not None
     argument = ARGUMENTS.get(action.id, "")
     command = action.effect.command(target, argument)
-    action.effect.act(control.acting("ui", command), target, argument)
+    action.effect.act(control.for_user("ui", command), target, argument)
     return command
 
 
-def typed(command: str, home: Path, monkeypatch: pytest.MonkeyPatch) -> int:
+def run_command(command: str, home: Path, monkeypatch: pytest.MonkeyPatch) -> int:
     """Run a command as a person does who copies it, without a terminal."""
     words = shlex.split(command)
     assert words[0] == "flowctl"
     monkeypatch.setenv("FLOWCTL_HOME", str(home))
     monkeypatch.setattr(sys, "argv", words)
-    return shell._guarded(shell.typer.main.get_command(shell.app), words[1:])
+    return shell._run_guarded(shell.typer.main.get_command(shell.app), words[1:])
 
 
-def prepared(action: Action, control: Control) -> Target:
+def prepare_target(action: Action, control: Control) -> Target:
     """Return an object that an action fits; where none is as it must be, its opposite makes one so."""
     found = next(targets(control, action), None)
     if found is None:
@@ -218,18 +220,18 @@ def workable(action: Action, twin: Opened) -> Target:
     """Return the first object that the action changes, tried in a copy that is thrown away."""
     reasons = []
     with twin("search") as control:
-        prepared(action, control)
+        prepare_target(action, control)
         candidates = list(targets(control, action))
     for number, target in enumerate(candidates):
         with twin(f"try-{number}") as control:
-            prepared(action, control)
-            before, first = standing(control), last(control)
+            prepare_target(action, control)
+            before, first = desired_state(control), last(control)
             try:
                 act(control, action, target)
             except FlowError as error:
                 reasons.append(f"{target.kind} {target.address}: {error.message}")
             else:
-                if traced(control, first) or standing(control) != before:
+                if journal_since(control, first) or desired_state(control) != before:
                     return target
                 reasons.append(f"{target.kind} {target.address}: there is nothing to do")
     raise AssertionError(f"{action.id} fits nothing: {reasons}")
@@ -245,20 +247,20 @@ def test_a_key_and_its_command_do_the_same_and_undo_leads_back(
 ) -> None:
     target = workable(action, twin)
     with twin("keyed") as control:
-        prepared(action, control)
-        before, first = standing(control), last(control)
+        prepare_target(action, control)
+        before, first = desired_state(control), last(control)
         command = act(control, action, target)
-        by_key, told_by_key = standing(control), traced(control, first)
+        by_key, journal_by_key = desired_state(control), journal_since(control, first)
     with twin("typed") as control:
-        prepared(action, control)
-    code = typed(command, tmp_path / "typed", monkeypatch)
+        prepare_target(action, control)
+    code = run_command(command, tmp_path / "typed", monkeypatch)
     assert code == 0, f"{command}\n{capfd.readouterr().err}"
     with twin("typed") as control:
-        assert standing(control) == by_key
-        assert traced(control, first) == told_by_key
-    assert told_by_key or by_key != before, "it leaves no trace"
+        assert desired_state(control) == by_key
+        assert journal_since(control, first) == journal_by_key
+    assert journal_by_key or by_key != before, "it leaves no trace"
     with twin("keyed") as control:
-        entries = [each for each in change_log.history(control, limit=500) if each.id > first]
+        entries = [entry for entry in change_log.history(control, limit=500) if entry.id > first]
         if entries and all(entry.can_be_undone for entry in entries):
-            undo.undo(control.acting("ui", "flowctl undo"))
-            assert standing(control) == before, "undo does not lead back"
+            undo.undo(control.for_user("ui", "flowctl undo"))
+            assert desired_state(control) == before, "undo does not lead back"

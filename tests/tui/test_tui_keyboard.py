@@ -11,29 +11,29 @@ from flowctl.tui.main_screen import name_of
 from flowctl.tui.widgets.textual_internals import Keyboard, use_keyboard
 
 
-def typed(*pieces: str) -> list[str]:
+def parse_keys(*pieces: str) -> list[str]:
     """Return the keys that are understood."""
     keyboard, found = Keyboard(), []
     for piece in pieces:
         found += list(keyboard.feed(piece))
     # What is cut off is closed by an end, as Textual closes it after a while.
     found += list(keyboard.feed(""))
-    return [name_of(each) for each in found if isinstance(each, events.Key)]
+    return [name_of(item) for item in found if isinstance(item, events.Key)]
 
 
 @pytest.mark.parametrize("key", [*"5jG:/ []P*+f~b", "\r"])
 def test_a_key_right_after_escape_is_two_keys(key: str) -> None:
-    (alone,) = typed(key)
-    assert typed("\x1b" + key) == ["escape", alone]
+    (alone,) = parse_keys(key)
+    assert parse_keys("\x1b" + key) == ["escape", alone]
 
 
 def test_enter_typed_ahead_of_the_cockpit_is_enter() -> None:
-    assert typed(":top\n") == [":", "t", "o", "p", "enter"]
-    assert typed("\x1b\n") == ["escape", "enter"]
+    assert parse_keys(":top\n") == [":", "t", "o", "p", "enter"]
+    assert parse_keys("\x1b\n") == ["escape", "enter"]
 
 
 def test_more_keys_in_one_piece_stay_apart() -> None:
-    assert typed("\x1b5j\x1b\x1b:") == ["escape", "5", "j", "escape", "escape", ":"]
+    assert parse_keys("\x1b5j\x1b\x1b:") == ["escape", "5", "j", "escape", "escape", ":"]
 
 
 @pytest.mark.parametrize(
@@ -42,8 +42,8 @@ def test_more_keys_in_one_piece_stay_apart() -> None:
      ("\x1b\x7f", "ctrl+w"), ("\x1b[1;5C", "ctrl+right"), ("\x1b", "escape")],
 )  # fmt: skip
 def test_single_key_sequence_is_not_split(sequence: str, key: str) -> None:
-    assert typed(sequence) == [key]
-    assert typed(*sequence) == [key]
+    assert parse_keys(sequence) == [key]
+    assert parse_keys(*sequence) == [key]
 
 
 def test_terminal_driver_uses_the_key_parser(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,7 +24,7 @@ def here(screen: Screen) -> str:
 
 async def at_processors(screen: Screen) -> None:
     await screen.press("5")
-    await screen.until_says("processors")
+    await screen.until_shows("processors")
     await screen.until(lambda: here(screen), "rows")
 
 
@@ -86,14 +86,14 @@ def test_marks_apply_to_visible_rows_and_hidden_marks_are_reported(busy: Home) -
         await screen.press("enter")
         assert "4 marked, 3 hidden" in screen.lines()[1]
         await screen.press("K")
-        await screen.until_says("stop 1 processor in orders")
+        await screen.until_shows("stop 1 processor in orders")
         assert "not included: 3 marked, hidden by the filter" in screen.text
         await screen.press("n")
         assert "stop 1" not in screen.text
         await screen.press("escape")
         await screen.type("/!orders")
         await screen.press("enter", "P")
-        await screen.until_says("the filter hides all 4 marked rows")
+        await screen.until_shows("the filter hides all 4 marked rows")
 
     busy.play(play, size=(120, 30))
 
@@ -103,20 +103,20 @@ def test_bulk_is_one_change_that_is_undone_at_once(busy: Home) -> None:
         await at_processors(screen)
         await screen.type("/network=orders")
         await screen.press("enter", "asterisk", "P")
-        await screen.until_says("pause 4 processors")
+        await screen.until_shows("pause 4 processors")
         await screen.press("y")
 
-        def wanted() -> set[str]:
-            found = processors.listed(busy.control, "orders")
-            return {str(each.requested_status) for each in found}
+        def requested_statuses() -> set[str]:
+            found = processors.list_processors(busy.control, "orders")
+            return {str(processor.requested_status) for processor in found}
 
-        await screen.until(lambda: wanted() == {"paused"}, "all are paused")
-        await screen.until_says("orders/store is paused")
+        await screen.until(lambda: requested_statuses() == {"paused"}, "all are paused")
+        await screen.until_shows("orders/store is paused")
         await screen.press("z")
-        await screen.until(lambda: wanted() == {"running"}, "all run again")
-        await screen.until_says("undone")
+        await screen.until(lambda: requested_statuses() == {"running"}, "all run again")
+        await screen.until_shows("undone")
         await screen.press("Z")
-        await screen.until(lambda: wanted() == {"paused"}, "all are paused again")
+        await screen.until(lambda: requested_statuses() == {"paused"}, "all are paused again")
 
     busy.play(play, size=(120, 30))
 
@@ -129,13 +129,13 @@ def test_scaling_to_zero_prompts_and_escape_discards(home: Home) -> None:
         await screen.press("minus", "minus", "minus")
         assert "2>0" in screen.text
         await screen.press("enter")
-        await screen.until_says("scale 1 processor")
+        await screen.until_shows("scale 1 processor")
         await screen.press("y")
-        await screen.until_says("scaled to concurrency 0")
+        await screen.until_shows("scaled to concurrency 0")
         await screen.press("S")
         await screen.type("+3")
         await screen.press("enter")
-        await screen.until_says("scaled to concurrency 3")
+        await screen.until_shows("scaled to concurrency 3")
 
     home.play(play)
 
@@ -144,15 +144,15 @@ def test_destructive_action_requires_typing_the_name(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("D", "y", "enter")
-        await screen.until_says("the name does not match: nothing was done")
-        assert len(processors.listed(home.control, "shop")) == 3
+        await screen.until_shows("the name does not match: nothing was done")
+        assert len(processors.list_processors(home.control, "shop")) == 3
         await screen.press("enter")
         await screen.until_gone("the name does not match")
-        assert len(processors.listed(home.control, "shop")) == 3
+        assert len(processors.list_processors(home.control, "shop")) == 3
         await screen.press("D")
         await screen.type("mail")
         await screen.press("enter")
-        await screen.until_says("processor shop/mail deleted")
+        await screen.until_shows("processor shop/mail deleted")
 
     home.play(play)
 
@@ -164,13 +164,13 @@ def test_history_goes_back_forward_and_to_the_last(home: Home) -> None:
 
         await screen.press("5", "4")
         assert word() == "queues"
-        for key, wanted in (
+        for key, expected in (
             ("[", "processors"), ("[", "pulse"), ("]", "processors"), ("`", "pulse"),
             ("`", "processors"), ("2", "flows"),
         ):  # fmt: skip
             name = {"[": "left_square_bracket", "]": "right_square_bracket", "`": "grave_accent"}
             await screen.press(name.get(key, key))
-            await screen.until(lambda wanted=wanted: word() == wanted, wanted)  # type: ignore[misc]
+            await screen.until(lambda expected=expected: word() == expected, expected)  # type: ignore[misc]
 
     home.play(play)
 
@@ -179,7 +179,7 @@ def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("j", "d")
-        await screen.until_says("deployed concurrency")
+        await screen.until_shows("deployed concurrency")
         assert "processor shop/parse describe" in screen.lines()[0]
         await screen.type("/queue")
         await screen.press("enter", "n", "N", "ampersand")
@@ -190,17 +190,17 @@ def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path
             await screen.press("backspace")
         assert screen.main_screen.prompt.question is None
         await screen.press("+", "enter")
-        await screen.until_says("shop/parse scaled to concurrency 3")
+        await screen.until_shows("shop/parse scaled to concurrency 3")
         await screen.press("y")
-        await screen.until_says("kind: processor")
+        await screen.until_shows("kind: processor")
         await screen.press("Y")
-        await screen.until_says("copied: flowctl show processor shop/parse -o yaml")
+        await screen.until_shows("copied: flowctl show processor shop/parse -o yaml")
         copied = home.settings.paths.cache / "copied"
         assert copied.read_text() == "flowctl show processor shop/parse -o yaml"
         await screen.press("c")
-        await screen.until_says("lines")
+        await screen.until_shows("lines")
         await screen.press("escape", "escape")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         assert here(screen) == "shop/parse", "one comes back to where one was"
 
     home.play(play, size=(120, 20))
@@ -209,7 +209,7 @@ def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path
 def test_dialogs_open_scroll_and_close(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("question_mark")
-        await screen.until_says("Keys in pulse")
+        await screen.until_shows("Keys in pulse")
         await screen.press("j", "pagedown", "k", "escape")
         await screen.press("semicolon")
         await screen.type("processors")
@@ -218,21 +218,21 @@ def test_dialogs_open_scroll_and_close(home: Home) -> None:
         await screen.press("0")
         await screen.type("sockets")
         await screen.press("enter")
-        await screen.until_says("3 sockets")
+        await screen.until_shows("3 sockets")
         await screen.press("at")
-        await screen.until_says("> ")
-        await screen.until_says("shop")
+        await screen.until_shows("> ")
+        await screen.until_shows("shop")
         await screen.type("shop")
         await screen.press("enter")
         await screen.until(lambda: screen.main_screen.network == "shop", "the network")
         await screen.press("H")
-        await screen.until_says("Messages")
+        await screen.until_shows("Messages")
         await screen.press("escape", "f")
         assert "flowctl" not in screen.lines()[0]
         await screen.press("f", "r")
         assert "flowctl" in screen.lines()[0]
         await screen.press("q")
-        await screen.until_says("Quit the cockpit?")
+        await screen.until_shows("Quit the cockpit?")
         await screen.press("y")
 
     home.play(play)
@@ -242,7 +242,7 @@ def test_help_is_searched(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("?")
-        await screen.until_says("Keys in processors")
+        await screen.until_shows("Keys in processors")
         await screen.type("/ROLLB")
         assert "no match" in screen.text
         await screen.press(*["backspace"] * 5)
@@ -252,7 +252,7 @@ def test_help_is_searched(home: Home) -> None:
         assert "mark all rows that match the filter" not in screen.text
         await screen.press("escape")
         assert "mark" not in screen.lines()[3]
-        await screen.until_says("Inspect")
+        await screen.until_shows("Inspect")
         await screen.press("escape")
         await screen.until_gone("Keys in processors")
 
@@ -262,7 +262,7 @@ def test_help_is_searched(home: Home) -> None:
 def test_ctrl_c_twice_quits(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("ctrl+c")
-        await screen.until_says("press Ctrl-C again to quit")
+        await screen.until_shows("press Ctrl-C again to quit")
         await screen.press("ctrl+c")
         await screen.until(lambda: screen.app._exit, "the end")
 
@@ -279,7 +279,7 @@ def test_staged_changes_are_not_discarded_without_confirmation(
         await screen.type(ends)
         await screen.press("enter")
         if not leaves:
-            await screen.until_says(f"will be lost: {here(screen)} 2>3")
+            await screen.until_shows(f"will be lost: {here(screen)} 2>3")
             assert not screen.app._exit
             await screen.press("y")
         await screen.until(lambda: screen.app._exit, "the end")
@@ -291,7 +291,7 @@ def test_read_only_user_cannot_stage_changes(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("plus")
-        await screen.until_says("read-only mode: changes are disabled")
+        await screen.until_shows("read-only mode: changes are disabled")
         assert not screen.main_screen.stage
 
     home.play(play, wishes=CockpitOptions(readonly=True))
@@ -322,7 +322,7 @@ def test_a_filter_fills_the_page_from_above(busy: Home) -> None:
         await screen.press("G")
         last = here(screen)
         await screen.press("/", *"name=orders*", "enter")
-        await screen.until_says(" of ")
+        await screen.until_shows(" of ")
         grid = screen.main_screen.view.grid  # type: ignore[attr-defined]
         assert len(grid.rows) > 3
         assert here(screen) != last
@@ -336,12 +336,12 @@ def test_empty_list_shows_the_reason(home: Home) -> None:
         await at_processors(screen)
         await screen.type("/nobody")
         await screen.press("enter")
-        await screen.until_says("the filter hides 3 processors: Esc clears the filter")
+        await screen.until_shows("the filter hides 3 processors: Esc clears the filter")
         await screen.press("escape", "enter")
-        await screen.until_says("no workers: ")
+        await screen.until_shows("no workers: ")
         await screen.type(":alerts")
         await screen.press("enter")
-        await screen.until_says("no active alerts")
+        await screen.until_shows("no active alerts")
 
     home.play(play)
 
@@ -364,7 +364,7 @@ def test_theme_is_applied(home: Home) -> None:
         await screen.until(lambda: screen.app.color_theme.name == "light", "the theme")
         await screen.type(":theme pink")
         await screen.press("enter")
-        await screen.until_says('unknown theme "pink"')
+        await screen.until_shows('unknown theme "pink"')
 
     home.play(play, wishes=CockpitOptions(theme="dark"))
 
@@ -372,14 +372,14 @@ def test_theme_is_applied(home: Home) -> None:
 def test_filter_persists_after_returning_to_a_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5", "/", *"name=mail", "enter")
-        await screen.until_says("1 of 3 processors")
+        await screen.until_shows("1 of 3 processors")
         await screen.press("d")
-        await screen.until_says("processor shop/mail describe")
+        await screen.until_shows("processor shop/mail describe")
         await screen.ready()
         await screen.press("escape")
-        await screen.until_says("1 of 3 processors")
+        await screen.until_shows("1 of 3 processors")
         assert "/name=mail" in screen.lines()[1]
         await screen.press("escape")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
 
     home.play(play)

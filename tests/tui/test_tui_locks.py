@@ -10,20 +10,20 @@ from tests.screen import Home, Screen
 
 
 def test_locks_are_shown_and_respected(home: Home) -> None:
-    ana = replace(home.control, author=Author(who="ana@host", face="cli"))
+    ana = replace(home.control, author=Author(who="ana@host", interface="cli"))
     locks.lock(ana, "processor", "shop/mail", "month end")
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("by ana@host")
+        await screen.until_shows("by ana@host")
         await screen.press("3")
-        await screen.until_says("L ")
+        await screen.until_shows("L ")
         await screen.press("/", "mail", "enter")
-        await screen.until_says("locked by ana@host since")
+        await screen.until_shows("locked by ana@host since")
         await screen.press("+", "enter")
-        await screen.until_says("processor mail is locked by ana@host")
-        assert processors.find(home.control, "shop/mail").spec.cpus == 2
+        await screen.until_shows("processor mail is locked by ana@host")
+        assert processors.find(home.control, "shop/mail").spec.concurrency == 2
         await screen.press("4")
-        await screen.until_says("month end")
+        await screen.until_shows("month end")
 
     home.play(play)

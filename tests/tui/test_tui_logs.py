@@ -17,8 +17,8 @@ from tests.screen import Home, Screen
 
 def record(home: Home, number: int, level: str = "info", text: str = "") -> str:
     at = (home.clock.now() - timedelta(hours=1) + timedelta(milliseconds=number)).isoformat()
-    said = text or f"line {number}"
-    return json.dumps({"at": at, "level": level, "logger": "x", "message": said}) + "\n"
+    message = text or f"line {number}"
+    return json.dumps({"at": at, "level": level, "logger": "x", "message": message}) + "\n"
 
 
 def write(home: Home, name: str, *lines: str) -> Path:
@@ -46,13 +46,13 @@ def talk(home: Home) -> Home:
 def test_all_logs_are_merged_by_time_and_followed(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
-        await screen.until_says("cannot place")
+        await screen.until_shows("cannot place")
         at = [screen.text.index(f"line {n}") for n in (196, 197, 198, 199)]
         assert at == sorted(at)
         assert "following" in screen.text
         assert "live  0 dropped" in screen.text
         write(talk, "schedulerd", record(talk, 600, "info", "all is well again"))
-        await screen.until_says("all is well again")
+        await screen.until_shows("all is well again")
 
     talk.play(play)
 
@@ -60,21 +60,21 @@ def test_all_logs_are_merged_by_time_and_followed(talk: Home) -> None:
 def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
-        await screen.until_says("cannot place")
+        await screen.until_shows("cannot place")
         await screen.press("pageup")
         before = screen.lines()[2]
         write(talk, "schedulerd", *(record(talk, 600 + n, text=f"more {n}") for n in range(3)))
-        await screen.until_says("paused, 3 new below")
+        await screen.until_shows("paused, 3 new below")
         assert screen.lines()[2] == before
         await screen.press("G")
-        await screen.until_says("more 2")
+        await screen.until_shows("more 2")
         assert "following" in screen.text
         await screen.press("s")
-        await screen.until_says("paused, ")
+        await screen.until_shows("paused, ")
         await screen.press("g")
-        await screen.until_says("line 0")
+        await screen.until_shows("line 0")
         await screen.press("s", "j", "k", "space", "left", "right", "p")
-        await screen.until_says("line 0")
+        await screen.until_shows("line 0")
 
     talk.play(play)
 
@@ -82,28 +82,28 @@ def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> Non
 def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
-        await screen.until_says("cannot place")
+        await screen.until_shows("cannot place")
         await screen.press("/", *"line", "space", *"100", "enter")
-        await screen.until_says("1 line")
+        await screen.until_shows("1 line")
         await screen.press("n")
-        await screen.until_says("line 100")
+        await screen.until_shows("line 100")
         assert "line 99" in screen.text
         await screen.press("ampersand")
-        await screen.until_says("1 line only")
+        await screen.until_shows("1 line only")
         assert "line 99" not in screen.text
         await screen.press("ampersand")
-        await screen.until_says("with 3 lines of context")
+        await screen.until_shows("with 3 lines of context")
         assert "line 97" in screen.text
         assert "line 96" not in screen.text
         assert screen.main_screen.view.command().endswith("--grep 'line 100' -C 3")
         await screen.press("ampersand", "N")
-        await screen.until_says("line 110")
+        await screen.until_shows("line 110")
         await screen.press("escape")
         await screen.until_gone("/line 100")
         await screen.press("n")
-        await screen.until_says("no match")
+        await screen.until_shows("no match")
         await screen.press("ampersand")
-        await screen.until_says("press / to search first")
+        await screen.until_shows("press / to search first")
 
     talk.play(play)
 
@@ -111,25 +111,25 @@ def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
 def test_levels_times_json_wrapping_and_marks(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
-        await screen.until_says("cannot place")
+        await screen.until_shows("cannot place")
         await screen.press("v", "v")
-        await screen.until_says("warning and above")
+        await screen.until_shows("warning and above")
         assert "line 199" not in screen.text
         await screen.type("/line")
         await screen.press("enter")
-        await screen.until_says("/line 0 lines")
+        await screen.until_shows("/line 0 lines")
         await screen.press("escape", "v")
         await screen.until_gone("is suspect")
         await screen.press("v")
-        await screen.until_says("line 199")
+        await screen.until_shows("line 199")
         await screen.press("t")
-        await screen.until_says("2026-03-29 11:00:00.624")
+        await screen.until_shows("2026-03-29 11:00:00.624")
         await screen.press("t")
         await screen.until_gone("11:00:00")
         await screen.press("t", "J")
-        await screen.until_says('"processor": "mail",')
+        await screen.until_shows('"processor": "mail",')
         await screen.press("J", "w", "m")
-        await screen.until_says("── 12:00:00 ──")
+        await screen.until_shows("── 12:00:00 ──")
         await screen.press("E")
         await screen.until_gone("line 199")
 
@@ -139,18 +139,18 @@ def test_levels_times_json_wrapping_and_marks(talk: Home) -> None:
 def test_since_is_selected_and_visible_lines_are_copied_and_saved(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
-        await screen.until_says("cannot place")
+        await screen.until_shows("cannot place")
         await screen.press("v", "v", "c")
-        await screen.until_says("copied: 2 lines")
+        await screen.until_shows("copied: 2 lines")
         await screen.press("W")
         await screen.press("ctrl+u")
         target = talk.folder / "saved.txt"
         screen.main_screen.prompt.paste(str(target))
         await screen.press("enter")
-        await screen.until_says("saved to")
+        await screen.until_shows("saved to")
         assert "is suspect" in target.read_text()
         await screen.press("v", "v", "apostrophe", *"15m", "enter")
-        await screen.until_says("since 15m")
+        await screen.until_shows("since 15m")
         await screen.until_gone("line 199")
         assert screen.main_screen.view.command() == "flowctl logs -f --since 15m"
 
@@ -160,15 +160,15 @@ def test_since_is_selected_and_visible_lines_are_copied_and_saved(talk: Home) ->
 def test_logs_of_one_object(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("j", "l")
-        await screen.until_says("processor shop/parse")
-        await screen.until_says("line 199")
+        await screen.until_shows("processor shop/parse")
+        await screen.until_shows("line 199")
         assert "line 198" not in screen.text
         await screen.press("escape")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         screen.main_screen.command_line.run("logs proc/shop/parse")
-        await screen.until_says("line 199")
+        await screen.until_shows("line 199")
         assert "line 198" not in screen.text
 
     talk.play(play)
@@ -179,9 +179,9 @@ def test_a_flood_is_dropped_and_counted_and_keys_still_work(talk: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("7")
-        await screen.until_says("cannot place")
+        await screen.until_shows("cannot place")
         file = write(talk, "agentd-h1", *lines)
-        await screen.until_says("flood 19999")
+        await screen.until_shows("flood 19999")
         left = screen.main_screen.view.dropped  # type: ignore[attr-defined]
         assert left, "however many looks it took to read so many"
         assert f"{left:,} dropped" in screen.text
@@ -196,11 +196,11 @@ def test_a_flood_is_dropped_and_counted_and_keys_still_work(talk: Home) -> None:
 def test_stale_logs_show_their_age(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
-        await screen.until_says("live")
+        await screen.until_shows("live")
         screen.main_screen.view._feed.stop()  # type: ignore[union-attr]
         screen.clock.pass_by(7)
         screen.main_screen.tick()
-        await screen.until_says("7s behind")
+        await screen.until_shows("7s behind")
 
     talk.play(play)
 
@@ -233,19 +233,19 @@ def test_p_jumps_to_the_worker_start_and_the_previous_instance(home: Home) -> No
     async def play(screen: Screen) -> None:
         await screen.type(f":logs worker/{name}")
         await screen.press("enter")
-        await screen.until_says("life 2 says 59")
+        await screen.until_shows("life 2 says 59")
         await screen.press("p")
-        await screen.until_says("started, pid 27")
+        await screen.until_shows("started, pid 27")
         assert "life 1 says 59" in screen.text  # how the life before ended
         await screen.press("p")
-        await screen.until_says("started, pid 17")
+        await screen.until_shows("started, pid 17")
         assert "life 0 says 59" in screen.text
         await screen.press("p", "p")
-        await screen.until_says("no earlier start")
+        await screen.until_shows("no earlier start")
         await screen.press("apostrophe")
-        await screen.until_says("Show logs since")
+        await screen.until_shows("Show logs since")
         await screen.press("escape", "G")
-        await screen.until_says("life 2 says 59")
+        await screen.until_shows("life 2 says 59")
 
     home.play(play)
 
@@ -262,9 +262,9 @@ def test_p_on_a_worker_opens_its_previous_instance(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":workers /shop.parse")
         await screen.press("enter")
-        await screen.until_says("1 of 5")
+        await screen.until_shows("1 of 5")
         await screen.press("p")
-        await screen.until_says("started, pid 4")
+        await screen.until_shows("started, pid 4")
         assert "old 59" in screen.text
         assert "new 149" not in screen.text
 
@@ -288,7 +288,7 @@ def test_log_view_opened_before_layout_shows_earlier_lines(home: Home) -> None:
         assert late.back_to(re.compile("line 100"))
         await view.scroll.remove()
         await view.mount(late)
-        await screen.until_says("line 100")
+        await screen.until_shows("line 100")
         assert "line 95" in screen.text
         assert "line 105" in screen.text
         assert "line 199" not in screen.text

@@ -7,7 +7,7 @@ from tests.screen import Home, Screen
 
 async def at_menu(screen: Screen, *words: str) -> None:
     await screen.press("0")
-    await screen.until_says("read-only")
+    await screen.until_shows("read-only")
     for word in words:
         await screen.type(word)
 
@@ -23,7 +23,7 @@ def test_menu_leads_to_every_view_and_to_dead_letters(home: Home) -> None:
         await at_menu(screen, "dead letters")
         await screen.press("enter")
         await screen.until(lambda: screen.main_screen.view.word == "queues", "the queues")
-        await screen.until_says("/role=dead ready>0")
+        await screen.until_shows("/role=dead ready>0")
 
     home.play(play, size=(120, 50))
 
@@ -33,7 +33,7 @@ def test_themes_are_previewed_during_selection(home: Home) -> None:
         names, cockpit = list(THEMES), screen.main_screen.cockpit
         await at_menu(screen, "theme")
         await screen.press("enter")
-        await screen.until_says("Choose a theme")
+        await screen.until_shows("Choose a theme")
         for name in names[1:]:
             await screen.press("down")
             assert cockpit.color_theme.name == name
@@ -53,11 +53,11 @@ def test_themes_are_previewed_during_selection(home: Home) -> None:
 def test_read_only_mode_is_shown_and_can_be_enabled(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_menu(screen, "read-only")
-        await screen.until_says("off; Enter turns it on")
+        await screen.until_shows("off; Enter turns it on")
         await screen.press("enter")
         await screen.until(lambda: "read-only" in screen.lines()[0], "the top line tells it")
         await at_menu(screen)
-        await screen.until_says("on until you quit")
+        await screen.until_shows("on until you quit")
 
     home.play(play, size=(120, 50))
 
@@ -71,7 +71,7 @@ def test_commands_begin_in_the_menu(home: Home) -> None:
         await screen.press("escape")
         await at_menu(screen, "quit")
         await screen.press("enter")
-        await screen.until_says("Quit the cockpit?")
+        await screen.until_shows("Quit the cockpit?")
         await screen.press("n")
 
     home.play(play, size=(120, 50), wishes=CockpitOptions(readonly=True))

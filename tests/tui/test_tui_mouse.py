@@ -26,18 +26,18 @@ async def click(screen: Screen, text: str, line: int = -1) -> None:
 
 async def at_processors(screen: Screen) -> None:
     await screen.press("5")
-    await screen.until_says("6 processors")
+    await screen.until_shows("6 processors")
 
 
 def test_clicking_a_header_sorts_and_clicking_again_reverses(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
-        for said, first in (("CONC.▼", "enrich"), ("CONC.▲", "mail"), ("CONC.▼", "enrich")):
+        for title, first in (("CONC.▼", "enrich"), ("CONC.▲", "mail"), ("CONC.▼", "enrich")):
             await click(screen, "CONC.")
-            await screen.until_says(said)
+            await screen.until_shows(title)
             assert screen.lines()[3].split()[0] == first
         await click(screen, "NAME")
-        await screen.until_says("NAME▲")
+        await screen.until_shows("NAME▲")
 
     busy.play(play, size=(120, 30))
 
@@ -49,13 +49,13 @@ def test_clicking_a_bar_item_runs_its_action(busy: Home) -> None:
         await screen.until(lambda: screen.main_screen.view.word == "describe", "the sheet")
         await click(screen, "processors", line=0)
         await screen.until(lambda: screen.main_screen.view.word == "processors", "the way out")
-        await screen.until_says("6 processors")
+        await screen.until_shows("6 processors")
         await click(screen, "+ -", line=29)
-        await screen.until_says("4>5")
+        await screen.until_shows("4>5")
         await click(screen, "discards", line=29)
         await screen.until_gone("4>5")
         await click(screen, "all networks", line=0)
-        await screen.until_says("Choose a cluster or a network")
+        await screen.until_shows("Choose a cluster or a network")
 
     busy.play(play, size=(120, 30))
 
@@ -65,15 +65,15 @@ def test_dialogs_capture_clicks(busy: Home) -> None:
         await at_processors(screen)
         before = screen.main_screen.view.target()
         await screen.press("0")
-        await screen.until_says("type to search")
+        await screen.until_shows("type to search")
         await screen.pilot.click(offset=(1, 8))
         await screen.until_gone("type to search")
         assert screen.main_screen.view.target() == before
         await screen.press("0")
-        await screen.until_says("type to search")
+        await screen.until_shows("type to search")
         await click(screen, "6  hosts")
         await screen.until(lambda: screen.main_screen.view.word == "hosts", "the hosts")
-        await screen.until_says("3 hosts")
+        await screen.until_shows("3 hosts")
 
     busy.play(play, size=(120, 40))
 
@@ -81,15 +81,25 @@ def test_dialogs_capture_clicks(busy: Home) -> None:
 def test_prompt_is_answered_only_by_clicking_its_labels(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
-        for words, asked in (("restart 1 processor", True), ("no", False), ("y: yes", False)):
+        for words, is_confirmed in (
+            ("restart 1 processor", True),
+            ("no", False),
+            ("y: yes", False),
+        ):
             if not screen.main_screen.panel:
                 await screen.press("R")
-                await screen.until_says("Are you sure?")
+                await screen.until_shows("Are you sure?")
             await click(screen, words)
-            assert bool(screen.main_screen.panel) is asked
-        await screen.until_says("restart requested")
+            assert bool(screen.main_screen.panel) is is_confirmed
+        await screen.until_shows("restart requested")
         assert (
-            len([each for each in screen.main_screen.notices if "restart requested" in each.text])
+            len(
+                [
+                    notice
+                    for notice in screen.main_screen.notices
+                    if "restart requested" in notice.text
+                ]
+            )
             == 1
         )
 

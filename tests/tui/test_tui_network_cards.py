@@ -42,10 +42,10 @@ def apply_shop(home: Home) -> None:
     home.apply({**recipe, "plugs": ["parse.do -> vat.rate", "vat.rate -> store.do"]})
 
 
-async def opened(shown: Screen, card: str) -> Graph:
+async def open_graph(shown: Screen, card: str) -> Graph:
     await shown.type(":graph shop")
     await shown.press("enter")
-    await shown.until_says("parse")
+    await shown.until_shows("parse")
     await shown.ready()
     view = shown.main_screen.view
     assert isinstance(view, Graph)
@@ -59,21 +59,21 @@ def test_a_trial_marks_the_card_of_a_network(home: Home) -> None:
     apply_shop(home)
 
     async def play(shown: Screen) -> None:
-        view = await opened(shown, "vat")
+        view = await open_graph(shown, "vat")
         await shown.press("t")
-        await shown.until_says("vat.refund")
+        await shown.until_shows("vat.refund")
         await shown.type("rate")
         await shown.press("enter")
-        await shown.until_says("Try vat-law.rate on this machine")
+        await shown.until_shows("Try vat-law.rate on this machine")
         await shown.type("12")
         await shown.press("enter")
-        await shown.until_says("trial: 3 calls")
+        await shown.until_shows("trial: 3 calls")
         assert view.graph_widget.cursor == Item("vat")
         assert "vat  12 -> 25" in shown.text
         assert shown.text.count("= 25") == 2  # also on `store`
         assert "| cents 24" in shown.text
         view.go_to(Item("parse"))
-        await shown.until_says("parse  not reached")
+        await shown.until_shows("parse  not reached")
 
     home.play(play, size=(140, 30))
 
@@ -89,21 +89,21 @@ def test_a_network_is_tried_before_it_is_applied(home: Home) -> None:
     )
 
     async def play(shown: Screen) -> None:
-        view = await opened(shown, "parse")
+        view = await open_graph(shown, "parse")
         await shown.press("A")
-        await shown.until_says("network: use it as a processor")
+        await shown.until_shows("network: use it as a processor")
         await shown.type("use tax")
         await shown.press("enter")
-        await shown.until_says("Settings of processor tax")
+        await shown.until_shows("Settings of processor tax")
         await shown.press("escape")
         view.go_to(Item("tax"))
         await shown.press("t")
-        await shown.until_says("Try tax-law.rate on this machine")
+        await shown.until_shows("Try tax-law.rate on this machine")
         await shown.type("12")
         await shown.press("enter")
-        await shown.until_says("Calls of the run on this machine")
+        await shown.until_shows("Calls of the run on this machine")
         await shown.press("escape")
-        await shown.until_says("! ZeroDivision")
+        await shown.until_shows("! ZeroDivision")
         assert view.graph_widget.cursor == Item("tax")
 
     home.play(play, size=(120, 30))
@@ -114,19 +114,19 @@ def test_a_message_is_sent_to_an_entry_of_a_network(home: Home) -> None:
     apply_shop(home)
 
     async def play(shown: Screen) -> None:
-        await opened(shown, "vat")
+        await open_graph(shown, "vat")
         await shown.press("J")
-        await shown.until_says("vat.rate")
+        await shown.until_shows("vat.rate")
         await shown.type("refund")
         await shown.press("enter")
-        await shown.until_says("JSON object with x, reason")
+        await shown.until_shows("JSON object with x, reason")
         await shown.type('{"x": 7, "reason": "broken"}')
         await shown.press("enter")
-        await shown.until_says("sent to vat-law.refund: call")
+        await shown.until_shows("sent to vat-law.refund: call")
 
     home.play(play, size=(120, 30))
     queue = "shop.vat-law.refund"
-    assert queues.waiting(home.control, [queue]) == {queue: 1}
+    assert queues.count_waiting(home.control, [queue]) == {queue: 1}
 
 
 def test_a_network_without_an_entry_is_refused(home: Home) -> None:
@@ -142,9 +142,9 @@ def test_a_network_without_an_entry_is_refused(home: Home) -> None:
     home.apply(recipe)
 
     async def play(shown: Screen) -> None:
-        await opened(shown, "vat")
+        await open_graph(shown, "vat")
         await shown.press("J")
-        await shown.until_says("vat has no socket that values can enter by")
+        await shown.until_shows("vat has no socket that values can enter by")
         assert shown.main_screen.panel is None
 
     home.play(play, size=(120, 30))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.tui.commands.commands import Change, Shell, Words, parse
+from flowctl.tui.commands.commands import ChangeCommand, Shell, Words, parse
 
 BOTH = frozenset({"processor", "network"})
 WORDS = Words(
@@ -18,9 +18,9 @@ WORDS = Words(
 @pytest.mark.parametrize(
     ("line", "meaning"),
     [
-        ("stop price", Change("stop", (("", "price"),))),
-        ("stop network a b", Change("stop", (("network", "a"), ("network", "b")))),
-        ("start network a", Change("start", (("network", "a"),))),
+        ("stop price", ChangeCommand("stop", (("", "price"),))),
+        ("stop network a b", ChangeCommand("stop", (("network", "a"), ("network", "b")))),
+        ("start network a", ChangeCommand("start", (("network", "a"),))),
         ("stop net/price", Shell(("stop", "net/price"))),
         ("stop price net/price", Shell(("stop", "price", "net/price"))),
         ("start price", Shell(("start", "price"))),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.screen import Home, Screen
-from tests.tui.test_tui_network_editor import opened
+from tests.tui.test_tui_network_editor import open_graph
 
 
 async def click(shown: Screen, text: str, button: int = 1) -> None:
@@ -14,19 +14,19 @@ async def click(shown: Screen, text: str, button: int = 1) -> None:
 
 def test_all_actions_of_an_object_have_a_place_to_click(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("E")
         await click(shown, "store")
         await click(shown, "flowctl")
         await click(shown, "all actions for processor store")
-        await shown.until_says("Actions for processor store")
+        await shown.until_shows("Actions for processor store")
         offered = {words[1] for line in shown.lines() if len(words := line.split()) > 2}
         assert {"E", "M", "B", "Space", "W"} <= offered
         await click(shown, "mark the processor")
-        await shown.until_says("* marked")
+        await shown.until_shows("* marked")
         await click(shown, "mail", button=3)
-        await shown.until_says("Actions for processor mail")
+        await shown.until_shows("Actions for processor mail")
         await click(shown, "rename a processor")
-        await shown.until_says("rename mail to: ")
+        await shown.until_shows("rename mail to: ")
 
     home.play(play, size=(120, 40))

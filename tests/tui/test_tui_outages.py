@@ -12,7 +12,7 @@ from flowctl.errors import FlowError, OutcomeUnknown, Refused, StateUnavailable
 from flowctl.services.control import Control, open_control
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.background_reads import Link
-from tests.screen import PATIENCE, Home, Screen
+from tests.screen import TIMEOUT, Home, Screen
 
 
 class Lost:
@@ -25,7 +25,7 @@ class Lost:
 
     def __getattr__(self, name: str) -> Any:
         if (hang := self.hang) is not None:
-            hang.wait(PATIENCE)
+            hang.wait(TIMEOUT)
         if self.lost:
             raise StateUnavailable("the database does not answer")
         return getattr(self._store, name)
@@ -49,33 +49,33 @@ def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) ->
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("+")
         line.store.lost = True
         screen.main_screen.view.read_again()
-        await screen.until_says("disconnected")
+        await screen.until_shows("disconnected")
         screen.clock.pass_by(7)
         screen.main_screen.tick()
         assert "disconnected, 7s old" in screen.lines()[0]
         assert "the database does not answer" in screen.lines()[0]
         assert "parse" in screen.text
         await screen.press("P")
-        await screen.until_says("the data is 7s old; changes are disabled")
+        await screen.until_shows("the data is 7s old; changes are disabled")
         await screen.press("z")
-        await screen.until_says("disconnected: undo is disabled until the connection is back")
+        await screen.until_shows("disconnected: undo is disabled until the connection is back")
         for key in ("+", "enter"):
             screen.main_screen.notices.clear()
             await screen.press(key)
-            await screen.until_says("changes are disabled")
-            assert [each.text for each in screen.main_screen.stage.all()] == ["2>3"]
+            await screen.until_shows("changes are disabled")
+            assert [staged.text for staged in screen.main_screen.stage.all()] == ["2>3"]
         await screen.press("2")
         await screen.until(lambda: screen.main_screen.view.word == "flows", "another view")
         line.store.lost = False
         screen.main_screen.view.read_again()
         await screen.until(lambda: screen.main_screen.view.link() is Link.CONNECTED, "it is back")
-        await screen.until_says("1 network")
+        await screen.until_shows("1 network")
         await screen.press("enter")
-        await screen.until_says("scaled to concurrency 3")
+        await screen.until_shows("scaled to concurrency 3")
 
     home.play(play, opener=line.open, size=(140, 24))
 
@@ -88,7 +88,7 @@ def test_unreadable_logs_are_not_labelled_live(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("7")
-        await screen.until_says("disconnected")
+        await screen.until_shows("disconnected")
         screen.clock.pass_by(7)
         screen.main_screen.tick()
         assert "7s behind" in screen.lines()[1]
@@ -102,7 +102,7 @@ def test_a_database_that_hangs_freezes_nothing(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         line.store.hang = Event()
         screen.main_screen.view.read_again()
         screen.clock.pass_by(20)
@@ -111,7 +111,7 @@ def test_a_database_that_hangs_freezes_nothing(home: Home) -> None:
         await screen.press("j")
         assert screen.main_screen.view.target().name == "parse"  # type: ignore[union-attr]
         await screen.press("P")
-        await screen.until_says("stale: the data is 20s old")
+        await screen.until_shows("stale: the data is 20s old")
         line.store.hang.set()
         line.store.hang = None
 
@@ -123,22 +123,22 @@ def test_pending_change_is_shown_until_it_completes(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         line.store.hang = Event()
         await screen.press("P")
         screen.clock.pass_by(3)
         screen.main_screen.tick()
-        await screen.until_says(
+        await screen.until_shows(
             "no response for 3s; the change may still be applied: flowctl pause shop/"
         )
         screen.main_screen.navigation.do_end()
-        await screen.until_says(
+        await screen.until_shows(
             "No response yet; this change may still be applied: flowctl pause shop/"
         )
         await screen.press("escape")
         line.store.hang.set()
         line.store.hang = None
-        await screen.until_says(" paused")
+        await screen.until_shows(" paused")
         await screen.until(
             lambda: not screen.main_screen.action_runner.pending_changes.all, "an answer"
         )
@@ -151,13 +151,13 @@ def test_returning_to_a_view_shows_cached_data_first(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("d")
-        await screen.until_says("describe  ")
+        await screen.until_shows("describe  ")
         line.store.hang = Event()
         screen.clock.pass_by(20)
         await screen.press("escape")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         assert "stale, 20s old" in screen.lines()[0]
         line.store.hang.set()
         line.store.hang = None
@@ -170,16 +170,16 @@ def test_change_during_an_outage_reports_its_outcome(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         line.store.lost = True
         await screen.press("P")
-        await screen.until_says("not done: the database does not answer")
+        await screen.until_shows("not done: the database does not answer")
 
     home.play(play, opener=line.open)
 
 
 @pytest.mark.parametrize(
-    ("error", "whole", "said"),
+    ("error", "whole", "expected"),
     [
         (StateUnavailable("gone"), True, "not done: gone"),
         (
@@ -192,9 +192,9 @@ def test_change_during_an_outage_reports_its_outcome(home: Home) -> None:
     ],
 )
 def test_change_outcome_is_reported_as_far_as_known(
-    error: FlowError, whole: bool, said: str
+    error: FlowError, whole: bool, expected: str
 ) -> None:
-    assert confirmation.failure(error, whole=whole) == said
+    assert confirmation.failure(error, whole=whole) == expected
 
 
 def test_a_lost_broker_leaves_its_numbers_unknown(home: Home) -> None:
@@ -202,7 +202,7 @@ def test_a_lost_broker_leaves_its_numbers_unknown(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("4")
-        await screen.until_says("the broker does not respond: ? means unknown")
+        await screen.until_shows("the broker does not respond: ? means unknown")
         assert "?" in screen.lines()[3]
 
     home.play(play, size=(120, 24))

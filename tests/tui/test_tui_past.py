@@ -8,13 +8,13 @@ from flowctl.services import operations
 from flowctl.services.cluster import processors
 from flowctl.text.formatting import clock_time
 from tests.screen import Home, Screen
-from tests.tui.test_tui_graph import opened
+from tests.tui.test_tui_graph import open_graph
 
 
 def deleted_an_hour_ago(home: Home) -> None:
     """Delete the last processor after 30 minutes."""
     home.clock.pass_by(1800)
-    operations.find("delete", "processor").run(home.control.acting("tui"), "shop/mail", "")
+    operations.find("delete", "processor").run(home.control.for_user("tui"), "shop/mail", "")
     home.clock.pass_by(3600)
 
 
@@ -22,20 +22,20 @@ def test_the_network_is_shown_as_it_was_and_esc_returns(home: Home) -> None:
     deleted_an_hour_ago(home)
 
     async def play(screen: Screen) -> None:
-        await opened(screen)
+        await open_graph(screen)
         assert "mail" not in screen.text
         await screen.press("T")
         await screen.type("61 m ago")
         await screen.press("enter")
-        await screen.until_says("mail")
+        await screen.until_shows("mail")
         then = home.clock.now().timestamp() - 61 * 60
-        assert f"shop at {_shown(then)} 1h1m ago" in screen.text
+        assert f"shop at {_format_time(then)} 1h1m ago" in screen.text
         assert "not recorded: queue lengths" in screen.text
         await screen.press(">", ">")
-        await screen.until_says(f"shop at {_shown(then + 120)}")
+        await screen.until_shows(f"shop at {_format_time(then + 120)}")
         await screen.until_gone("mail")
         await screen.press("<", "<")
-        await screen.until_says("mail")
+        await screen.until_shows("mail")
         await screen.press("escape")
         await screen.until_gone(" ago")
         assert screen.main_screen.view.word == "graph"
@@ -44,7 +44,7 @@ def test_the_network_is_shown_as_it_was_and_esc_returns(home: Home) -> None:
     home.play(play, size=(120, 40))
 
 
-def _shown(timestamp: float) -> str:
+def _format_time(timestamp: float) -> str:
     return clock_time(datetime.fromtimestamp(timestamp, UTC), "seconds")
 
 
@@ -52,11 +52,11 @@ def test_nothing_can_be_changed_in_the_past(home: Home) -> None:
     deleted_an_hour_ago(home)
 
     async def play(screen: Screen) -> None:
-        await opened(screen)
+        await open_graph(screen)
         await screen.press("T")
         await screen.type("61m")
         await screen.press("enter")
-        await screen.until_says("mail")
+        await screen.until_shows("mail")
         assert "read-only" in screen.lines()[0]
         for key in ("+", "D", "A", "S", "P", "K", "z"):
             await screen.press(key)
@@ -64,29 +64,29 @@ def test_nothing_can_be_changed_in_the_past(home: Home) -> None:
             assert not screen.main_screen.panel, key
         await screen.type(":scale shop/parse=9")
         await screen.press("enter")
-        await screen.until_says("read-only mode: changes are disabled")
-        assert processors.find(home.control, "shop/parse").spec.cpus == 2
+        await screen.until_shows("read-only mode: changes are disabled")
+        assert processors.find(home.control, "shop/parse").spec.concurrency == 2
         await screen.press("escape")
         await screen.until(lambda: screen.main_screen.view.word == "graph", "the live graph")
         assert "read-only" not in screen.lines()[0]
         await screen.press("+", "enter")
-        await screen.until_says("shop/parse scaled to concurrency 3")
+        await screen.until_shows("shop/parse scaled to concurrency 3")
 
     home.play(play, size=(120, 40))
 
 
 def test_an_impossible_time_is_explained(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await opened(screen)
+        await open_graph(screen)
         for text, reason in (("soon", 'invalid time "soon"'), ("2999-01-01", "is not in the past")):
             await screen.press("T")
             await screen.type(text)
             await screen.press("enter")
-            await screen.until_says(reason)
+            await screen.until_shows(reason)
             assert screen.main_screen.view.word == "graph"
         await screen.press("T")
         await screen.type("1h")
         await screen.press("enter")
-        await screen.until_says("network shop did not exist at")
+        await screen.until_shows("network shop did not exist at")
 
     home.play(play, size=(120, 40))

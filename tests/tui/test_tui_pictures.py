@@ -47,15 +47,15 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
 
 def picture(shown: Screen) -> str:
     """Return the screen as an SVG."""
-    rows = [masked(list(strip)) for strip in shown.app.screen._compositor.render_strips()]
+    rows = [mask_ids(list(strip)) for strip in shown.app.screen._compositor.render_strips()]
     return svg.write(rows, shown.app.ansi_theme)
 
 
-def masked(row: list[Segment]) -> list[Segment]:
+def mask_ids(row: list[Segment]) -> list[Segment]:
     """Return a row with the same in place of every id, which may have been quoted; as wide as before."""
-    told = [Segment(VARYING.sub("x" * 32, text), style) for text, style, _ in row]
-    lost = sum(part.cell_length for part in row) - sum(part.cell_length for part in told)
-    return [*told, Segment(" " * lost, row[-1].style)]
+    reported = [Segment(VARYING.sub("x" * 32, text), style) for text, style, _ in row]
+    lost = sum(part.cell_length for part in row) - sum(part.cell_length for part in reported)
+    return [*reported, Segment(" " * lost, row[-1].style)]
 
 
 async def compare(name: str, shown: Screen) -> None:
@@ -78,7 +78,7 @@ async def compare_all(name: str, shown: Screen) -> None:
         await compare(f"{name}-{theme}", shown)
 
 
-def raised(home: Home) -> list[Alert]:
+def raise_alerts(home: Home) -> list[Alert]:
     """Return what the rules of the house say of that afternoon."""
     found = [
         (
@@ -110,7 +110,7 @@ def raised(home: Home) -> list[Alert]:
     ]  # fmt: skip
 
 
-def opened(word: str) -> str:
+def opening_keys(word: str) -> str:
     return ABOUT.get(word, f":{word}")
 
 
@@ -128,11 +128,11 @@ def test_every_view_matches_its_snapshot(filled: Home, width: int, height: int) 
             shown.main_screen.history = History(
                 ViewPlace("flows")
             )  # the way here is no matter of the view
-            shown.main_screen.command_line.run(opened(word))
+            shown.main_screen.command_line.run(opening_keys(word))
             await shown.until(lambda word=word: shown.main_screen.view.word == word, word)  # type: ignore[misc]
             await shown.ready()
             if word == "clusters":
-                await shown.until_says("default  error")
+                await shown.until_shows("default  error")
             await compare_all(f"{word}-{width}x{height}", shown)
 
     filled.play(play, size=(width, height))
@@ -143,7 +143,7 @@ def test_alerts_match_their_snapshot(tmp_path: Path, width: int, height: int) ->
     """On an afternoon of their own: what is raised stands in the feed of events, too."""
 
     async def play(shown: Screen) -> None:
-        await shown.until_says("! 2 alerts")
+        await shown.until_shows("! 2 alerts")
         shown.main_screen.command_line.run(":alerts")
         await shown.until(lambda: shown.main_screen.view.word == "alerts", "alerts")
         await shown.ready()
@@ -151,7 +151,7 @@ def test_alerts_match_their_snapshot(tmp_path: Path, width: int, height: int) ->
 
     with screen.home(tmp_path / "home") as made:
         sample_cluster.fill(made.control)
-        made.control.store.alerts.change(raised(made), [])
+        made.control.store.alerts.change(raise_alerts(made), [])
         made.play(play, size=(width, height))
 
 
@@ -170,10 +170,10 @@ def test_dialogs_and_chips_match_their_snapshots(filled: Home, name: str) -> Non
 
     async def play(shown: Screen) -> None:
         await shown.press("5")
-        await shown.until_says("6 processors")
+        await shown.until_shows("6 processors")
         await shown.press(*[names.get(key, key) for key in keys[name]])
         if name == "beside":
-            await shown.until_says("deployed concurrency")
+            await shown.until_shows("deployed concurrency")
         await compare_all(f"{name}-80x24", shown)
 
     filled.play(play, size=(80, 24))
@@ -186,14 +186,14 @@ def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
     async def play(shown: Screen) -> None:
         shown.main_screen.processor_editor.open = lambda _text: code.pop(0)
         await shown.press("3")
-        await shown.until_says("There are no networks yet")
+        await shown.until_shows("There are no networks yet")
         for name in ("shop/price", "till"):
             await shown.press("A")
             await shown.type(name)
             await shown.press("enter", "enter")
-            await shown.until_says(f"{name.rpartition('/')[2]}  + added")
+            await shown.until_shows(f"{name.rpartition('/')[2]}  + added")
         await shown.press("g", "C", "enter")
-        await shown.until_says("draft: 2 processors, 1 plug added")
+        await shown.until_shows("draft: 2 processors, 1 plug added")
         await compare_all("draft-80x24", shown)
         await shown.press("S", "j", "j")
         await compare_all("form-80x24", shown)
@@ -208,7 +208,7 @@ def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
 def test_without_unicode_and_without_colour(filled: Home, wishes: CockpitOptions) -> None:
     async def play(shown: Screen) -> None:
         await shown.press("4")
-        await shown.until_says("queues")
+        await shown.until_shows("queues")
         await shown.press("greater_than_sign", "question_mark")
         assert shown.text.isascii() or not wishes.ascii
         for strip in shown.app.screen._compositor.render_strips():

@@ -19,19 +19,19 @@ def test_a_network_is_connected_like_a_processor(home: Home) -> None:
         view(shown).go_to(Item(source))
         await shown.press("C")
         await shown.type(plug)
-        await shown.until_says(f"{plug}   result")
+        await shown.until_shows(f"{plug}   result")
         await shown.press("enter")
 
     async def act(shown: Screen) -> None:
         await shown.type(":graph shop")
         await shown.press("enter")
-        await shown.until_says("billing/")
+        await shown.until_shows("billing/")
         await connect(shown, "parse", "parse.do -> pay.price-do")
-        await shown.until_says("draft: 1 plug added, 1 changed")
+        await shown.until_shows("draft: 1 plug added, 1 changed")
         await connect(shown, "pay", "pay.price-do -> store.do")
-        await shown.until_says("draft: 2 plugs added, 1 changed")
+        await shown.until_shows("draft: 2 plugs added, 1 changed")
         await shown.press("enter")
-        await shown.until_says("network shop applied")
+        await shown.until_shows("network shop applied")
 
     home.play(act, size=(140, 30))
     spec = recipes.present(home.control, "shop")[0]

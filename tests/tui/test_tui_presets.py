@@ -26,12 +26,12 @@ def test_k9s_deletes_with_ctrl_d_after_confirmation_and_goes_back_with_minus(hom
 
     async def play(screen: Screen) -> None:
         await screen.press("4")
-        await screen.until_says("queues")
+        await screen.until_shows("queues")
         await screen.press("5")
-        await screen.until_says("6 processors")
+        await screen.until_shows("6 processors")
         assert "+ _ scale" in screen.lines()[-1]
         await screen.press("ctrl+d")
-        await screen.until_says("delete 1 processor")
+        await screen.until_shows("delete 1 processor")
         await screen.press("enter")
         await screen.until_gone("delete 1 processor")
         assert len(list(home.control.store.flows.processors())) == 6
@@ -47,11 +47,11 @@ def test_vim_walks_by_h_and_l_and_has_logs_on_L(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":tree")
         await screen.press("enter")
-        await screen.until_says("30 shown")
+        await screen.until_shows("30 shown")
         await screen.press("h")
-        await screen.until_says("▸ orders")
+        await screen.until_shows("▸ orders")
         await screen.press("l", "l")
-        await screen.until_says("▾ orders")
+        await screen.until_shows("▾ orders")
         assert screen.main_screen.view.target().name == "enrich"  # type: ignore[union-attr]
         await screen.press("L")
         await screen.until(lambda: screen.main_screen.view.word == "logs", "the logs")
@@ -64,7 +64,7 @@ def test_n_goes_from_one_problem_to_the_next(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("6 processors")
+        await screen.until_shows("6 processors")
         seen = []
         for key in ("n", "n", "n", "n", "N"):
             await screen.press(key)
@@ -79,9 +79,9 @@ def test_n_goes_from_one_problem_to_the_next(home: Home) -> None:
 def test_b_in_a_list_reports_that_there_is_no_bottleneck(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("b")
-        await screen.until_says("no bottleneck in shop: all processors keep up")
+        await screen.until_shows("no bottleneck in shop: all processors keep up")
 
     home.play(play)
 
@@ -92,17 +92,17 @@ def test_i_switches_the_metrics_shown_on_edges(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":graph orders")
         await screen.press("enter")
-        await screen.until_says("1.2k")
-        said = (
+        await screen.until_shows("1.2k")
+        entries = (
             "and the time until empty or full",
             "depth, trend and rate",
             "only the rate",
             "no numbers",
             "as many numbers as fit",
         )
-        for each in said:
+        for item in entries:
             await screen.press("i")
-            await screen.until_says(each)
+            await screen.until_shows(item)
         assert "1.2k" in screen.text
 
     home.play(play, size=(160, 40))

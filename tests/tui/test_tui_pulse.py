@@ -19,7 +19,7 @@ async def at_pulse(screen: Screen) -> None:
     await screen.press("1")
     await screen.until(lambda: screen.main_screen.view.word == "pulse", "the pulse")
     await screen.ready()
-    await screen.until_says(" problems | ")
+    await screen.until_shows(" problems | ")
 
 
 def here(screen: Screen) -> str:
@@ -63,12 +63,12 @@ def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool
         await at_pulse(screen)
         assert ("Q requeues them" in screen.text) is not readonly
         await screen.press("0")
-        await screen.until_says("dead letters")
+        await screen.until_shows("dead letters")
         assert ("Q requeues them" in screen.text) is not readonly
         await screen.press("escape", "5")
-        await screen.until_says("6 processors")
+        await screen.until_shows("6 processors")
         await screen.press("?")
-        await screen.until_says("Keys in processors")
+        await screen.until_shows("Keys in processors")
         assert ("read-only mode: changes are disabled" in screen.text) is readonly
 
     busy.play(play, size=(120, 50), wishes=CockpitOptions(readonly=readonly))
@@ -80,7 +80,7 @@ def test_overflow_is_indicated(busy: Home) -> None:
         assert "\nScheduler" not in screen.text
         assert screen.lines()[1].endswith("↓ more")
         await screen.press("G")
-        await screen.until_says("\nScheduler")
+        await screen.until_shows("\nScheduler")
         assert "more" not in screen.lines()[1]
 
     busy.play(play, size=(80, 24))
@@ -159,11 +159,11 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
         assert "/mail" in screen.lines()[1]
         assert "h3" not in screen.text
         await screen.press("plus", "plus")
-        await screen.until_says("1>3")
+        await screen.until_shows("1>3")
         await screen.press("escape", "escape")
-        await screen.until_says("agent h3")
+        await screen.until_shows("agent h3")
         await screen.press("Y")
-        await screen.until_says("copied: flowctl status")
+        await screen.until_shows("copied: flowctl status")
 
     busy.play(play, size=(100, 24))
 
@@ -173,8 +173,8 @@ def test_staged_changes_are_applied_in_the_overview(busy: Home) -> None:
         await at_pulse(screen)
         await down_to(screen, "processor orders/mail")
         await screen.press("plus", "enter")
-        await screen.until_says("orders/mail scaled to concurrency 2")
-        assert processors.find(busy.control, "orders/mail").spec.cpus == 2
+        await screen.until_shows("orders/mail scaled to concurrency 2")
+        assert processors.find(busy.control, "orders/mail").spec.concurrency == 2
 
     busy.play(play, size=(100, 24))
 

@@ -19,24 +19,24 @@ def test_a_report_is_shown_and_cannot_be_left(home: Home, tmp_path: Path) -> Non
     async def play(screen: Screen) -> None:
         assert "report of noon" in screen.lines()[0]
         await screen.press("3")
-        await screen.until_says("d describe")
+        await screen.until_shows("d describe")
         await screen.until(lambda: "store" in screen.text and "▶" in screen.text, "the graph")
         assert "J send" not in screen.text
         await screen.press("A")
-        await screen.until_says("read-only mode")
+        await screen.until_shows("read-only mode")
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("colon")
         await screen.type("logs")
         await screen.press("enter")
-        await screen.until_says("disk full")
+        await screen.until_shows("disk full")
         await screen.press("colon")
         await screen.type("stop parse")
         await screen.press("enter")
-        await screen.until_says("read-only")
+        await screen.until_shows("read-only")
 
     with (
-        opened_reports.opened(home.settings, tmp_path / "report.zip") as report,
+        opened_reports.open_report(home.settings, tmp_path / "report.zip") as report,
         report.control() as control,
     ):
         there = Home(tmp_path, control, StillClock(at))

@@ -10,30 +10,30 @@ from flowctl.services.editing import drafts
 from flowctl.services.networks.recipes import Plan
 from tests.cluster import until
 from tests.screen import Home, Screen
-from tests.tui.test_tui_network_editor import editor, opened, spec, view
+from tests.tui.test_tui_network_editor import editor, open_graph, spec, view
 
 CONDITIONS = "def is_big(order): return order > 9\n\ndef is_small(order): return order < 2\n"
 
 
 def test_a_condition_is_added_and_connected(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         editor(shown, CONDITIONS)
         await shown.press("A")
         await shown.type("size")
-        await shown.until_says("router: send values by conditions")
+        await shown.until_shows("router: send values by conditions")
         await shown.press("down", "enter", "enter")
-        await shown.until_says("Routes of size")
+        await shown.until_shows("Routes of size")
         await shown.press("enter", "C")
         await shown.type("big mail")
-        await shown.until_says("size.in -> mail.do   result of route is_big")
+        await shown.until_shows("size.in -> mail.do   result of route is_big")
         await shown.press("enter")
-        await shown.until_says("draft: 1 processor, 1 plug added")
+        await shown.until_shows("draft: 1 processor, 1 plug added")
         shown.main_screen.trials["shop"] = Trial(calls=(), ending=Ending())
         view(shown).trial_changed()
-        await shown.until_says("trial, live queues unchanged")
+        await shown.until_shows("trial, live queues unchanged")
         await shown.press("enter")
-        await shown.until_says("network shop applied: 3 added")
+        await shown.until_shows("network shop applied: 3 added")
         await shown.until_gone("trial")  # its notes would hide the numbers of the network
 
     home.play(play)
@@ -57,14 +57,14 @@ def test_a_trial_ends_with_its_draft_if_the_graph_shows_the_new_network_first(
             return done
 
         monkeypatch.setattr(drafts, "apply", apply_slowly)
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("E", "+")
-        await shown.until_says("draft: 1 changed")
+        await shown.until_shows("draft: 1 changed")
         screen.trials["shop"] = Trial(calls=(), ending=Ending())
         view(shown).trial_changed()
-        await shown.until_says("trial, live queues unchanged")
+        await shown.until_shows("trial, live queues unchanged")
         await shown.press("enter")
-        await shown.until_says("network shop applied: 0 added, 1 changed")
+        await shown.until_shows("network shop applied: 0 added, 1 changed")
         await shown.until_gone("trial, live queues unchanged")
 
     home.play(play)
@@ -84,13 +84,15 @@ def test_a_gather_is_offered_behind_a_generator(home: Home) -> None:
     )
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.type("/work")
         await shown.press("enter", "C")
-        await shown.until_says("work.work -> add.add   gathered: a list for each call of read.read")
+        await shown.until_shows(
+            "work.work -> add.add   gathered: a list for each call of read.read"
+        )
         await shown.type("gathered")
         await shown.press("enter", "enter")
-        await shown.until_says("network shop applied: 1 added")
+        await shown.until_shows("network shop applied: 1 added")
 
     home.play(play)
     (plug,) = (plug for plug in spec(home.control).plugs if plug.target == "add.add")
@@ -103,8 +105,8 @@ def test_a_socket_is_tried_with_the_input_of_its_schedule(home: Home) -> None:
     home.apply({"version": 1, "network": "shop", "processors": {"tick": code}})
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("t")
-        await shown.until_says('{"day": 7}  the input of its schedule')
+        await shown.until_shows('{"day": 7}  the input of its schedule')
 
     home.play(play)

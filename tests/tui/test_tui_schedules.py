@@ -19,17 +19,19 @@ def busy(home: Home) -> Home:
 
 async def at_schedules(screen: Screen, name: str = "tick") -> None:
     screen.main_screen.command_line.run(f":schedules /{name}")
-    await screen.until_says("1 of 2 schedules")
+    await screen.until_shows("1 of 2 schedules")
 
 
 def row(home: Home, name: str) -> schedules.ScheduleRow:
-    return next(schedule for schedule in schedules.listed(home.control) if schedule.name == name)
+    return next(
+        schedule for schedule in schedules.list_schedules(home.control) if schedule.name == name
+    )
 
 
 def test_next_runs_and_paused_schedules_are_shown(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":cron")
-        await screen.until_says("2 schedules")
+        await screen.until_shows("2 schedules")
         tick = next(line for line in screen.lines() if "parse.tick" in line)
         assert "cron 30 2 * * * Europe/Berlin" in tick
         assert "2026-03-30 00:30:00" in tick
@@ -46,14 +48,14 @@ def test_schedule_is_paused_and_resumed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("P")
-        await screen.until_says("the schedule of parse.tick is paused")
+        await screen.until_shows("the schedule of parse.tick is paused")
         assert row(busy, "parse.tick").next is None
         await screen.read_again()
         await screen.press("P")
-        await screen.until_says("parse.tick: next call at")
+        await screen.until_shows("parse.tick: next call at")
         assert row(busy, "parse.tick").next
         await screen.press("z")
-        await screen.until_says("undone: ")
+        await screen.until_shows("undone: ")
         assert row(busy, "parse.tick").schedule.paused
 
     busy.play(play, size=(120, 24))
@@ -63,10 +65,10 @@ def test_firing_a_schedule_requires_confirmation(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("R")
-        await screen.until_says("$ flowctl schedule fire shop/parse.tick")
+        await screen.until_shows("$ flowctl schedule fire shop/parse.tick")
         await screen.press("y")
-        await screen.until_says("shop/parse.tick called")
-        assert queues.waiting(busy.control, ["shop.parse.tick"]) == {"shop.parse.tick": 1}
+        await screen.until_shows("shop/parse.tick called")
+        assert queues.count_waiting(busy.control, ["shop.parse.tick"]) == {"shop.parse.tick": 1}
         sent = queues.peek(busy.control, "shop.parse.tick", limit=1)
         assert sent[0].body == b'{"days": 1}'
 
@@ -74,24 +76,24 @@ def test_firing_a_schedule_requires_confirmation(busy: Home) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said", "command"),
+    ("text", "expected", "command"),
     [
         ("every 90s", "every 1m30s", "--every 90s"), ("0 4 * * *", "cron 0 4 * * *", "'0 4 * * *'"),
         ("at 2030-01-31T06:00Z", "at 2030-01-31T06:00Z", "--at 2030-01-31T06:00Z"),
     ],
 )  # fmt: skip
-def test_schedule_times_can_be_changed(busy: Home, text: str, said: str, command: str) -> None:
+def test_schedule_times_can_be_changed(busy: Home, text: str, expected: str, command: str) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("S")
         names = {" ": "space", "*": "asterisk", ":": "colon", "-": "minus"}
         await screen.press(*[names.get(char, char) for char in text], "enter")
-        await screen.until_says("parse.tick: next call at")
+        await screen.until_shows("parse.tick: next call at")
         assert (
             screen.main_screen.notices[-1].command
             == f"flowctl schedule set shop/parse.tick {command}"
         )
-        await screen.until_says(said)
+        await screen.until_shows(expected)
 
     busy.play(play, size=(120, 24))
 
@@ -102,7 +104,7 @@ def test_invalid_time_is_reported(busy: Home) -> None:
         await screen.press("S")
         await screen.type("every never")
         await screen.press("enter")
-        await screen.until_says('"never" is not a duration; write 30s, 5m or 1h30m')
+        await screen.until_shows('"never" is not a duration; write 30s, 5m or 1h30m')
 
     busy.play(play, size=(120, 24))
 
@@ -111,8 +113,10 @@ def test_schedule_is_removed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
         await screen.press("D", "y")
-        await screen.until_says("schedule of parse.tick deleted")
-        assert [schedule.name for schedule in schedules.listed(busy.control)] == ["enrich.two"]
+        await screen.until_shows("schedule of parse.tick deleted")
+        assert [schedule.name for schedule in schedules.list_schedules(busy.control)] == [
+            "enrich.two"
+        ]
 
     busy.play(play, size=(120, 24))
 

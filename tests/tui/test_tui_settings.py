@@ -14,17 +14,17 @@ from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.views.graph import Graph
 from tests.screen import Home, Screen, shop
 from tests.stores import outgoing
-from tests.tui.test_tui_network_editor import editor, opened
+from tests.tui.test_tui_network_editor import editor, open_graph
 
 
 async def form_of(shown: Screen, name: str, *, is_edge: bool = False) -> None:
     """Begin a draft, and open the form of an object."""
-    await opened(shown)
+    await open_graph(shown)
     view = shown.main_screen.view
     assert isinstance(view, Graph)
     view.graph_widget.go(Item(name, is_edge))
     await shown.press("E", "S")
-    await shown.until_says("Settings of")
+    await shown.until_shows("Settings of")
 
 
 async def select(shown: Screen, field: str) -> None:
@@ -32,7 +32,7 @@ async def select(shown: Screen, field: str) -> None:
     await shown.press(*["pageup"] * 9)
     for _ in range(60):
         panel: Any = shown.main_screen.panel
-        found = panel._selected()
+        found = panel._selected_field()
         if found.name == field:
             return
         await shown.press("down")
@@ -59,31 +59,31 @@ def test_the_network_has_a_form_with_agents_and_deployments(home: Home) -> None:
         await form_of(shown, "mail")
         assert "S network" in shown.text
         await shown.press("S")
-        await shown.until_says("Settings of network shop")
+        await shown.until_shows("Settings of network shop")
         await fill(shown, strategy="efficient", run_as="ana")
         await select(shown, "agents")
         await shown.press("enter", "enter")
         await shown.type("h1")
         await shown.press("enter")
-        await shown.until_says("Settings of agent h1")
+        await shown.until_shows("Settings of agent h1")
         await fill(shown, slots="4")
         await shown.press("escape", "escape")
         await select(shown, "deployments")
         await shown.press("enter", "enter")
         await shown.type("first")
         await shown.press("enter")
-        await shown.until_says("Settings of deployment first")
-        await shown.until_says("not in the draft yet")
+        await shown.until_shows("Settings of deployment first")
+        await shown.until_shows("not in the draft yet")
         await fill(shown, processor="mail", agent="h1")
         await shown.until_gone("not in the draft yet")
         await shown.press("escape", "escape", "escape", "enter")
-        await shown.until_says("network shop applied")
+        await shown.until_shows("network shop applied")
 
     home.play(play, size=(80, 24))
     found = spec(home)
     assert found.strategy == "EFFICIENT"
     assert {processor.run_as for processor in found.processors} == {"ana"}
-    assert [(agent.name, agent.cpus) for agent in found.agents] == [("h1", 4)]
+    assert [(agent.name, agent.slots) for agent in found.agents] == [("h1", 4)]
     assert [(item.processor, item.agent) for item in found.deployments] == [("mail", "h1")]
 
 
@@ -92,10 +92,10 @@ def test_the_network_has_a_form_if_nothing_is_selected(home: Home) -> None:
 
     async def play(shown: Screen) -> None:
         shown.main_screen.navigation.go(ViewPlace("graph", Target("network", "bare")))
-        await shown.until_says("bare")
+        await shown.until_shows("bare")
         await shown.ready()
         await shown.press("E", "S")
-        await shown.until_says("Settings of network bare")
+        await shown.until_shows("Settings of network bare")
 
     home.play(play)
 
@@ -105,17 +105,17 @@ def test_a_source_is_replaced_once_it_is_complete(home: Home) -> None:
         await form_of(shown, "mail")
         await select(shown, "source")
         await shown.press("enter")
-        await shown.until_says("Settings of processor mail > source")
+        await shown.until_shows("Settings of processor mail > source")
         await fill(shown, git="file:///srv/git/shop.git")
-        await shown.until_says('not in the draft yet: source: "module" is missing')
+        await shown.until_shows('not in the draft yet: source: "module" is missing')
         assert "draft: no changes" in shown.text
         await fill(shown, ref="v2", path="src", module="shop.mail")
         await shown.until_gone("not in the draft yet")
-        await shown.until_says("draft: 1 changed")
+        await shown.until_shows("draft: 1 changed")
         await shown.press("escape", "escape", "enter")
-        await shown.until_says("its sources keep their commit")
+        await shown.until_shows("its sources keep their commit")
         await shown.press("y")
-        await shown.until_says("network shop applied: 0 added, 1 changed")
+        await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play, size=(100, 30))
     (source,) = (item.source for item in spec(home).processors if item.name == "mail")
@@ -127,9 +127,9 @@ def test_incomplete_settings_are_discarded_only_with_a_second_key(home: Home) ->
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")
         await fill(shown, type="funnel")
-        await shown.until_says("not in the draft yet")
+        await shown.until_shows("not in the draft yet")
         await shown.press("escape")
-        await shown.until_says("Press Esc again to discard: ")
+        await shown.until_shows("Press Esc again to discard: ")
         await shown.press("escape")
         await shown.until_gone("Settings of")
         assert "draft: no changes" in shown.text
@@ -142,12 +142,12 @@ def test_an_invalid_text_stays_in_its_field_with_the_reason(home: Home) -> None:
         await form_of(shown, "mail")
         await select(shown, "retry")
         await shown.press("right")
-        await shown.until_says("Settings of processor mail > retry")
+        await shown.until_shows("Settings of processor mail > retry")
         await fill(shown, backoff="soon")
-        await shown.until_says('expected a duration such as 30s or 1h30m, found "soon"')
+        await shown.until_shows('expected a duration such as 30s or 1h30m, found "soon"')
         await shown.press("ctrl+u", "5", "s", "enter", "escape")
-        await shown.until_says("Settings of processor mail")
-        await shown.until_says("backoff: 5s")
+        await shown.until_shows("Settings of processor mail")
+        await shown.until_shows("backoff: 5s")
 
     home.play(play, size=(80, 24))
 
@@ -156,17 +156,17 @@ def test_a_plug_keeps_its_form_and_the_selection_with_a_new_name(home: Home) -> 
     async def play(shown: Screen) -> None:
         await form_of(shown, "parse.do-store.do", is_edge=True)
         await fill(shown, on="error")
-        await shown.until_says("Settings of plug parse.do-error-store.do")
+        await shown.until_shows("Settings of plug parse.do-error-store.do")
         await fill(shown, on="result", argument="x", name="rows")
-        await shown.until_says("Settings of plug rows")
+        await shown.until_shows("Settings of plug rows")
         await shown.press("escape")
         view = shown.main_screen.view
         assert isinstance(view, Graph)
         assert view.graph_widget.cursor == Item("rows", is_edge=True)
         await shown.press("enter")
-        await shown.until_says("Apply this draft?")
+        await shown.until_shows("Apply this draft?")
         await shown.press("y")
-        await shown.until_says("network shop applied")
+        await shown.until_shows("network shop applied")
 
     home.play(play, size=(100, 30))
     (plug,) = (item for item in spec(home).plugs if item.name == "rows")
@@ -178,12 +178,12 @@ def test_tab_goes_through_the_possible_values(home: Home) -> None:
         await form_of(shown, "parse.do-store.do", is_edge=True)
         await select(shown, "on")
         await shown.press("enter", "tab", "enter")
-        await shown.until_says("Settings of plug parse.do-error-store.do")
+        await shown.until_shows("Settings of plug parse.do-error-store.do")
         await select(shown, "to")
         await shown.press("enter", "ctrl+u", "m", "tab")
-        await shown.until_says("mail.do")
+        await shown.until_shows("mail.do")
         await shown.press("enter")
-        await shown.until_says("Settings of plug parse.do-error-mail.do")
+        await shown.until_shows("Settings of plug parse.do-error-mail.do")
 
     home.play(play, size=(80, 24))
 
@@ -195,7 +195,7 @@ def test_variables_and_sockets_are_added_and_deleted(home: Home) -> None:
         await shown.press("enter", "enter")
         await shown.type("MODE: a, b: c")
         await shown.press("enter")
-        await shown.until_says("a, b: c")
+        await shown.until_shows("a, b: c")
         await shown.press("escape")
         await select(shown, "sockets")
         await shown.press("enter")
@@ -203,19 +203,19 @@ def test_variables_and_sockets_are_added_and_deleted(home: Home) -> None:
         await shown.press("enter")
         await shown.type("late: do")
         await shown.press("enter")
-        await shown.until_says("draft: 1 socket added, 1 changed")
+        await shown.until_shows("draft: 1 socket added, 1 changed")
         await select(shown, "late")
         await shown.press("right")
-        await shown.until_says("Settings of socket mail.late")
+        await shown.until_shows("Settings of socket mail.late")
         await fill(shown, every="5m")
         await shown.press("escape")
         await select(shown, "do")
         await shown.press("D")
-        await shown.until_says("removed")
+        await shown.until_shows("removed")
         await shown.press("escape", "escape", "enter")
-        await shown.until_says("Apply this draft?")
+        await shown.until_shows("Apply this draft?")
         await shown.press("y")
-        await shown.until_says("network shop applied")
+        await shown.until_shows("network shop applied")
 
     home.play(play, size=(100, 30))
     (mail,) = (item for item in spec(home).processors if item.name == "mail")
@@ -232,10 +232,10 @@ def test_code_is_edited_in_an_editor_from_its_field(home: Home) -> None:
         await shown.press("enter")
         await select(shown, "code")
         await shown.press("enter")
-        await shown.until_says("draft: 1 changed")
+        await shown.until_shows("draft: 1 changed")
         assert pages == ["def do(x): return x"]
         await shown.press("escape", "escape", "enter")
-        await shown.until_says("network shop applied: 0 added, 1 changed")
+        await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play)
     (source,) = (item.source for item in spec(home).processors if item.name == "mail")
@@ -248,7 +248,7 @@ def test_other_persons_in_a_browser_use_no_folders_of_this_machine(home: Home) -
         await select(shown, "source")
         await shown.press("enter")
         await fill(shown, path="/etc", module="passwd")
-        await shown.until_says("files of this machine: not available in a browser")
+        await shown.until_shows("files of this machine: not available in a browser")
         await shown.press(*["escape"] * 4)
         await shown.until_gone("Settings of")
         assert "draft: no changes" in shown.text
@@ -265,15 +265,15 @@ def test_forms_are_used_with_the_mouse(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")
         await click(shown, "S network")
-        await shown.until_says("Settings of network shop")
+        await shown.until_shows("Settings of network shop")
         await click(shown, "agents ")
         await click(shown, "Enter open")
-        await shown.until_says("Settings of network shop > agents")
+        await shown.until_shows("Settings of network shop > agents")
         await click(shown, "+ ")
         await shown.type("h1")
         await click(shown, "Enter accept")
-        await shown.until_says("Settings of agent h1")
-        await shown.until_says("draft: 1 agent added")
+        await shown.until_shows("Settings of agent h1")
+        await shown.until_shows("draft: 1 agent added")
 
     home.play(play)
 
@@ -307,7 +307,7 @@ def test_an_emptied_entry_is_not_deleted(home: Home) -> None:
         await shown.press("enter")
         assert "empty: default" not in shown.text
         await shown.press("ctrl+u", "enter")
-        await shown.until_says("a value is required")
+        await shown.until_shows("a value is required")
         assert "draft: no changes" in shown.text
         await shown.press("escape", "escape")
         await select(shown, "timeout")
@@ -320,7 +320,7 @@ def test_an_emptied_entry_is_not_deleted(home: Home) -> None:
         await shown.press("enter")
         await fill(shown, MODE='""')
         await shown.press("escape", "escape", "enter")
-        await shown.until_says("network shop applied: 0 added, 1 changed")
+        await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play)
     (mail,) = (item for item in spec(home).processors if item.name == "mail")
@@ -340,7 +340,7 @@ def test_orphaning_messages_of_a_plug_requires_confirmation(home: Home) -> None:
         await form_of(shown, "rows", is_edge=True)
         await fill(shown, to="mail.do")
         await shown.press("escape", "enter")
-        await shown.until_says("Apply this draft?")
+        await shown.until_shows("Apply this draft?")
         assert "shop.rows will have no consumer and contains 1 message" in shown.text
 
     home.play(play)

@@ -17,14 +17,14 @@ from flowctl.model.cluster.access import Role
 from flowctl.services.access import tokens
 from tests import browser
 from tests.needs import need
-from tests.screen import PATIENCE, Home, shop
+from tests.screen import TIMEOUT, Home, shop
 from tests.tui.test_tui_web import read_until
 
 OPTIONS = ("--host", "127.0.0.1", "--port", "0")
 
 
 @contextlib.contextmanager
-def served(home: Home, *options: str, **variables: str) -> Iterator[str]:
+def serve_cockpits(home: Home, *options: str, **variables: str) -> Iterator[str]:
     """Serve cockpits for all users, and give the address."""
     env = {**os.environ, "FLOWCTL_HOME": str(home.folder), **variables}
     line = [sys.executable, "-m", "flowctl", "ui", "--serve", *OPTIONS, "-c", ":flows", *options]
@@ -36,7 +36,7 @@ def served(home: Home, *options: str, **variables: str) -> Iterator[str]:
             yield process.stdout.readline().strip().rstrip("/")
         finally:
             process.terminate()
-            process.wait(PATIENCE)
+            process.wait(TIMEOUT)
 
 
 @pytest.fixture
@@ -51,7 +51,7 @@ def token(home: Home, name: str, role: Role, *networks: str) -> str:
 
 
 @contextlib.asynccontextmanager
-async def logged_in(base: str, **given: str) -> AsyncIterator[aiohttp.ClientSession]:
+async def log_in(base: str, **given: str) -> AsyncIterator[aiohttp.ClientSession]:
     async with aiohttp.ClientSession(cookie_jar=aiohttp.CookieJar(unsafe=True)) as session:
         answer = await session.post(f"{base}/login", data=given)
         assert (answer.status, "terminal" in await answer.text()) == (200, True)
@@ -71,7 +71,7 @@ class Window:
             self._messages.put_nowait(await line.receive())
 
     async def until_closed(self) -> None:
-        await asyncio.wait_for(asyncio.shield(self.reading), PATIENCE)
+        await asyncio.wait_for(asyncio.shield(self.reading), TIMEOUT)
 
     async def receive(self, timeout: float) -> aiohttp.WSMessage:
         return await asyncio.wait_for(self._messages.get(), timeout)
@@ -101,7 +101,7 @@ def test_only_a_token_opens_a_cockpit(two: Home) -> None:
             elsewhere = {"Origin": "http://evil.example"}
             answer = await stranger.post(f"{base}/login", data={"token": secret}, headers=elsewhere)
             assert answer.status == 403
-        async with logged_in(base, token=secret) as session:
+        async with log_in(base, token=secret) as session:
             (cookie,) = session.cookie_jar
             assert (cookie["httponly"], cookie["samesite"]) == (True, "Strict")
             for origin in ({}, elsewhere):
@@ -109,7 +109,7 @@ def test_only_a_token_opens_a_cockpit(two: Home) -> None:
             assert (await session.post(f"{base}/logout", headers={"Origin": base})).status == 200
             assert 'action="/login"' in await (await session.get(base)).text()
 
-    with served(two) as base:
+    with serve_cockpits(two) as base:
         asyncio.run(visit(base))
 
 
@@ -118,7 +118,7 @@ def test_each_user_has_the_rights_of_the_token(two: Home) -> None:
 
     async def visit(base: str) -> None:
         async with (
-            logged_in(base, token=ana) as one, logged_in(base, token=bo) as other,
+            log_in(base, token=ana) as one, log_in(base, token=bo) as other,
             window(one, base) as limited, window(other, base) as full,
         ):  # fmt: skip
             await read_until(full, "secret")
@@ -140,7 +140,7 @@ def test_each_user_has_the_rights_of_the_token(two: Home) -> None:
         ]
         assert entry.who == "bo (token)"
 
-    with served(two) as base:
+    with serve_cockpits(two) as base:
         asyncio.run(visit(base))
 
 
@@ -149,7 +149,7 @@ def test_a_deleted_token_ends_its_windows(two: Home) -> None:
 
     async def visit(base: str) -> None:
         async with (
-            logged_in(base, token=ana) as one, logged_in(base, token=bo) as other,
+            log_in(base, token=ana) as one, log_in(base, token=bo) as other,
             window(one, base) as gone, window(other, base) as kept,
         ):  # fmt: skip
             await read_until(gone, "shop")
@@ -160,14 +160,14 @@ def test_a_deleted_token_ends_its_windows(two: Home) -> None:
             await kept.send_json(["stdin", "5"])
             await read_until(kept, "mail")
 
-    with served(two) as base:
+    with serve_cockpits(two) as base:
         asyncio.run(visit(base))
 
 
 def test_other_hosts_need_tls(home: Home) -> None:
     env = {**os.environ, "FLOWCTL_HOME": str(home.folder)}
     line = [sys.executable, "-m", "flowctl", "ui", "--serve", "--host", "0.0.0.0", "--port", "0"]
-    done = subprocess.run(line, env=env, capture_output=True, text=True, timeout=PATIENCE)
+    done = subprocess.run(line, env=env, capture_output=True, text=True, timeout=TIMEOUT)
     assert done.returncode == 2
     assert "--certificate" in done.stderr
 
@@ -177,16 +177,16 @@ def test_a_browser_logs_in_and_shows_the_cockpit(two: Home, tmp_path: Path) -> N
     secret = token(two, "ana", Role.VIEWER, "shop")
 
     async def visit(base: str, address: str) -> None:
-        async with browser.opened(base, address) as page:
+        async with browser.open_page(base, address) as page:
             await page.until("document.querySelector('#token')")
             await page.evaluate(
                 f"document.querySelector('#token').value = '{secret}';"
                 "document.querySelector('form').requestSubmit()"
             )
-            await page.until_says("1 network", "shop")
+            await page.until_shows("1 network", "shop")
             await page.press("5")
-            await page.until_says("3 processors", "mail")
+            await page.until_shows("3 processors", "mail")
             assert page.refused == []
 
-    with served(two) as address, browser.started(tmp_path / "profile") as base:
+    with serve_cockpits(two) as address, browser.start_browser(tmp_path / "profile") as base:
         asyncio.run(visit(base, address))

@@ -27,7 +27,7 @@ async def until_beside(screen: Screen, text: str) -> None:
 
 async def at_processors(screen: Screen) -> None:
     await screen.press("5")
-    await screen.until_says("6 processors")
+    await screen.until_shows("6 processors")
 
 
 @pytest.mark.parametrize("size", [(160, 40), (80, 24)])
@@ -38,7 +38,7 @@ def test_side_panel_follows_the_cursor_and_cycles_details_logs_and_charts(
         await at_processors(screen)
         await screen.press("|")
         await until_beside(screen, "processor orders/enrich describe")
-        await screen.until_says("deployed concurrency")
+        await screen.until_shows("deployed concurrency")
         await screen.press("j")
         await until_beside(screen, "processor orders/mail describe")
         await screen.press("|")
@@ -58,13 +58,13 @@ def test_side_panel_scrolls_and_opens(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press(".")
-        await screen.until_says("there is nothing beside to scroll")
+        await screen.until_shows("there is nothing beside to scroll")
         await screen.press("|")
-        await screen.until_says("desired   ")
+        await screen.until_shows("desired   ")
         await screen.press(".")
         await screen.until_gone("desired   ")
         await screen.press(",")
-        await screen.until_says("desired   ")
+        await screen.until_shows("desired   ")
         y = next(n for n, row in enumerate(screen.lines()) if "enrich describe" in row)
         await screen.pilot.click(offset=(5, y))
         await screen.until(

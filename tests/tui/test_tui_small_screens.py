@@ -33,7 +33,7 @@ FORK = [
 ]  # fmt: skip
 
 
-def drawn(plugs: list[tuple[str, str]], wish: GraphRequest) -> RenderedGraph:
+def draw_graph(plugs: list[tuple[str, str]], wish: GraphRequest) -> RenderedGraph:
     names = sorted({name for plug in plugs for name in plug})
     spec = NetworkSpec(
         name="shop",
@@ -50,11 +50,11 @@ def drawn(plugs: list[tuple[str, str]], wish: GraphRequest) -> RenderedGraph:
     return sketch(topology_of(spec, NOON), wish)
 
 
-def shown(found: RenderedGraph, mark: str) -> str:
+def render_text(found: RenderedGraph, mark: str) -> str:
     graph, layout = found.graph, found.drawing.layout
     notes = {Item(vertex.name): Span(mark, Tone.GOOD) for vertex in graph.vertices}
     notes |= {Item(edge.name, True): Span(mark, Tone.GOOD) for edge in graph.edges}
-    window = Box(x=0, y=0, width=found.wish.width, height=layout.height)
+    window = Box(x=0, y=0, width=found.request.width, height=layout.height)
     rows = compose(Scene(found.drawing, Overlay(), window, None, notes))
     return "\n".join(row.text for row in rows)
 
@@ -62,8 +62,8 @@ def shown(found: RenderedGraph, mark: str) -> str:
 @pytest.mark.parametrize("plugs", [[*pairwise(STEPS)], FORK], ids=["chain", "fork"])
 @pytest.mark.parametrize("mark", ["+ added", "~ was verify-order", "! needs order, rate"])
 def test_a_flow_of_six_steps_fits_with_all_names(plugs: list[tuple[str, str]], mark: str) -> None:
-    found = drawn(plugs, ROOM)
-    text = shown(found, mark)
+    found = draw_graph(plugs, ROOM)
+    text = render_text(found, mark)
     assert found.fits
     assert [name for plug in plugs for name in plug if name not in text] == []
     assert "…" not in text
@@ -71,12 +71,12 @@ def test_a_flow_of_six_steps_fits_with_all_names(plugs: list[tuple[str, str]], m
 
 @pytest.mark.parametrize("zoom", [Zoom.CARDS, Zoom.SOCKETS])
 def test_larger_drawings_scroll_only_up_and_down(zoom: Zoom) -> None:
-    found = drawn(FORK, GraphRequest(width=80, height=20, zoom=zoom))
+    found = draw_graph(FORK, GraphRequest(width=80, height=20, zoom=zoom))
     assert found.drawing.layout.width <= 80
-    assert all(name in shown(found, "+ added") for plug in FORK for name in plug)
+    assert all(name in render_text(found, "+ added") for plug in FORK for name in plug)
 
 
 def test_long_flows_become_lines_before_they_scroll_far() -> None:
     steps = [f"step-{number}" for number in range(14)]
-    found = drawn([*pairwise(steps)], ROOM)
+    found = draw_graph([*pairwise(steps)], ROOM)
     assert (found.zoom, found.drawing.layout.height) == (Zoom.BOXES, 27)

@@ -26,14 +26,14 @@ def test_start_without_a_terminal_suggests_a_remedy(tmp_path: Path) -> None:
 
 def test_cockpit_starts_in_the_requested_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.until_says("1 of 3 processors")
+        await screen.until_shows("1 of 3 processors")
         assert "/parse" in screen.lines()[1]
 
     home.play(play, wishes=CockpitOptions(command=":processors /parse"))
 
 
 @pytest.mark.parametrize(
-    ("asked", "environ", "theme"),
+    ("operation", "environ", "theme"),
     [
         ("", {"TERM": "xterm-256color"}, "dark"),
         ("light", {"TERM": "xterm-256color"}, "light"),
@@ -44,9 +44,9 @@ def test_cockpit_starts_in_the_requested_view(home: Home) -> None:
     ],
 )
 def test_theme_matches_terminal_capabilities(
-    asked: str, environ: dict[str, str], theme: str
+    operation: str, environ: dict[str, str], theme: str
 ) -> None:
-    assert choose(asked, environ) == theme
+    assert choose(operation, environ) == theme
 
 
 @pytest.mark.parametrize(
@@ -78,18 +78,18 @@ def test_keys_are_rebound_in_a_file(tmp_path: Path) -> None:
     keys = keymap.load(made, file)
     assert keys.of(made["processor.restart"]) == ("f5",)
     assert keys.of(made["help"]) == ("?", "x")
-    assert keys.shown(made["processor.restart"]) == "F5"
+    assert keys.key_label(made["processor.restart"]) == "F5"
     listing = made.active({"global", "list", "object", "pick"}, "processor")
-    assert [each.id for each in listing if "x" in each.keys], "another action has this key"
+    assert [action.id for action in listing if "x" in action.keys], "another action has this key"
     found = keys.find("x", listing, None)
     assert found is not None
     assert found.id == "help"
     here = keys.among(listing)
-    assert [each.id for each in listing if "x" in here.of(each)] == ["help"]
+    assert [action.id for action in listing if "x" in here.of(action)] == ["help"]
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
         ('preset = "emacs"', 'unknown keymap preset "emacs"'),
         ('[keys]\n"processor.restrt" = "x"', 'did you mean "processor.restart"?'),
@@ -98,9 +98,9 @@ def test_keys_are_rebound_in_a_file(tmp_path: Path) -> None:
         ("[", "keymap.toml"),
     ],
 )
-def test_invalid_keymap_is_reported(tmp_path: Path, text: str, told: str) -> None:
+def test_invalid_keymap_is_reported(tmp_path: Path, text: str, expected: str) -> None:
     file = tmp_path / "keymap.toml"
     file.write_text(text)
     with pytest.raises(Misconfigured) as caught:
         keymap.load(registry(), file)
-    assert told in caught.value.message
+    assert expected in caught.value.message

@@ -37,10 +37,10 @@ def test_failure_restores_the_terminal_first() -> None:
 def test_ctrl_c_goes_to_the_foreground_program() -> None:
     app, before = Lender(), signal.getsignal(signal.SIGINT)
 
-    def interrupted() -> str:
+    def interrupt() -> str:
         os.kill(os.getpid(), signal.SIGINT)
         return "went on"
 
-    assert lend(cast("Any", app), interrupted) == "went on"
+    assert lend(cast("Any", app), interrupt) == "went on"
     assert app.back
     assert signal.getsignal(signal.SIGINT) is before

@@ -28,7 +28,7 @@ def test_text_round_trips(rows: list[list[Segment]]) -> None:
     assert svg.read(svg.write(rows, DARK)) == padded
 
 
-def drawn(text: str, style: str = "none", theme=DARK) -> str:
+def draw_row(text: str, style: str = "none", theme=DARK) -> str:
     """Return the lines of a picture of one row."""
     return svg.write([[Segment(text, Style.parse(style))]], theme)
 
@@ -54,7 +54,7 @@ def test_every_run_begins_in_its_column() -> None:
 )
 def test_colours_are_those_of_the_terminal(style: str, fore: str, back: str) -> None:
     assert svg.paint(Style.parse(style), DARK)[:2] == (fore, back)
-    picture = drawn("x", style)
+    picture = draw_row("x", style)
     assert f"fill:{fore}" in picture
     assert f'fill="{back}"' in picture
 
@@ -65,7 +65,10 @@ def test_dim_text_is_blended_with_its_background() -> None:
 
 
 def test_each_style_has_a_distinct_class_name() -> None:
-    before, after = drawn("x", "bold color(75)"), drawn("x", "bold underline strike color(75)")
+    before, after = (
+        draw_row("x", "bold color(75)"),
+        draw_row("x", "bold underline strike color(75)"),
+    )
     assert ".c5fafff-b{fill:#5fafff;font-weight:bold}" in before
     assert (
         ".c5fafff-bus{fill:#5fafff;font-weight:bold;text-decoration:underline line-through}"

@@ -38,8 +38,8 @@ def weak(color_theme: ColorTheme, under: str, over: str, least: float) -> dict[s
     shown = {
         tone: svg.paint(_style(color_theme.name, tone, under, over), terminal) for tone in Tone
     }
-    told = {str(tone): round(contrast(*seen[:2]), 1) for tone, seen in shown.items()}
-    return {tone: found for tone, found in told.items() if found < least}
+    contrasts = {str(tone): round(contrast(*seen[:2]), 1) for tone, seen in shown.items()}
+    return {tone: found for tone, found in contrasts.items() if found < least}
 
 
 @pytest.mark.parametrize("color_theme", KNOWN, ids=lambda color_theme: color_theme.name)

@@ -8,21 +8,21 @@ from contextlib import nullcontext
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import ThreadPool
 from tests.inbox import until
-from tests.screen import PATIENCE, Home
+from tests.screen import TIMEOUT, Home
 
 
 def test_a_thread_runs_the_next_job_after_a_failed_one(home: Home) -> None:
     threads = ThreadPool(lambda: nullcontext(home.control))
-    told: queue.SimpleQueue[str] = queue.SimpleQueue()
+    results: queue.SimpleQueue[str] = queue.SimpleQueue()
 
     def fails(_control: Control) -> None:
         raise ZeroDivisionError("nothing is divided by nothing")
 
     for _ in range(3):
-        threads.submit(fails, lambda error: told.put(error.message))
-        assert "ZeroDivisionError" in told.get(timeout=PATIENCE)
-        threads.submit(lambda control: told.put(control.settings.state))
-        assert told.get(timeout=PATIENCE) == home.settings.state
+        threads.submit(fails, lambda error: results.put(error.message))
+        assert "ZeroDivisionError" in results.get(timeout=TIMEOUT)
+        threads.submit(lambda control: results.put(control.settings.state))
+        assert results.get(timeout=TIMEOUT) == home.settings.state
     threads.close()
 
 
@@ -33,9 +33,9 @@ class Rows:
 def test_an_idle_thread_keeps_no_reference_to_its_last_job(home: Home) -> None:
     threads = ThreadPool(lambda: nullcontext(home.control))
     rows = Rows()
-    seen, told = weakref.ref(rows), queue.SimpleQueue[Rows]()
-    threads.submit(lambda _control, rows=rows: told.put(rows))  # type: ignore[misc]
+    seen, results = weakref.ref(rows), queue.SimpleQueue[Rows]()
+    threads.submit(lambda _control, rows=rows: results.put(rows))  # type: ignore[misc]
     del rows
-    assert isinstance(told.get(timeout=PATIENCE), Rows)
+    assert isinstance(results.get(timeout=TIMEOUT), Rows)
     until(lambda: gc.collect() >= 0 and seen() is None)
     threads.close()

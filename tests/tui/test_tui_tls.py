@@ -16,8 +16,8 @@ import requests
 
 from flowctl.model.cluster.access import Role
 from tests.needs import need
-from tests.screen import PATIENCE, Home
-from tests.tui.test_tui_shared_web import served, token
+from tests.screen import TIMEOUT, Home
+from tests.tui.test_tui_shared_web import serve_cockpits, token
 from tests.tui.test_tui_web import read_until
 
 
@@ -54,7 +54,7 @@ def test_the_cockpit_uses_secure_cookies_and_websockets(home: Home, files: tuple
             while connection.fileno() >= 0:  # the session does not wait for the end of TLS
                 await asyncio.sleep(0.001)
 
-    with served(home, "--certificate", certificate, "--key", key) as base:
+    with serve_cockpits(home, "--certificate", certificate, "--key", key) as base:
         asyncio.run(visit(base))
 
 
@@ -68,13 +68,13 @@ def test_the_api_uses_a_certificate(home: Home, files: tuple[str, str]) -> None:
         try:
             address = server.stderr.readline().removeprefix("serving ").strip()
             assert address.startswith("https://")
-            answer = requests.get(f"{address}/health", verify=certificate, timeout=PATIENCE)
+            answer = requests.get(f"{address}/health", verify=certificate, timeout=TIMEOUT)
             assert answer.json() == {"status": "ok"}
         finally:
             server.terminate()
-            server.wait(PATIENCE)
+            server.wait(TIMEOUT)
     wrong = subprocess.run(
         [*line, "--certificate", key, "--key", key], env=env, capture_output=True, text=True,
-        timeout=PATIENCE,
+        timeout=TIMEOUT,
     )  # fmt: skip
     assert (wrong.returncode, "cannot use the certificate" in wrong.stderr) == (2, True), wrong

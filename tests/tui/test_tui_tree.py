@@ -15,27 +15,27 @@ def test_a_tree_folds_and_unfolds(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":tree")
         await screen.press("enter")
-        await screen.until_says("30 objects, 30 shown")
+        await screen.until_shows("30 objects, 30 shown")
         assert "▾ enrich" in screen.text
         assert "→ store.save" in screen.text
         await screen.press("left_curly_bracket", "left_curly_bracket")
-        await screen.until_says("8 shown")
+        await screen.until_shows("8 shown")
         await screen.press("j", "right")
-        await screen.until_says("11 shown")
+        await screen.until_shows("11 shown")
         assert "enrich.two" in screen.text
         await screen.press("right", "left")  # in, and out again
         await screen.press("left")
-        await screen.until_says("8 shown")
+        await screen.until_shows("8 shown")
         await screen.press("right_curly_bracket", "right_curly_bracket")
-        await screen.until_says("30 shown")
+        await screen.until_shows("30 shown")
         await screen.type("/kind=worker worker.1 on h2")
         await screen.press("enter")
-        await screen.until_says("/kind=worker")
+        await screen.until_shows("/kind=worker")
         names = [line.split()[0] for line in screen.lines()[3:9] if line]
         assert "mail" in screen.text
         assert "enrich.one" not in screen.text, names
         await screen.press("escape", "F")
-        await screen.until_says("problems only")
+        await screen.until_shows("problems only")
         assert "no agent has 2 free slots" in screen.text
         assert "parse.rows" not in screen.text
 
@@ -48,11 +48,11 @@ def test_folded_nodes_stay_folded_after_returning(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":tree")
         await screen.press("enter")
-        await screen.until_says("30 shown")
+        await screen.until_shows("30 shown")
         await screen.press("left_curly_bracket", "left_curly_bracket", "j", "enter")
-        await screen.until_says("1 worker")
+        await screen.until_shows("1 worker")
         await screen.press("escape")
-        await screen.until_says("8 shown")
+        await screen.until_shows("8 shown")
         assert screen.main_screen.view.target().name == "enrich"  # type: ignore[union-attr]
 
     home.play(play)
@@ -63,18 +63,18 @@ def test_processors_are_scaled_and_queues_purged_in_the_tree(home: Home) -> None
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("6 processors")
+        await screen.until_shows("6 processors")
         await screen.type("/^parse orders")
         await screen.press("enter", "x")
-        await screen.until_says("tree of processor orders/parse")
+        await screen.until_shows("tree of processor orders/parse")
         await screen.press("+")
-        await screen.until_says("2>3")
+        await screen.until_shows("2>3")
         await screen.press("enter")
-        await screen.until_says("orders/parse scaled to concurrency 3")
+        await screen.until_shows("orders/parse scaled to concurrency 3")
         await screen.press("j", "j", "X")
-        await screen.until_says("purge 1 plug")
+        await screen.until_shows("purge 1 plug")
         await screen.press("y")
-        await screen.until_says("1,204 messages removed")
+        await screen.until_shows("1,204 messages removed")
 
     home.play(play)
 
@@ -85,9 +85,9 @@ def test_used_by_traces_back_to_the_source(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":queues /^orders.store.save$")
         await screen.press("enter")
-        await screen.until_says("1 of ")
+        await screen.until_shows("1 of ")
         await screen.press("u")
-        await screen.until_says("upstream of queue orders.store.save")
+        await screen.until_shows("upstream of queue orders.store.save")
         assert "← enrich.one" in screen.text
         assert "← parse.rows" in screen.text
         assert screen.main_screen.view.command() == "flowctl tree queue/orders.store.save --users"
@@ -109,15 +109,15 @@ def test_s_on_a_plug_shows_incoming_and_processed_messages(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":tree /parse.rows-enrich.one kind=plug")
         await screen.press("enter")
-        await screen.until_says("→ enrich.one")
+        await screen.until_shows("→ enrich.one")
         await screen.press("G", "s")
-        await screen.until_says("stats")
+        await screen.until_shows("stats")
         await screen.until(lambda: screen.main_screen.view.word == "stats", "the charts")
-        for said in (
+        for expected in (
             "messages received per second",
             "messages processed per second",
             "messages waiting",
         ):
-            await screen.until_says(said)
+            await screen.until_shows(expected)
 
     home.play(play, size=(130, 40))

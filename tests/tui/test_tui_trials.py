@@ -15,7 +15,7 @@ from tests.screen import Home, Screen, shop
 pytestmark = pytest.mark.process
 
 
-async def opened(shown: Screen) -> None:
+async def open_graph(shown: Screen) -> None:
     await shown.press("3")
     await shown.until(lambda: shown.main_screen.view.word == "graph", "the graph")
     await shown.ready()
@@ -27,21 +27,21 @@ def edit(shown: Screen, code: str) -> None:
 
 def test_a_failure_is_repaired_in_the_draft_and_tried_with_the_same_input(home: Home) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("E")
         shown.main_screen.view.go_to(Item("store"))  # type: ignore[attr-defined]
         edit(shown, "def do(x):\n    print('got', x)\n    return x / 0\n")
         await shown.press("e")
-        await shown.until_says("draft: 1 changed")
+        await shown.until_shows("draft: 1 changed")
         shown.main_screen.view.go_to(Item("parse"))  # type: ignore[attr-defined]
         await shown.press("t")
-        await shown.until_says("Try parse.do on this machine")
+        await shown.until_shows("Try parse.do on this machine")
         await shown.type("12")
         await shown.press("enter")
-        await shown.until_says("ZeroDivisionError: division by zero")
-        await shown.until_says("output  got 12")
+        await shown.until_shows("ZeroDivisionError: division by zero")
+        await shown.until_shows("output  got 12")
         await shown.press("escape")
-        await shown.until_says("! ZeroDivision")
+        await shown.until_shows("! ZeroDivision")
         assert "= 12" in shown.text  # on the card of `parse`
         assert "| got 12" in shown.text  # on that of `store`
         assert "trial, live queues unchanged" in shown.text
@@ -51,16 +51,18 @@ def test_a_failure_is_repaired_in_the_draft_and_tried_with_the_same_input(home: 
         await shown.until_gone("! ZeroDivision")
         shown.main_screen.view.go_to(Item("parse"))  # type: ignore[attr-defined]
         await shown.press("t")
-        await shown.until_says("the same input again")
+        await shown.until_shows("the same input again")
         await shown.press("enter")
-        await shown.until_says("trial: 3 calls")
+        await shown.until_shows("trial: 3 calls")
         assert shown.text.count("= 24") == 2
         await shown.press("escape")
         await shown.until_gone("= 24")
         assert "draft: 1 changed" in shown.text
 
     home.play(play, size=(120, 30))
-    assert not queues.waiting(home.control, ["shop.parse.do", "shop.store.do", "shop.mail.do"])
+    assert not queues.count_waiting(
+        home.control, ["shop.parse.do", "shop.store.do", "shop.mail.do"]
+    )
 
 
 def test_the_last_run_is_repeated_from_any_card(home: Home) -> None:
@@ -69,22 +71,22 @@ def test_the_last_run_is_repeated_from_any_card(home: Home) -> None:
     home.apply(recipe)
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         shown.main_screen.view.go_to(Item("parse"))  # type: ignore[attr-defined]
         await shown.press("t")
         await shown.type("parse.do")
         await shown.press("enter")
         await shown.type("12")
         await shown.press("enter")
-        await shown.until_says("trial: 3 calls")
+        await shown.until_shows("trial: 3 calls")
         for name in ("store", "parse"):  # a card with one socket, and one with several
             await shown.press("escape")
             await shown.until_gone("trial: 3 calls")
             shown.main_screen.view.go_to(Item(name))  # type: ignore[attr-defined]
             await shown.press("t")
-            await shown.until_says("run parse.do again with 12")
+            await shown.until_shows("run parse.do again with 12")
             await shown.press("enter")
-            await shown.until_says("trial: 3 calls")
+            await shown.until_shows("trial: 3 calls")
             assert shown.text.count("= 12") == 3
 
     home.play(play, size=(120, 30))
@@ -98,15 +100,15 @@ def test_the_picture_follows_the_run(home: Home, tmp_path: Path) -> None:
     home.apply(recipe)
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("t")
         await shown.type("12")
         await shown.press("enter")
-        await shown.until_says("trial running: 2 calls")
+        await shown.until_shows("trial running: 2 calls")
         assert "= 12" in shown.text
         assert "> running" in shown.text
         go.touch()
-        await shown.until_says("trial: 3 calls")
+        await shown.until_shows("trial: 3 calls")
         assert "> running" not in shown.text
 
     home.play(play, size=(120, 30))
@@ -117,21 +119,21 @@ def test_an_input_is_typed_again_or_taken_from_a_waiting_message(home: Home) -> 
     calls.send(home.control, socket, [calls.json_payload('"from the queue"')])
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         shown.main_screen.view.go_to(Item("mail"))  # type: ignore[attr-defined]
         await shown.press("t")
-        await shown.until_says('"from the queue"  queued')
+        await shown.until_shows('"from the queue"  queued')
         await shown.type("[1")
         await shown.press("enter")
-        await shown.until_says("run with [1")
+        await shown.until_shows("run with [1")
         await shown.press("ctrl+u")
         await shown.type("from the")
         await shown.press("down", "enter")
-        await shown.until_says("trial: 1 call")
+        await shown.until_shows("trial: 1 call")
         assert '= "from the' in shown.text
 
     home.play(play, size=(120, 30))
-    assert queues.waiting(home.control, [socket.queue]) == {socket.queue: 1}
+    assert queues.count_waiting(home.control, [socket.queue]) == {socket.queue: 1}
 
 
 def test_a_run_can_be_cancelled(home: Home) -> None:
@@ -141,15 +143,15 @@ def test_a_run_can_be_cancelled(home: Home) -> None:
     }})  # fmt: skip
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("t", "enter")
-        await shown.until_says("> running")
+        await shown.until_shows("> running")
         assert "trial running: 1 call" in shown.text
         assert "t cancel" in shown.text
         await shown.press("t")
-        await shown.until_says("cancelled")
+        await shown.until_shows("cancelled")
         await shown.press("t", "enter")
-        await shown.until_says("> running")
+        await shown.until_shows("> running")
         await shown.press("escape")
         await shown.until_gone("trial")
 
@@ -157,17 +159,19 @@ def test_a_run_can_be_cancelled(home: Home) -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "expected"),
     [
         (CockpitOptions(is_remote=True), "running functions: not available in a browser"),
         (CockpitOptions(readonly=True), "read-only mode"),
     ],
 )
-def test_functions_do_not_run_for_everyone(home: Home, options: CockpitOptions, said: str) -> None:
+def test_functions_do_not_run_for_everyone(
+    home: Home, options: CockpitOptions, expected: str
+) -> None:
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("t")
-        await shown.until_says(said)
+        await shown.until_shows(expected)
 
     home.play(play, wishes=options)
 
@@ -184,7 +188,7 @@ def test_a_run_ends_with_the_cockpit(
     }})  # fmt: skip
 
     async def play(shown: Screen) -> None:
-        await opened(shown)
+        await open_graph(shown)
         await shown.press("t", "enter")
         await shown.until(lambda: file.exists() and file.read_text().endswith("."), "it runs")
 

@@ -14,7 +14,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
 from flowctl.tui.core.listview import ListView
 from tests import sample_cluster
-from tests.screen import PATIENCE, Home, Screen
+from tests.screen import TIMEOUT, Home, Screen
 
 Play = Callable[[Screen], Awaitable[None]]
 
@@ -29,7 +29,7 @@ class Slow:
         self.lost = False
 
     def __getattr__(self, name: str) -> Any:
-        assert self.answers.wait(PATIENCE)
+        assert self.answers.wait(TIMEOUT)
         if self.lost:
             raise StateUnavailable("the database does not answer")
         return getattr(self._store, name)
@@ -62,7 +62,7 @@ def test_keys_are_applied_in_order_through_several_views(
         await screen.press("2", "enter", "G", "d")
         assert screen.main_screen.view.word == "flows"
         store.answers.set()
-        await screen.until_says("> processor shop/store describe")
+        await screen.until_shows("> processor shop/store describe")
 
     play(act)
 
@@ -74,8 +74,8 @@ def test_the_cursor_moves_and_a_change_is_for_the_row_it_reaches(
         store.answers.clear()
         await screen.press("5", "j", "+", "enter")
         store.answers.set()
-        await screen.until_says("shop/parse scaled to concurrency 3")
-        assert processors.find(home.control, "shop/parse").spec.cpus == 3
+        await screen.until_shows("shop/parse scaled to concurrency 3")
+        assert processors.find(home.control, "shop/parse").spec.concurrency == 3
 
     play(act)
 
@@ -93,7 +93,7 @@ def test_a_command_about_the_object_under_the_cursor_waits_for_it(
         await screen.type(typed)
         await screen.press("enter")
         store.answers.set()
-        await screen.until_says(shown)
+        await screen.until_shows(shown)
 
     play(act)
 
@@ -106,11 +106,11 @@ def test_buffered_keys_are_shown_and_escape_discards_them(
         await screen.press("5", "j", "K")
         screen.clock.pass_by(2)
         screen.main_screen.tick()
-        await screen.until_says("waiting for data, then: j K   Esc discards")
+        await screen.until_shows("waiting for data, then: j K   Esc discards")
         await screen.press("escape")
         await screen.until_gone("waiting for data")
         store.answers.set()
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("j")
         assert screen.main_screen.panel is None
         row = screen.main_screen.view.target()
@@ -128,7 +128,7 @@ def test_opening_another_view_does_not_wait_for_buffered_keys(
         await screen.press("5", "j", "enter", "4")
         assert screen.main_screen.view.word == "queues"
         store.answers.set()
-        await screen.until_says("8 queues")
+        await screen.until_shows("8 queues")
         await screen.press("g")
         assert screen.main_screen.view.word == "queues"
 
@@ -142,8 +142,8 @@ def test_typeahead_does_not_answer_an_unseen_prompt(
         store.answers.clear()
         await screen.press("5", "K", "y")
         store.answers.set()
-        await screen.until_says("$ flowctl stop shop/mail")
-        await screen.until_says("ignored y: the confirmation was not on the screen yet")
+        await screen.until_shows("$ flowctl stop shop/mail")
+        await screen.until_shows("ignored y: the confirmation was not on the screen yet")
         assert processors.find(home.control, "shop/mail").requested_status == "running"
 
     play(act)
@@ -157,9 +157,9 @@ def test_keys_are_ignored_with_a_message_where_the_data_cannot_be_read(
         await screen.press("5", "j", "K")
         store.lost = True
         store.answers.set()
-        await screen.until_says("ignored j K: the data cannot be read")
+        await screen.until_shows("ignored j K: the data cannot be read")
         store.lost = False
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         assert screen.main_screen.panel is None
 
     play(act)
@@ -187,7 +187,7 @@ def test_page_size_is_known_at_the_first_key_press(home: Home) -> None:
 
     async def act(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("6 processors")
+        await screen.until_shows("6 processors")
         await screen.press("4")
         screen.main_screen.take("5", "5")  # its last data is shown at once, before the layout
         view = screen.main_screen.view

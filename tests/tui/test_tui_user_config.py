@@ -30,29 +30,29 @@ def test_columns_are_those_of_the_file_and_are_read_again(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         assert screen.lines()[2].split() == ["CONC.", "WHO▼", "NETWORK"]
         assert screen.lines()[3].split() == ["2", "st…e", "shop"]
         file.write_text('[processors]\ncolumns = ["name", "cpux"]\n')
         await screen.type(":reload")
         await screen.press("enter")
-        await screen.until_says('views.toml:2: processors have no column "cpux"')
+        await screen.until_shows('views.toml:2: processors have no column "cpux"')
         assert "STATUS" in screen.lines()[2]
         file.write_text("[processors\n")
         await screen.type(":reload")
         await screen.press("enter")
-        await screen.until_says("views.toml:1: ")
+        await screen.until_shows("views.toml:1: ")
         file.write_text("")
         await screen.type(":reload")
         await screen.press("enter")
-        await screen.until_says("keys, columns and plugins reloaded from")
+        await screen.until_shows("keys, columns and plugins reloaded from")
         await screen.until_gone("no column")
 
     home.play(play, size=(160, 20))
 
 
 @pytest.mark.parametrize(
-    ("file", "text", "said"),
+    ("file", "text", "expected"),
     [
         ("views.toml", "a = 1", 'views.toml:1: unknown listing "a"'),
         ("views.toml", "\n[procesors]\n", 'views.toml:2: unknown listing "procesors" (did you'),
@@ -80,10 +80,10 @@ def test_columns_are_those_of_the_file_and_are_read_again(home: Home) -> None:
     ],
 )  # fmt: skip
 def test_invalid_configuration_is_reported_with_its_line(
-    tmp_path: Path, file: str, text: str, said: str
+    tmp_path: Path, file: str, text: str, expected: str
 ) -> None:
     (tmp_path / file).write_text(text)
-    assert said in complaint(tmp_path)
+    assert expected in complaint(tmp_path)
 
 
 def test_keys_are_bound_by_ids_that_the_cockpit_lists(home: Home) -> None:
@@ -93,7 +93,7 @@ def test_keys_are_bound_by_ids_that_the_cockpit_lists(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":keymap")
         await screen.press("enter")
-        await screen.until_says("All actions with their IDs and keys")
+        await screen.until_shows("All actions with their IDs and keys")
         await screen.type("/look.log")
         await screen.until(
             lambda: any("look.logs" in row and " T " in row for row in screen.lines()), "its key"
@@ -150,22 +150,22 @@ def test_plugins_run_commands_and_programs_on_the_selected_object(home: Home) ->
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("I")
-        await screen.until_says("it is shop/mail with 2 $(id)")
+        await screen.until_shows("it is shop/mail with 2 $(id)")
         await screen.press("escape")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("B")
-        await screen.until_says("$ echo mail $FLOWCTL_READONLY")
+        await screen.until_shows("$ echo mail $FLOWCTL_READONLY")
         await screen.press("enter")
         assert not file.exists()
         await screen.press("space", "space", "B")
-        await screen.until_says("touch a file, 2 times")
+        await screen.until_shows("touch a file, 2 times")
         await screen.press("y")
-        await screen.until_says("behind: done: touched")
+        await screen.until_shows("behind: done: touched")
         await screen.until(lambda: len(file.read_text().splitlines()) == 2, "two lines")
         await screen.press("U", "T")
-        await screen.until_says("/role=dead")
+        await screen.until_shows("/role=dead")
 
     home.play(play)
 
@@ -175,13 +175,13 @@ def test_plugins_are_explained_and_found(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("?")
-        await screen.until_says("Plugins")
-        await screen.until_says("tell of it")
+        await screen.until_shows("Plugins")
+        await screen.until_shows("tell of it")
         await screen.press("escape", ";")
         await screen.type("tell of")
-        await screen.until_says("plugin.say")
+        await screen.until_shows("plugin.say")
 
     home.play(play, size=(100, 60))
 
@@ -192,9 +192,9 @@ def test_dangerous_plugin_is_rejected_in_read_only_mode(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.press("B")
-        await screen.until_says("read-only mode: changes are disabled")
+        await screen.until_shows("read-only mode: changes are disabled")
         assert not file.exists()
 
     home.play(play, wishes=CockpitOptions(readonly=True))

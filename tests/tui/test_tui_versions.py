@@ -16,13 +16,13 @@ def change(made: Home) -> None:
     """Make three versions."""
     for comment, amount in (("for christmas", "4"), ("", "6"), ("christmas is over", "2")):
         made.clock.pass_by(3600)
-        author = Author(who="ana@desk", face="cli", comment=comment)
+        author = Author(who="ana@desk", interface="cli", comment=comment)
         processors.scale(replace(made.control, author=author), "shop/mail", amount)
     made.clock.pass_by(60)
 
 
-def cpus(made: Home) -> int:
-    return processors.find(made.control, "shop/mail").spec.cpus
+def concurrency(made: Home) -> int:
+    return processors.find(made.control, "shop/mail").spec.concurrency
 
 
 def test_a_version_is_compared_and_restored(home: Home) -> None:
@@ -30,43 +30,43 @@ def test_a_version_is_compared_and_restored(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("2")
-        await screen.until_says("1 network")
+        await screen.until_shows("1 network")
         await screen.press("v")
-        await screen.until_says("3 versions")
+        await screen.until_shows("3 versions")
         assert "for christmas" in screen.text
         assert "mail concurrency 4 > 6" in screen.text
         await screen.press("j", "enter")
-        await screen.until_says("Changed since then")
+        await screen.until_shows("Changed since then")
         assert "+concurrency: 6" in screen.text
         await screen.press("escape")
-        await screen.until_says("3 versions")
+        await screen.until_shows("3 versions")
         await screen.press("R")
-        await screen.until_says("flowctl restore shop@2 -y")
-        assert cpus(home) == 2
+        await screen.until_shows("flowctl restore shop@2 -y")
+        assert concurrency(home) == 2
         await screen.press("y")
-        await screen.until_says("shop@2 restored: 0 added, 1 changed, 0 removed")
-        assert cpus(home) == 6
-        await screen.until_says("4 versions")
+        await screen.until_shows("shop@2 restored: 0 added, 1 changed, 0 removed")
+        assert concurrency(home) == 6
+        await screen.until_shows("4 versions")
         await screen.press("Y")
-        await screen.until_says("copied: flowctl versions shop")
+        await screen.until_shows("copied: flowctl versions shop")
 
     home.play(play, size=(80, 24))
 
 
 def test_the_versions_of_a_processor(home: Home) -> None:
     change(home)
-    processors.scale(home.control.acting("cli", "flowctl scale shop/store=9"), "shop/store", "9")
+    processors.scale(home.control.for_user("cli", "flowctl scale shop/store=9"), "shop/store", "9")
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         await screen.type("/mail")
         await screen.press("enter", "v")
-        await screen.until_says("3 versions")
+        await screen.until_shows("3 versions")
         await screen.press("G", "R", "y")
-        await screen.until_says("shop/mail@1 restored")
-        assert cpus(home) == 4
-        assert processors.find(home.control, "shop/store").spec.cpus == 9
+        await screen.until_shows("shop/mail@1 restored")
+        assert concurrency(home) == 4
+        assert processors.find(home.control, "shop/store").spec.concurrency == 9
 
     home.play(play, size=(80, 24))
 
@@ -77,7 +77,7 @@ def test_versions_match_their_snapshot(home: Home, width: int, height: int) -> N
 
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":versions")
-        await screen.until_says("3 versions")
+        await screen.until_shows("3 versions")
         await compare_all(f"versions-{width}x{height}", screen)
 
     home.play(play, size=(width, height))

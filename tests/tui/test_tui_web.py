@@ -14,11 +14,11 @@ import aiohttp
 
 from tests import browser
 from tests.needs import need
-from tests.screen import PATIENCE, Home
+from tests.screen import TIMEOUT, Home
 
 
 @contextlib.contextmanager
-def served(home: Home, command: str = ":flows") -> Iterator[str]:
+def serve_cockpit(home: Home, command: str = ":flows") -> Iterator[str]:
     """Serve the cockpit of a home, and give its link."""
     env = {**os.environ, "FLOWCTL_HOME": str(home.folder)}
     line = [sys.executable, "-m", "flowctl", "ui", "--serve", "-c", command]
@@ -30,14 +30,14 @@ def served(home: Home, command: str = ":flows") -> Iterator[str]:
             yield process.stdout.readline().strip()
         finally:
             process.terminate()
-            process.wait(PATIENCE)
+            process.wait(TIMEOUT)
 
 
 async def read_until(line: aiohttp.ClientWebSocketResponse, text: str) -> str:
     """Read what the cockpit paints until a text has come."""
     seen = ""
     while text not in seen:
-        message = await line.receive(timeout=PATIENCE)
+        message = await line.receive(timeout=TIMEOUT)
         assert message.type in (aiohttp.WSMsgType.BINARY, aiohttp.WSMsgType.TEXT), seen
         if isinstance(message.data, bytes):
             seen += re.sub(r"\x1b\[[0-9;?]*[A-Za-z]", "", message.data.decode(errors="replace"))
@@ -71,7 +71,7 @@ def test_link_works_once_and_opens_the_cockpit(home: Home) -> None:
         async with aiohttp.ClientSession() as late:
             assert (await late.get(link)).status == 403
 
-    with served(home) as link:
+    with serve_cockpit(home) as link:
         asyncio.run(visit(link))
 
 
@@ -79,13 +79,13 @@ def test_browser_shows_the_cockpit_without_external_requests(home: Home, tmp_pat
     need(browser.CHROMIUM is not None, "Chromium")
 
     async def visit(base: str, link: str) -> None:
-        async with browser.opened(base, link) as page:
-            await page.until_says("1 network", "shop")
+        async with browser.open_page(base, link) as page:
+            await page.until_shows("1 network", "shop")
             await page.press("5")
-            await page.until_says("3 processors", "mail")
-            assert {urlsplit(each).hostname for each in page.answered} == {"127.0.0.1"}
+            await page.until_shows("3 processors", "mail")
+            assert {urlsplit(item).hostname for item in page.answered} == {"127.0.0.1"}
             assert page.refused == []
             assert (await page.picture()).startswith(b"\x89PNG")
 
-    with served(home) as link, browser.started(tmp_path / "profile") as base:
+    with serve_cockpit(home) as link, browser.start_browser(tmp_path / "profile") as base:
         asyncio.run(visit(base, link))

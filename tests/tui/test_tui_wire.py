@@ -9,7 +9,7 @@ from tests.screen import Home, Screen
 def test_only_changed_cells_are_sent(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("3 processors")
+        await screen.until_shows("3 processors")
         main_screen, sent = screen.main_screen, []
         grid = main_screen.view.grid  # type: ignore[attr-defined]
         refresh = grid.refresh
@@ -35,7 +35,7 @@ def test_only_changed_cells_are_sent(home: Home) -> None:
 def test_unchanged_screen_sends_nothing(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("4")
-        await screen.until_says("queues")
+        await screen.until_shows("queues")
         grid = screen.main_screen.view.grid  # type: ignore[attr-defined]
         sent: list[Region] = []
         grid.refresh = lambda *regions, **_options: sent.extend(regions)

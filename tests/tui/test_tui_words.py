@@ -10,21 +10,29 @@ from flowctl.cli.frame.lazy import load
 from flowctl.errors import InvalidInput
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands import commands
-from flowctl.tui.commands.commands import Change, CockpitCommand, Look, Open, Shell, Words, parse
+from flowctl.tui.commands.commands import (
+    ChangeCommand,
+    CockpitCommand,
+    Look,
+    Open,
+    Shell,
+    Words,
+    parse,
+)
 from tests.screen import Screen
 
 NAMES = {"network": ["shop"], "processor": ["price"], "socket": ["price.total"]}
 IN_COCKPIT = {
-    "cancel": Change("cancel", (("", "a.x"),)),
+    "cancel": ChangeCommand("cancel", (("", "a.x"),)),
     "describe": Look("describe", "socket", "a.x"),
-    "kill": Change("kill", (("", "a.x"),)),
-    "pause": Change("pause", (("", "a.x"),)),
-    "replay": Change("replay", (("", "a.x"),)),
-    "restart": Change("restart", (("", "a.x"),)),
-    "resume": Change("resume", (("", "a.x"),)),
-    "scale": Change("scale", (("", "a.x"),)),
-    "stop": Change("stop", (("", "a.x"),)),
-    "delete": Change("delete", (("", "a.x"),)),
+    "kill": ChangeCommand("kill", (("", "a.x"),)),
+    "pause": ChangeCommand("pause", (("", "a.x"),)),
+    "replay": ChangeCommand("replay", (("", "a.x"),)),
+    "restart": ChangeCommand("restart", (("", "a.x"),)),
+    "resume": ChangeCommand("resume", (("", "a.x"),)),
+    "scale": ChangeCommand("scale", (("", "a.x"),)),
+    "stop": ChangeCommand("stop", (("", "a.x"),)),
+    "delete": ChangeCommand("delete", (("", "a.x"),)),
     "trace": Look("trace", "run", "a.x"),
     "events": Open("events"),
     "graph": Open("graph"),
@@ -57,8 +65,8 @@ def leaves(command: Any, path: tuple[str, ...]) -> Iterator[tuple[tuple[str, ...
     below = getattr(command, "commands", {})
     if not below:
         yield path, command
-    for name, each in below.items():
-        yield from leaves(each, (*path, name))
+    for name, item in below.items():
+        yield from leaves(item, (*path, name))
 
 
 LEAVES = [leaf for name, place in COMMANDS.items() for leaf in leaves(load(place, name), (name,))]
@@ -68,8 +76,8 @@ LEAVES = [leaf for name, place in COMMANDS.items() for leaf in leaves(load(place
 def test_flowctl_command_works_the_same_after_a_colon(
     words: Words, path: tuple[str, ...], command: Any
 ) -> None:
-    asked = [param for param in command.params if param.param_type_name == "argument"]
-    given = ["socket/a.x" if path == ("describe",) else "a.x" for each in asked if each.required]
+    requests = [param for param in command.params if param.param_type_name == "argument"]
+    given = ["socket/a.x" if path == ("describe",) else "a.x" for item in requests if item.required]
     line = (*path, *given)
     if path[0] in commands.NEED_TERMINAL:
         with pytest.raises(InvalidInput, match="cannot run in the cockpit"):
@@ -124,12 +132,12 @@ def test_subcommands_of_words_that_are_views_are_known(words: Words) -> None:
         ("errors shop", Open("errors", "", "shop")),
         ("errors price", Shell(("errors", "price"))),
         ("stop price --wait", Shell(("stop", "price", "--wait"))),
-        ("scale price=4 till=4", Change("scale", (("", "price"), ("", "till")), "4")),
+        ("scale price=4 till=4", ChangeCommand("scale", (("", "price"), ("", "till")), "4")),
         ("scale price=4 till=2", Shell(("scale", "price=4", "till=2"))),
-        ("delete proc/price", Change("delete", (("processor", "price"),))),
+        ("delete proc/price", ChangeCommand("delete", (("processor", "price"),))),
         ("delete proc/price plug/x", Shell(("delete", "proc/price", "plug/x"))),
         ("delete agent/h1", Shell(("delete", "agent/h1"))),
-        ("stop agent h1", Change("stop", (("agent", "h1"),))),
+        ("stop agent h1", ChangeCommand("stop", (("agent", "h1"),))),
         ("write /tmp/x.txt", CockpitCommand("write", "/tmp/x.txt")),
     ],
 )

@@ -16,7 +16,7 @@ URLS = {"state": "postgresql://me@db/flowctl", "broker": "amqp://me:secret@mq/"}
 UNITS = Path(__file__).parents[2] / "systemd"
 
 
-def started(unit: str, tmp_path: Path, files: dict[str, str]) -> dict[str, str]:
+def unit_variables(unit: str, tmp_path: Path, files: dict[str, str]) -> dict[str, str]:
     """Return the variables that systemd gives to a unit while these files are in the credstore."""
     folder = tmp_path / "credentials"
     shutil.rmtree(folder, ignore_errors=True)
@@ -50,7 +50,7 @@ def unit_in(root: Path) -> str:
 
 def test_an_installed_unit_reads_the_files_by_their_path(root: Path, tmp_path: Path) -> None:
     files = {f"/etc/credstore/flowctl.{name}": f"{url}\n" for name, url in URLS.items()}
-    settings = load(started(unit_in(root), tmp_path, files))
+    settings = load(unit_variables(unit_in(root), tmp_path, files))
     assert (settings.state, settings.broker) == (URLS["state"], URLS["broker"])
 
 
@@ -59,10 +59,10 @@ def test_daemon_prefers_its_dedicated_files(root: Path, tmp_path: Path) -> None:
     for name, url in own.items():
         (root / f"etc/credstore/flowctl-agentd.{name}").write_text(url)
     files = {f"/{file.relative_to(root)}": file.read_text() for file in root.rglob("flowctl*.*")}
-    settings = load(started(unit_in(root), tmp_path, files))
+    settings = load(unit_variables(unit_in(root), tmp_path, files))
     assert (settings.state, settings.broker) == (own["state"], own["broker"])
     (file,) = systemd_units.install(["schedulerd"], root=root)
-    assert load(started(file.read_text(), tmp_path, files)).state == URLS["state"]
+    assert load(unit_variables(file.read_text(), tmp_path, files)).state == URLS["state"]
 
 
 @pytest.mark.parametrize("lost", ["state", "broker"])
@@ -71,7 +71,7 @@ def test_daemon_with_a_missing_file_reports_it_and_does_not_start(
 ) -> None:
     files = {f"/etc/credstore/flowctl.{name}": url for name, url in URLS.items() if name != lost}
     with pytest.raises(Misconfigured, match="this daemon was installed with one") as refused:
-        load(started(unit_in(root), tmp_path, files))
+        load(unit_variables(unit_in(root), tmp_path, files))
     assert f"/etc/credstore/flowctl.{lost}" in refused.value.remedy
 
 
@@ -79,14 +79,14 @@ def test_servers_of_the_configuration_file_are_required_too(tmp_path: Path) -> N
     file = tmp_path / "root/etc/flowctl/config.toml"
     file.parent.mkdir(parents=True)
     file.write_text('state = "postgresql://me@db/flowctl"\n')
-    environ = started(unit_in(tmp_path / "root"), tmp_path, {})
+    environ = unit_variables(unit_in(tmp_path / "root"), tmp_path, {})
     with pytest.raises(Misconfigured, match="the URL of the state database is missing"):
         load(environ)
     assert load(environ | {"FLOWCTL_CONFIG": str(file)}).broker.startswith("embedded:")
 
 
 def test_standalone_installation_uses_embedded_servers(tmp_path: Path) -> None:
-    environ = started(unit_in(tmp_path / "root"), tmp_path, {})
+    environ = unit_variables(unit_in(tmp_path / "root"), tmp_path, {})
     assert load(environ).embedded
 
 

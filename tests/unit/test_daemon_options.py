@@ -53,7 +53,7 @@ def _restored_logging() -> Iterator[None]:
     root = logging.getLogger()
     level, handlers = root.level, root.handlers[:]
     signals = {
-        each: signal.getsignal(each) for each in (signal.SIGHUP, signal.SIGTERM, signal.SIGINT)
+        item: signal.getsignal(item) for item in (signal.SIGHUP, signal.SIGTERM, signal.SIGINT)
     }
     yield
     root.setLevel(level)

@@ -40,7 +40,7 @@ COPIES: dict[str, Callable[[Any], Any]] = {
 }
 
 
-def made(kind: type[FlowError]) -> FlowError:
+def make_error(kind: type[FlowError]) -> FlowError:
     """An error with a value for each argument of its constructor."""
     arguments: dict[str, Any] = {}
     for name, hint in typing.get_type_hints(kind.__init__).items():
@@ -53,7 +53,7 @@ def made(kind: type[FlowError]) -> FlowError:
     return error
 
 
-def shown(error: BaseException) -> object:
+def visible_parts(error: BaseException) -> object:
     """All that can be seen of an error."""
     cause = error.__cause__
     return type(error), str(error), error.args, vars(error), type(cause), str(cause)
@@ -62,9 +62,9 @@ def shown(error: BaseException) -> object:
 @pytest.mark.parametrize("way", COPIES)
 @pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
 def test_pickled_error_keeps_all_its_fields(kind: type[FlowError], way: str) -> None:
-    error = made(kind)
+    error = make_error(kind)
     assert vars(error).keys() >= {"message", "remedy", "__notes__"}
-    assert shown(COPIES[way](error)) == shown(error)
+    assert visible_parts(COPIES[way](error)) == visible_parts(error)
 
 
 class Local(Exception):
@@ -96,13 +96,13 @@ def test_suppressed_cause_is_not_pickled() -> None:
 
 
 def fail(kind: type[FlowError]) -> None:
-    raise made(kind)
+    raise make_error(kind)
 
 
 def test_errors_propagate_from_a_process_pool() -> None:
     with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
         for kind in CLASSES:
             error = pool.submit(fail, kind).exception(timeout=90)
-            assert (type(error), str(error)) == (kind, str(made(kind)))
-            assert vars(error) == vars(made(kind))
+            assert (type(error), str(error)) == (kind, str(make_error(kind)))
+            assert vars(error) == vars(make_error(kind))
             assert "no such disk" in str(error.__cause__ if error else "")

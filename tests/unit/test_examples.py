@@ -38,13 +38,13 @@ def test_docstring_examples_pass() -> None:
     for module in modules():
         if ">>>" not in Path(str(module.__file__)).read_text():
             continue  # looking through all its names takes long
-        for each in FINDER.find(module):
-            runner.run(each)
+        for item in FINDER.find(module):
+            runner.run(item)
     assert runner.summarize().failed == 0
     assert runner.summarize().attempted > 100
 
 
-def used(text: str) -> set[str]:
+def used_names(text: str) -> set[str]:
     """Return every name and attribute that the examples of a text use."""
     found: set[str] = set()
     for example in doctest.DocTestParser().get_examples(text):
@@ -58,13 +58,13 @@ def used(text: str) -> set[str]:
     return found
 
 
-def shown() -> set[str]:
+def documented_names() -> set[str]:
     """Return what the page for Python shows, and the examples in the docstrings of the client."""
-    found = {name for block in BLOCK.findall(PAGE) for name in used(block)}
+    found = {name for block in BLOCK.findall(PAGE) for name in used_names(block)}
     for module in modules():
         if module.__name__.startswith(("flowctl.client", "flowctl.authoring", "flowctl.errors")):
-            texts = (each.docstring for each in FINDER.find(module) if each.examples)
-            found |= {name for text in texts for name in used(text)}
+            texts = (item.docstring for item in FINDER.find(module) if item.examples)
+            found |= {name for text in texts for name in used_names(text)}
     return found
 
 
@@ -78,8 +78,10 @@ def test_everything_public_is_shown_in_an_example_that_runs(kind: type) -> None:
         if not name.startswith("_")
         and (inspect.isfunction(value) or isinstance(value, property | staticmethod))
     }
-    assert own - shown() - FOR_THE_CLIENT == set()
+    assert own - documented_names() - FOR_THE_CLIENT == set()
 
 
 def test_every_name_of_the_package_is_shown_in_an_example_that_runs() -> None:
-    assert {name for name in flowctl.__all__ if not name.startswith("_")} - shown() == set()
+    assert {
+        name for name in flowctl.__all__ if not name.startswith("_")
+    } - documented_names() == set()

@@ -16,10 +16,10 @@ from flowctl.errors import Misconfigured
 def nameless(monkeypatch: pytest.MonkeyPatch) -> None:
     """This process runs without HOME, as a user that is not in /etc/passwd."""
 
-    def unknown(uid: int) -> None:
+    def raise_unknown(uid: int) -> None:
         raise KeyError(f"getpwuid(): uid not found: {uid}")
 
-    monkeypatch.setattr(pwd, "getpwuid", unknown)
+    monkeypatch.setattr(pwd, "getpwuid", raise_unknown)
     monkeypatch.delenv("HOME", raising=False)
 
 

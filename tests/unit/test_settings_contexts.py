@@ -33,14 +33,14 @@ def config(tmp_path: Path) -> Path:
     return file
 
 
-def told(config: Path, line: str = "", **environ: str) -> Settings:
+def load_with(config: Path, line: str = "", **environ: str) -> Settings:
     return load({"FLOWCTL_CONFIG": str(config), **environ}, {"context": line})
 
 
 def test_context_selected_in_the_file_applies_and_names_its_source(
     config: Path, tmp_path: Path
 ) -> None:
-    found = told(config)
+    found = load_with(config)
     assert (found.context, found.theme, found.network) == ("lab", "light", "shop")
     assert found.state == f"sqlite:///{tmp_path}/lab/data/state.db"
     assert found.paths.logs == tmp_path / "lab" / "logs"
@@ -50,11 +50,11 @@ def test_context_selected_in_the_file_applies_and_names_its_source(
 
 
 def test_flag_overrides_environment_overrides_file(config: Path) -> None:
-    assert told(config, FLOWCTL_CONTEXT="prod").context == "prod"
-    found = told(config, "prod", FLOWCTL_CONTEXT="lab", FLOWCTL_STATE="sqlite:////tmp/x.db")
+    assert load_with(config, FLOWCTL_CONTEXT="prod").context == "prod"
+    found = load_with(config, "prod", FLOWCTL_CONTEXT="lab", FLOWCTL_STATE="sqlite:////tmp/x.db")
     assert found.state == "postgresql://me:secret@db/flowctl"
     assert (found.network, found.readonly, found.production) == ("orders", True, True)
-    assert told(config, FLOWCTL_NETWORK="mine", FLOWCTL_CONTEXT="prod").network == "mine"
+    assert load_with(config, FLOWCTL_NETWORK="mine", FLOWCTL_CONTEXT="prod").network == "mine"
 
 
 def test_project_file_selects_a_context_but_sets_no_address(
@@ -65,17 +65,17 @@ def test_project_file_selects_a_context_but_sets_no_address(
     monkeypatch.chdir(inside)
     file = inside.parent / "flowctl.toml"
     file.write_text('context = "prod"\nnetwork = "mine"\n')
-    found = told(config)
+    found = load_with(config)
     assert (found.context, found.network) == ("prod", "mine")
     assert found.origin["context"] == str(file)
-    assert told(config, FLOWCTL_CONTEXT="lab").context == "lab"
+    assert load_with(config, FLOWCTL_CONTEXT="lab").context == "lab"
     file.write_text('state = "sqlite:////tmp/theirs.db"\n')
     with pytest.raises(Misconfigured, match='unsupported setting "state"'):
-        told(config)
+        load_with(config)
 
 
 def test_default_context_is_the_settings_without_a_context(config: Path, tmp_path: Path) -> None:
-    found = told(config, "default", FLOWCTL_DATA=str(tmp_path / "data"))
+    found = load_with(config, "default", FLOWCTL_DATA=str(tmp_path / "data"))
     assert found.context == "default"
     assert found.state == f"sqlite:///{tmp_path}/data/state.db"
     assert not found.readonly
@@ -87,18 +87,18 @@ def test_home_file_applies_where_the_context_has_no_value(config: Path, tmp_path
         f'theme = "mono"\nagent = "bench"\nstate = "sqlite:///{tmp_path}/other.db"\n'
         f'broker = "embedded:///{tmp_path}/other-broker.db"\n'
     )
-    found = told(config)
+    found = load_with(config)
     assert (found.theme, found.agent) == ("light", "bench")
     assert found.state == f"sqlite:///{tmp_path}/other.db"
 
 
 def test_database_and_broker_of_different_clusters_are_never_mixed(config: Path) -> None:
     with pytest.raises(Misconfigured, match="two clusters"):
-        told(config, FLOWCTL_STATE="sqlite:////tmp/x.db", FLOWCTL_CONTEXT="prod")
+        load_with(config, FLOWCTL_STATE="sqlite:////tmp/x.db", FLOWCTL_CONTEXT="prod")
 
 
 def test_child_processes_see_the_same_context(config: Path) -> None:
-    found = told(config, "prod")
+    found = load_with(config, "prod")
     daemon, another = load(found.environment()), load(found.same_person())
     assert (daemon.context, daemon.state, daemon.readonly) == ("default", found.state, False)
     assert (another.context, another.state, another.readonly) == ("prod", found.state, True)
@@ -122,7 +122,7 @@ def test_errors_name_the_location(tmp_path: Path, text: str, complaint: str) -> 
     file = tmp_path / "config.toml"
     file.write_text(text)
     with pytest.raises(Misconfigured) as caught:
-        told(file)
+        load_with(file)
     assert complaint in caught.value.message
     assert str(file) in caught.value.message
 
@@ -130,16 +130,16 @@ def test_errors_name_the_location(tmp_path: Path, text: str, complaint: str) -> 
 def test_passwords_in_contexts_make_the_file_private(config: Path) -> None:
     config.chmod(0o644)
     with pytest.raises(Misconfigured, match="is readable by other users"):
-        told(config)
+        load_with(config)
 
 
 def test_unreadable_folder_has_no_project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     there = Path.is_file
 
-    def closed(path: Path) -> bool:
+    def deny_access(path: Path) -> bool:
         if path.name == "flowctl.toml":
             raise PermissionError(13, "Permission denied")
         return there(path)
 
-    monkeypatch.setattr(Path, "is_file", closed)
+    monkeypatch.setattr(Path, "is_file", deny_access)
     assert load({"FLOWCTL_HOME": str(tmp_path)}).origin["context"] == "default"

@@ -30,18 +30,18 @@ def test_environment_overrides_credentials(tmp_path: Path) -> None:
 
 
 def test_unreadable_credentials_are_not_ignored(monkeypatch, tmp_path):
-    def closed(path):
+    def deny_access(path):
         if path.is_relative_to("/run/credentials"):
             raise PermissionError(13, "Permission denied")
         return path.exists()
 
-    monkeypatch.setattr(Path, "is_file", closed)
+    monkeypatch.setattr(Path, "is_file", deny_access)
     with pytest.raises(Misconfigured, match="cannot read the credentials in /run/credentials/x"):
         load({"FLOWCTL_HOME": str(tmp_path), "CREDENTIALS_DIRECTORY": "/run/credentials/x"})
 
 
 @pytest.mark.parametrize(
-    ("url", "told"),
+    ("url", "expected"),
     [
         ("amqp://me:hun/ter@2@mq:5672/v", "amqp://me:***@mq:5672/v"),
         ("postgresql://me:hunter#2@db/flow", "postgresql://me:***@db/flow"),
@@ -50,5 +50,5 @@ def test_unreadable_credentials_are_not_ignored(monkeypatch, tmp_path):
         ("embedded:////srv/flow:1/broker.db", "embedded:////srv/flow:1/broker.db"),
     ],
 )
-def test_no_password_is_shown_however_it_was_written(url: str, told: str) -> None:
-    assert redact(url) == told
+def test_no_password_is_shown_however_it_was_written(url: str, expected: str) -> None:
+    assert redact(url) == expected

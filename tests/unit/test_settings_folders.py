@@ -11,6 +11,6 @@ from flowctl.errors import Misconfigured
 def test_uncreatable_home_gives_a_clear_error(tmp_path: Path) -> None:
     taken = tmp_path / "taken"
     taken.write_text("a file")
-    with pytest.raises(Misconfigured, match="cannot create the folder") as told:
+    with pytest.raises(Misconfigured, match="cannot create the folder") as process:
         load({"FLOWCTL_HOME": str(taken)}).paths.make()
-    assert "FLOWCTL_HOME" in told.value.remedy
+    assert "FLOWCTL_HOME" in process.value.remedy

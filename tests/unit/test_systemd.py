@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from flowctl.process.systemd import READY, WATCHDOG, notify, status
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 def _listen(address: str) -> socket.socket:
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
     listener.bind(address)
-    listener.settimeout(PATIENCE)
+    listener.settimeout(TIMEOUT)
     return listener
 
 

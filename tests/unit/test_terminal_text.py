@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from flowctl.text.terminal_text import LONGEST, MOST_ROWS, Screen, settled, without_sequences
+from flowctl.text.terminal_text import LONGEST, MOST_ROWS, Screen, final_text, without_sequences
 
 NESTED = "\repochs 0/2\n\rbatch 0/9\x1b[A\n\rbatch 9/9\x1b[A\repochs 1/2\n\rbatch 3/9\x1b[A"
 
@@ -26,7 +26,7 @@ NESTED = "\repochs 0/2\n\rbatch 0/9\x1b[A\n\rbatch 9/9\x1b[A\repochs 1/2\n\rbatc
     ],
 )
 def test_the_last_state_of_each_line_is_left(printed: str, left: str) -> None:
-    assert settled(printed) == left
+    assert final_text(printed) == left
     screen = Screen()
     pieces = [screen.feed(character) for character in printed]
     assert "".join(pieces) + screen.rest() == left, "however it arrives"

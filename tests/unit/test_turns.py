@@ -11,7 +11,7 @@ import pytest
 
 from flowctl.process.turns import Turn
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 class Owner:
@@ -23,7 +23,7 @@ class Owner:
         self.error: Exception | None = None
         self.thread = Thread(target=self._run)
         self.thread.start()
-        assert self.lends.wait(PATIENCE)
+        assert self.lends.wait(TIMEOUT)
 
     def _run(self) -> None:
         self.turn.take()
@@ -35,7 +35,7 @@ class Owner:
 
     def _wait(self) -> None:
         self.lends.set()
-        self.woken.wait(PATIENCE)
+        self.woken.wait(TIMEOUT)
 
 
 @pytest.fixture
@@ -43,7 +43,7 @@ def owner() -> Iterator[Owner]:
     made = Owner()
     yield made
     made.woken.set()
-    made.thread.join(PATIENCE)
+    made.thread.join(TIMEOUT)
 
 
 def test_other_threads_run_actions_while_the_owner_waits(owner: Owner) -> None:
@@ -52,7 +52,7 @@ def test_other_threads_run_actions_while_the_owner_waits(owner: Owner) -> None:
     assert acts == [(get_ident(), True)]
     assert not owner.turn.is_mine
     owner.woken.set()
-    owner.thread.join(PATIENCE)
+    owner.thread.join(TIMEOUT)
     assert not owner.turn.borrow(acts.clear)
     assert acts
 
@@ -68,7 +68,7 @@ def test_owner_reraises_action_errors(owner: Owner) -> None:
         raise ValueError("mine")
 
     assert owner.turn.borrow(act)
-    owner.thread.join(PATIENCE)
+    owner.thread.join(TIMEOUT)
     assert str(owner.error) == "mine"
 
 
@@ -78,7 +78,7 @@ def test_interrupted_action_is_an_error_of_the_owner(owner: Owner) -> None:
 
     with pytest.raises(KeyboardInterrupt):
         owner.turn.borrow(act)
-    owner.thread.join(PATIENCE)
+    owner.thread.join(TIMEOUT)
     assert isinstance(owner.error, InterruptedError)
 
 
@@ -93,7 +93,7 @@ def test_program_time_limit_interrupts_its_action(owner: Owner) -> None:
             owner.turn.borrow(lambda: signal.raise_signal(signal.SIGUSR1))
     finally:
         signal.signal(signal.SIGUSR1, before)
-    owner.thread.join(PATIENCE)
+    owner.thread.join(TIMEOUT)
     assert isinstance(owner.error, InterruptedError)
 
 
@@ -103,7 +103,7 @@ def test_a_recursion_of_the_program_that_is_too_deep_is_its_own_error(owner: Own
 
     with pytest.raises(RecursionError):
         owner.turn.borrow(act)
-    owner.thread.join(PATIENCE)
+    owner.thread.join(TIMEOUT)
     assert isinstance(owner.error, InterruptedError)
 
 
@@ -117,5 +117,5 @@ def test_no_action_runs_until_the_owner_has_raised_a_failure() -> None:
     assert not owner.turn.borrow(lambda: acts.append(1))
     assert not acts
     owner.woken.set()
-    owner.thread.join(PATIENCE)
+    owner.thread.join(TIMEOUT)
     assert str(owner.error) == "mine"

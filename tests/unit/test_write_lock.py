@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.process.write_lock import Gate, PatientLock
+from flowctl.process.write_lock import Gate, TimedLock
 
 SHORT = 0.05
 LONG = 90.0
@@ -36,17 +36,17 @@ def test_writers_hold_the_lock_one_at_a_time(tmp_path: Path) -> None:
 
 
 def test_waiter_that_timed_out_blocks_no_other(tmp_path: Path) -> None:
-    holder, impatient, patient = Gate(tmp_path), Gate(tmp_path), Gate(tmp_path)
+    holder, short_wait, long_wait = Gate(tmp_path), Gate(tmp_path), Gate(tmp_path)
     holder.enter(LONG)
     for _ in range(3):
         with pytest.raises(TimeoutError):
-            impatient.enter(SHORT)
+            short_wait.enter(SHORT)
     holder.leave()
-    patient.enter(LONG)
-    patient.leave()
-    impatient.enter(LONG)
-    impatient.leave()
-    for gate in (holder, impatient, patient):
+    long_wait.enter(LONG)
+    long_wait.leave()
+    short_wait.enter(LONG)
+    short_wait.leave()
+    for gate in (holder, short_wait, long_wait):
         gate.close()
 
 
@@ -66,7 +66,7 @@ def test_previous_writer_cannot_overtake_waiters(tmp_path: Path) -> None:
     thread.start()
     waiting.wait(LONG)
     # It holds its turn once nobody else can take it.
-    turn = PatientLock(tmp_path / "turn")
+    turn = TimedLock(tmp_path / "turn")
     while turn.take(0):
         turn.give()
     hog.leave()
@@ -100,7 +100,7 @@ def test_a_gate_that_cannot_be_used_costs_no_descriptor_at_each_try(tmp_path: Pa
     for _ in range(3):
         with pytest.raises(IsADirectoryError):
             gate.enter(SHORT)
-        opened = [each.resolve() for each in Path("/proc/self/fd").iterdir()]
+        opened = [item.resolve() for item in Path("/proc/self/fd").iterdir()]
         assert opened.count(tmp_path / "turn") == 1
     gate.close()
-    assert tmp_path / "turn" not in [each.resolve() for each in Path("/proc/self/fd").iterdir()]
+    assert tmp_path / "turn" not in [item.resolve() for item in Path("/proc/self/fd").iterdir()]

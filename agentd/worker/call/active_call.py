@@ -9,7 +9,7 @@ from msgspec import Struct, field
 
 from agentd.worker.call.emitted_events import EmittedEvents
 from agentd.worker.call.masking import NO_SECRETS, Mask
-from agentd.worker.call.routing import CallOutput, Route
+from agentd.worker.call.routing import CallOutput, CallRoute
 from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
@@ -64,7 +64,7 @@ class ActiveCall(Struct):
     tags: list[tuple[int, int]]
     """Its unacknowledged deliveries; an eager step begins with that of the step before it."""
     message: Message
-    route: Route
+    route: CallRoute
     received_at: datetime
     state: CallState = CallState.RECEIVED
     """Changed only by `move`."""
@@ -154,14 +154,14 @@ class ActiveCall(Struct):
             given.append(self.tags.pop())
         return given
 
-    def given(self) -> StoredInput:
+    def stored_input(self) -> StoredInput:
         """Return the input of the call for its record."""
         if self.parts:
             return StoredInput()
         return keep(Value(self.input.body, ARGUMENTS) if self.named else self.input)
 
 
-def active_call_of(delivery: Delivery, route: Route, received_at: datetime) -> ActiveCall:
+def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) -> ActiveCall:
     """Return the call for a delivery."""
     message = delivery.message
     item = ActiveCall([delivery.tag], message, route, received_at, input=message)

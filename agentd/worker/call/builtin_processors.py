@@ -62,14 +62,14 @@ class BuiltinProcessors:
             passed.routes = [PASS]
             return passed
         if spec.inline is not None and spec.inline.kind is not InlineKind.URL:
-            return self._emitted(spec.inline)
+            return self._emit(spec.inline)
         return None
 
     def _outcome(self, **fields: Any) -> CallEnd:
         now = self._clock.now()
         return CallEnd(started_at=now, finished_at=now, duration=0.0, **fields)
 
-    def _emitted(self, inline: Inline) -> CallEnd:
+    def _emit(self, inline: Inline) -> CallEnd:
         try:
             return self._outcome(result=Value(self._object(inline)))
         except ValueError as error:

@@ -17,7 +17,7 @@ from msgspec import structs
 
 from agentd.worker.call import routing
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.routing import CallEnd, Route
+from agentd.worker.call.routing import CallEnd, CallRoute
 from flowctl import decoding
 from flowctl.model.calls.canvas import (
     BOUND,
@@ -40,44 +40,46 @@ from flowctl.recipe.syntax.expression import read
 NOT_PASSED = Failure(type="rejected", message="the gate did not let it pass")
 
 
-def settle(
-    route: Route, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
+def finish_call(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
 ) -> Finished:
     """Return what is committed for a call that ended, whether it is part of a canvas or not."""
-    finished = _settled(route, message, outcome, received_at, jitter)
+    finished = _finish(route, message, outcome, received_at, jitter)
     finished.traceparent = message.traceparent
     return finished
 
 
-def _settled(
-    route: Route, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
+def _finish(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
 ) -> Finished:
     if route.processor.spec.canvas and outcome.failure is None:
         if route.socket.spec.name == START:
-            return _launched(route, message, outcome, received_at)
+            return _launch(route, message, outcome, received_at)
         if message.content_type == FAILURE:
-            return _broken(route, message, received_at)
+            return _fail_canvas(route, message, received_at)
     if not message.canvas:
-        return _keyed(routing.settle(route, message, outcome, received_at, jitter), message)
+        return _track_keyed(
+            routing.route_outcome(route, message, outcome, received_at, jitter), message
+        )
     if route.processor.spec.type is ProcessorType.GATE and not (outcome.failure or outcome.routes):
         outcome = structs.replace(outcome, failure=NOT_PASSED)
     if outcome.scatter:
         outcome = structs.replace(outcome, result=_list(outcome.outputs or []))
-    finished = routing.settle(_alone(route), message, outcome, received_at, jitter)
+    finished = routing.route_outcome(_alone(route), message, outcome, received_at, jitter)
     return _step(finished, message)
 
 
-def reject(route: Route, message: Message, failure: Failure, at: datetime) -> Finished:
+def reject(route: CallRoute, message: Message, failure: Failure, at: datetime) -> Finished:
     """Return what is committed for a delivery that is given up without running."""
     if message.canvas:
         finished = _step(routing.reject(_alone(route), message, failure, at), message)
     else:
-        finished = _keyed(routing.reject(route, message, failure, at), message)
+        finished = _track_keyed(routing.reject(route, message, failure, at), message)
     finished.traceparent = message.traceparent
     return finished
 
 
-def _keyed(finished: Finished, message: Message) -> Finished:
+def _track_keyed(finished: Finished, message: Message) -> Finished:
     """Record a call with a key whatever `track` says: repeats are recognised by it."""
     if message.keyed and not finished.record:
         finished.record, finished.result = True, None
@@ -85,7 +87,9 @@ def _keyed(finished: Finished, message: Message) -> Finished:
     return finished
 
 
-def _launched(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
+def _launch(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
+) -> Finished:
     """Start the canvas that a processor is; its call waits for the end of the canvas."""
     processor = route.processor.spec
     canvas = Canvas(
@@ -101,7 +105,7 @@ def _launched(route: Route, message: Message, outcome: CallEnd, received_at: dat
         hops=message.hops,
         **run_attributes(message),
     )
-    call = routing.waiting(route, message, received_at=received_at)
+    call = routing.waiting_record(route, message, received_at=received_at)
     return Finished(
         call=structs.replace(call, started_at=outcome.started_at),
         launch=Launch(canvas=canvas, input=outcome.result),
@@ -113,7 +117,7 @@ def _tree(expression: str) -> Node:
     return read(expression)
 
 
-def _broken(route: Route, message: Message, at: datetime) -> Finished:
+def _fail_canvas(route: CallRoute, message: Message, at: datetime) -> Finished:
     """Fail as the canvas did: send over its error plugs; the dead letter is that of the step."""
     failure = decoding.decode(message.body, Failure)
     finished = reject(route, message, failure, at)
@@ -121,7 +125,7 @@ def _broken(route: Route, message: Message, at: datetime) -> Finished:
     return finished
 
 
-def _alone(route: Route) -> Route:
+def _alone(route: CallRoute) -> CallRoute:
     return replace(route, outbound=()) if route.outbound else route
 
 

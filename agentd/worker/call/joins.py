@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.routing import waiting
+from agentd.worker.call.routing import waiting_record
 from flowctl.errors import Malformed
 from flowctl.model.calls.joining import Arrival, Slot, needs, takes
 from flowctl.model.calls.messages import Gather, Message
@@ -53,7 +53,7 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
         Malformed: the call does not belong to what the plug gathers, or there is no such argument.
     """
     if gathers := _gathers(item):
-        return _gathered(item, gathers)
+        return _gather_arrival(item, gathers)
     argument, message = _argument(item), item.message
     needed = item.route.waits or needs(arguments) or (argument,)
     together = tuple(message.together.split(",")) if message.together else ()
@@ -62,7 +62,7 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     is_whole = set(needed) <= set(together)
     return Arrival(
         slot=_slot(item, message.run_id if rule.by_run or is_whole else "", argument),
-        call=waiting(item.route, message, received_at=item.received_at),
+        call=waiting_record(item.route, message, received_at=item.received_at),
         mode="latest" if rule.mode is JoinMode.LATEST and not is_whole else "zip",
         needs=tuple(dict.fromkeys(needed + together)) if is_whole else needed,
         takes=() if item.route.waits else takes(arguments),
@@ -88,7 +88,7 @@ def complete(item: ActiveCall, slots: Sequence[Slot]) -> None:
     values = [
         (slot.argument, slot.message) for slot in present if not waits or slot.argument in waits
     ]
-    item.joined += tuple(_waited_for(item, slots))
+    item.joined += tuple(_awaited_messages(item, slots))
     item.named = not (waits or gathers)
     if gathers:
         item.gathers = _outer(item)
@@ -103,7 +103,7 @@ def complete(item: ActiveCall, slots: Sequence[Slot]) -> None:
     item.input = Value(body)
 
 
-def _waited_for(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
+def _awaited_messages(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
     """Yield the other messages whose senders wait; not those of other runs."""
     mine = item.message
     for message in (slot.message for slot in slots):
@@ -111,13 +111,13 @@ def _waited_for(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
             yield message
 
 
-def _gathered(item: ActiveCall, socket: str) -> Arrival:
+def _gather_arrival(item: ActiveCall, socket: str) -> Arrival:
     found = _find(item)
     if found is None:
         raise Malformed(f"the message does not descend from {socket}, which this plug gathers")
     return Arrival(
         slot=_slot(item, gather_key(item.message, found), str(found.index)),
-        call=waiting(item.route, item.message, received_at=item.received_at),
+        call=waiting_record(item.route, item.message, received_at=item.received_at),
         mode="gather",
         total=max(1, found.total),
     )

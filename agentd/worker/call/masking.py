@@ -12,7 +12,7 @@ from collections.abc import Iterable
 
 from agentd.runtime.failures import GAP
 from flowctl.model.networks.secret import MIN_LENGTH
-from flowctl.text.terminal_text import settled
+from flowctl.text.terminal_text import final_text
 
 MASK = "***"
 MIN_LINE = 8
@@ -125,7 +125,7 @@ def _forms(value: str) -> Iterable[str]:
     if len(value) < MIN_LENGTH:
         return
     yield value
-    yield settled(value)
+    yield final_text(value)
     yield repr(value)[1:-1]
     yield json.dumps(value)[1:-1]
     yield json.dumps(value, ensure_ascii=False)[1:-1]

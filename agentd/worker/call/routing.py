@@ -68,7 +68,7 @@ class CallEnd(msgspec.Struct):
 
 
 @dataclass(frozen=True)
-class Route:
+class CallRoute:
     """The origin of a call and the possible destinations of its outcome."""
 
     network: str
@@ -97,21 +97,21 @@ class Route:
         return [plug.name for plug in self.outbound if plug.network == self.network]
 
 
-def settle(
-    route: Route, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
+def route_outcome(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
 ) -> Finished:
     """Return what is committed for a call that ended; `jitter` in [0, 1) randomises a retry."""
     if outcome.failure is None:
-        finished = _succeeded(route, message, outcome, received_at)
+        finished = _route_success(route, message, outcome, received_at)
         outcome.failure = _too_large(finished.outgoing) if finished.outgoing else None
         if outcome.failure is None:
             return finished
     if outcome.failure.type == "cancelled":
-        return _cancelled(route, message, outcome, received_at)
+        return _route_cancellation(route, message, outcome, received_at)
     delay = next_attempt(route.processor, message, outcome.failure, outcome.classes, jitter)
     if delay is None:
-        return _failed(route, message, outcome, received_at)
-    return _retrying(route, message, outcome, received_at, max(delay, outcome.retry_after))
+        return _route_failure(route, message, outcome, received_at)
+    return _route_retry(route, message, outcome, received_at, max(delay, outcome.retry_after))
 
 
 def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:
@@ -124,13 +124,13 @@ def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:
     return None
 
 
-def reject(route: Route, message: Message, failure: Failure, at: datetime) -> Finished:
+def reject(route: CallRoute, message: Message, failure: Failure, at: datetime) -> Finished:
     """Return what is committed for a delivery that is given up without running."""
     outcome = CallEnd(started_at=at, finished_at=at, duration=0.0, failure=failure)
-    return _failed(route, message, outcome, at)
+    return _route_failure(route, message, outcome, at)
 
 
-def skip(route: Route, message: Message, at: datetime) -> Finished:
+def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
     """Return what is committed for a message that announces a missing value."""
     call = _call(route, message, CallStatus.CANCELLED, at, None)
     outgoing = tuple(_absent(route, message, message.gathers, set()))
@@ -138,7 +138,9 @@ def skip(route: Route, message: Message, at: datetime) -> Finished:
     return Finished(call=call, outgoing=outgoing)
 
 
-def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
+def _route_success(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
+) -> Finished:
     sent = _outputs(route, message, outcome) if route.outbound else []
     call = _call(route, message, CallStatus.FINISHED, received_at, outcome, outputs=len(sent))
     return Finished(
@@ -149,19 +151,19 @@ def _succeeded(route: Route, message: Message, outcome: CallEnd, received_at: da
     )
 
 
-def _outputs(route: Route, message: Message, outcome: CallEnd) -> list[Outgoing]:
+def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgoing]:
     outputs = outcome.outputs
     if outputs is None:
         outputs = [CallOutput(outcome.result.body, outcome.result.content_type)]
     sent = _send(route, message, outputs, outcome)
     used = {item.message.plug for item in sent}
-    gathers = _inherited(message, outcome)
+    gathers = _inherited_gathers(message, outcome)
     if outcome.scatter and not outputs:
         gathers = (*gathers, Gather(route.socket.name, message.id, 0, 0, route.socket.id))
     return sent + _absent(route, message, gathers, used)
 
 
-def _plugs_for(route: Route, outcome: CallEnd) -> list[Plug]:
+def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:
     """Return the plugs for the outputs; what no route of a router accepted goes to `unmatched`."""
     kind, type_ = PlugKind.RESULT, route.processor.spec.type
     if type_ is ProcessorType.GATE:
@@ -172,14 +174,14 @@ def _plugs_for(route: Route, outcome: CallEnd) -> list[Plug]:
 
 
 def _send(
-    route: Route, message: Message, outputs: list[CallOutput], outcome: CallEnd
+    route: CallRoute, message: Message, outputs: list[CallOutput], outcome: CallEnd
 ) -> list[Outgoing]:
     sent: list[Outgoing] = []
     source = route.socket
     for plug in _plugs_for(route, outcome):
         mine = [output for output in outputs if _accepts(plug, output, outcome.routes)]
         for index, output in enumerate(mine):
-            gathers = _inherited(message, outcome)
+            gathers = _inherited_gathers(message, outcome)
             if outcome.scatter:
                 place = Gather(source.name, message.id, index, len(mine), source.id)
                 gathers = (*gathers, place)
@@ -198,12 +200,12 @@ def _accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
     return routes is None or not names.isdisjoint(routes)
 
 
-def _inherited(message: Message, outcome: CallEnd) -> tuple[Gather, ...]:
+def _inherited_gathers(message: Message, outcome: CallEnd) -> tuple[Gather, ...]:
     return message.gathers if outcome.gathers is None else outcome.gathers
 
 
 def _absent(
-    route: Route, message: Message, gathers: tuple[Gather, ...], used: set[str]
+    route: CallRoute, message: Message, gathers: tuple[Gather, ...], used: set[str]
 ) -> list[Outgoing]:
     """Tell the gathers downstream that no value comes from here, so that they can complete."""
     plugs = (
@@ -212,8 +214,8 @@ def _absent(
     return absences(plugs, message, gathers) if gathers else []
 
 
-def _retrying(
-    route: Route, message: Message, outcome: CallEnd, received_at: datetime, delay: float
+def _route_retry(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, delay: float
 ) -> Finished:
     call = _call(route, message, CallStatus.RETRYING, received_at, outcome)
     again = msgspec.structs.replace(message, attempt=message.attempt + 1, again=False)
@@ -225,11 +227,13 @@ def _retrying(
     )
 
 
-def _failed(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
+def _route_failure(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
+) -> Finished:
     failure = outcome.failure
     assert failure is not None
     failure = failure_document(failure, message, route.socket.name, route.worker)
-    gathers = _inherited(message, outcome)
+    gathers = _inherited_gathers(message, outcome)
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
     is_dead = all(plug.network != route.network for plug in plugs)
@@ -254,7 +258,9 @@ def _failed(route: Route, message: Message, outcome: CallEnd, received_at: datet
     )
 
 
-def _cancelled(route: Route, message: Message, outcome: CallEnd, received_at: datetime) -> Finished:
+def _route_cancellation(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
+) -> Finished:
     """Close a cancelled call: nothing is sent to error plugs or dead letters."""
     assert outcome.failure is not None
     if route.inbound and route.inbound.spec.gather and outcome.gathers is None:
@@ -262,7 +268,7 @@ def _cancelled(route: Route, message: Message, outcome: CallEnd, received_at: da
         is_value = message.content_type != ABSENT
         sent = [Outgoing(queue=route.queue, message=substitute(message))] if is_value else []
     else:
-        sent = _absent(route, message, _inherited(message, outcome), set())
+        sent = _absent(route, message, _inherited_gathers(message, outcome), set())
     call = _call(route, message, CallStatus.CANCELLED, received_at, outcome, outputs=len(sent))
     failure = failure_document(outcome.failure, message, route.socket.name, route.worker)
     return Finished(
@@ -284,7 +290,7 @@ def _dead(queue: str, origin: str, message: Message, failure: Failure) -> Outgoi
 
 
 def _call(
-    route: Route,
+    route: CallRoute,
     message: Message,
     status: CallStatus,
     received_at: datetime,
@@ -310,13 +316,15 @@ def _call(
     )
 
 
-def running(route: Route, message: Message, *, received_at: datetime, started_at: datetime) -> Call:
+def running_record(
+    route: CallRoute, message: Message, *, received_at: datetime, started_at: datetime
+) -> Call:
     """Return the record of a running call."""
     call = _call(route, message, CallStatus.RUNNING, received_at, None)
     return msgspec.structs.replace(call, started_at=started_at, finished_at=None)
 
 
-def waiting(route: Route, message: Message, *, received_at: datetime) -> Call:
+def waiting_record(route: CallRoute, message: Message, *, received_at: datetime) -> Call:
     """Return the record of a call whose value waits for its join."""
     call = _call(route, message, CallStatus.WAITING, received_at, None)
     return msgspec.structs.replace(call, finished_at=None)

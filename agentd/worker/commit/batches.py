@@ -10,7 +10,7 @@ from datetime import datetime
 from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.canvas_steps import reject, settle
+from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.routing import CallEnd, skip
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure, Outgoing
@@ -28,10 +28,10 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     """Return what to record and send for a call that has ended."""
     outcome.gathers = item.gathers
     jitter = random.random()  # jitter, not a secret
-    finished = settle(item.route, item.message, outcome, item.received_at, jitter)
-    finished.is_told = item.is_recorded
+    finished = finish_call(item.route, item.message, outcome, item.received_at, jitter)
+    finished.is_reported = item.is_recorded
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
-        finished.given = item.given()
+        finished.given = item.stored_input()
     finished.events = (*item.emitted.give(), *finished.events)
     return Commit(item, finished)
 
@@ -56,7 +56,7 @@ class CommitterCallbacks:
     """Run the step that follows this call as an eager step; return False if it must be published."""
     release: Callable[[list[ActiveCall]], None]
     """These calls are acknowledged and can be dropped."""
-    trouble: Callable[[str], None]
+    on_error: Callable[[str], None]
     """Why state or broker are unavailable; empty when they answer again."""
     full: Callable[[str], None]
     """Outputs wait for this full queue; empty when none do."""

@@ -19,7 +19,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.commit.batches import Commit, CommitterCallbacks, unrun_commits
 from agentd.worker.commit.duplicates import Duplicates
-from agentd.worker.commit.outputs import Batch, Outputs
+from agentd.worker.commit.outputs import OutputBatch, Outputs
 from agentd.worker.commit.recording import record
 from agentd.worker.commit.replies import replies_from_record, replies_of
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
@@ -55,7 +55,7 @@ class Committer:
         self._consumer = consumer
         self._callbacks = callbacks
         self._duplicates = Duplicates(control, worker)
-        self._outputs = Outputs(control, self._acknowledge, callbacks.trouble, callbacks.full)
+        self._outputs = Outputs(control, self._acknowledge, callbacks.on_error, callbacks.full)
         self._timers = TimerThread(control, consumer.queues)
         handlers = (
             self._duplicates.release,
@@ -115,8 +115,8 @@ class Committer:
     def give_up(self, items: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""
         self._queue.add(self._duplicates.release, [item.message.id for item in items])
-        if steps := [step.repeated() for step in _outbox_entries(items)]:
-            self._outputs.publish(Batch([], steps))
+        if steps := [step.as_repeat() for step in _outbox_entries(items)]:
+            self._outputs.publish(OutputBatch([], steps))
 
     def arrive(self, arrivals: Sequence[tuple[ActiveCall, Arrival]]) -> None:
         """Store these values of joins, and run the calls that they complete."""
@@ -179,7 +179,7 @@ class Committer:
         if self._duplicates.has_leases:
             self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
         # Only a recorded call does not run again if its message is redelivered.
-        won, lost, outcomes = Batch([], [], acks_later=True), [], []
+        won, lost, outcomes = OutputBatch([], [], acks_later=True), [], []
         next_steps: list[Outgoing] = []
         for commit in commits:
             item, finished = commit.item, commit.finished
@@ -201,7 +201,7 @@ class Committer:
         if lost:
             # Another worker recorded these first, or runs a later attempt: it sends the outputs.
             self._reply(replies_from_record(lost))
-            self._outputs.publish(Batch(lost, []))
+            self._outputs.publish(OutputBatch(lost, []))
 
     def _without_timers(self, committed: list[Outgoing]) -> list[Outgoing]:
         """Return the messages to publish now; the commit has stored those with a delay as timers."""
@@ -217,12 +217,12 @@ class Committer:
         if verdict.ended:
             # Retries that workers of earlier releases left in the outbox: the scheduler makes them timers.
             unsent = [message for message in verdict.unsent if not message.delay]
-            self._outputs.publish(Batch(verdict.ended, unsent))
+            self._outputs.publish(OutputBatch(verdict.ended, unsent))
         if later := verdict.elsewhere:
-            copies = self._duplicates.postponed(later)
-            self._retry(partial(self._postpone, Batch(later, []), copies))
+            copies = self._duplicates.delayed_copies(later)
+            self._retry(partial(self._postpone, OutputBatch(later, []), copies))
 
-    def _postpone(self, batch: Batch, copies: Sequence[Outgoing]) -> None:
+    def _postpone(self, batch: OutputBatch, copies: Sequence[Outgoing]) -> None:
         """Replace deliveries by timers."""
         self._control.store.timers.add(copies)
         self._timers.expect(copy.delay for copy in copies)
@@ -239,7 +239,7 @@ class Committer:
                 ready.append((item, slots))
         reach("worker.joined")
         if stored:
-            self._acknowledge(Batch(stored, []))
+            self._acknowledge(OutputBatch(stored, []))
         for item, slots in ready:
             complete(item, slots)
         self._run_unless_fatal([item for item, _ in ready if not item.may_be_duplicate])
@@ -277,7 +277,7 @@ class Committer:
     def _add_events(self, events: list[Event]) -> None:
         self._control.store.events.add(events)
 
-    def _acknowledge(self, batch: Batch) -> None:
+    def _acknowledge(self, batch: OutputBatch) -> None:
         if batch.outgoing:
             reach("worker.published")
         self._ack(batch.items, later=batch.acks_later)
@@ -292,7 +292,7 @@ class Committer:
         if tags := [tag for item in items for tag in item.take_tags()]:
             (self._consumer.ack_later if later else self._consumer.ack)(tags)
 
-    def _end_late(self, batches: Sequence[Batch]) -> None:
+    def _end_late(self, batches: Sequence[OutputBatch]) -> None:
         """End leases, after the outbox entries that they protected from the scheduler are gone."""
         self._mark_sent([message for batch in batches for message in batch.outgoing])
         self._duplicates.release(item.message.id for batch in batches for item in batch.items)
@@ -303,7 +303,7 @@ class Committer:
 
     def _reply(self, outcomes: list[tuple[Message, Answer]]) -> None:
         if outcomes:
-            replies.tell(self._control, outcomes)
+            replies.send_replies(self._control, outcomes)
 
     def _retry(self, act: Callable[[], T]) -> T | None:
         """Repeat `act` until the state answers; give up only when stopping."""
@@ -320,7 +320,7 @@ class Committer:
     def _set_error(self, why: str) -> None:
         if bool(why) != self._has_error:
             self._has_error = bool(why)
-            self._callbacks.trouble(why)
+            self._callbacks.on_error(why)
 
 
 def _outbox_entries(items: Iterable[ActiveCall]) -> list[Outgoing]:

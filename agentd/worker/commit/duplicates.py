@@ -54,18 +54,20 @@ class Duplicates:
     def judge(self, items: Sequence[ActiveCall]) -> Verdict:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()
-        left = self._unfinished(items, verdict)
+        left = self._filter_unfinished(items, verdict)
         mine = self.lease(item.message.id for item in left)
         verdict.elsewhere = [item for item in left if item.message.id not in mine]
         # Their outcome may have been committed just before the lease was acquired.
-        verdict.run = self._unfinished([i for i in left if i.message.id in mine], verdict)
+        verdict.run = self._filter_unfinished([i for i in left if i.message.id in mine], verdict)
         self.release(item.message.id for item in verdict.ended)
         return verdict
 
-    def _unfinished(self, items: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
+    def _filter_unfinished(self, items: Sequence[ActiveCall], verdict: Verdict) -> list[ActiveCall]:
         if not items:
             return []
-        found = self._control.store.traffic.recorder.known([item.message.id for item in items])
+        found = self._control.store.traffic.recorder.known_calls(
+            [item.message.id for item in items]
+        )
         left = []
         for item in items:
             known = found.get(item.message.id)
@@ -75,15 +77,15 @@ class Duplicates:
                 continue
             verdict.ended.append(item)
             if item.redelivered:  # else there is another delivery, whose worker sends them
-                verdict.unsent += map(Outgoing.repeated, known.outgoing)
+                verdict.unsent += map(Outgoing.as_repeat, known.outgoing)
         return left
 
     def lease(self, ids: Iterable[CallId]) -> set[CallId]:
         """Lease calls; return those that no other worker has leased."""
-        wanted = list(ids)
-        if not wanted:
+        call_ids = list(ids)
+        if not call_ids:
             return set()
-        mine = self._control.store.traffic.owners.lease(self._worker, wanted, LEASE)
+        mine = self._control.store.traffic.owners.lease(self._worker, call_ids, LEASE)
         self._leased |= mine
         return mine
 
@@ -98,11 +100,11 @@ class Duplicates:
         if self._leased:
             self._control.store.traffic.owners.release_all(self._worker)
 
-    def postponed(self, items: Iterable[ActiveCall]) -> list[Outgoing]:
+    def delayed_copies(self, items: Iterable[ActiveCall]) -> list[Outgoing]:
         """Return delayed copies of deliveries whose calls run elsewhere."""
         now = self._control.clock.now()
         return [
-            Outgoing(queue=i.route.queue, message=i.message, delay=_delay(now, i)).repeated()
+            Outgoing(queue=i.route.queue, message=i.message, delay=_delay(now, i)).as_repeat()
             for i in items
         ]
 

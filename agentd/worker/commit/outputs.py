@@ -32,7 +32,7 @@ _ROUTED_BY = 4
 """Attempts after which a missing queue counts as deleted."""
 
 
-class Batch(Struct, eq=False):
+class OutputBatch(Struct, eq=False):
     """Calls whose outputs are published together, and acknowledged when all are confirmed."""
 
     items: list[ActiveCall]
@@ -46,7 +46,7 @@ class Batch(Struct, eq=False):
     is_leased: bool = False
 
 
-_Waiting = tuple[Batch, Outgoing]
+_Waiting = tuple[OutputBatch, Outgoing]
 
 
 @dataclass(slots=True)
@@ -74,19 +74,19 @@ class Outputs:
     def __init__(
         self,
         control: Control,
-        done: Callable[[Batch], None],
-        trouble: Callable[[str], None],
+        done: Callable[[OutputBatch], None],
+        on_error: Callable[[str], None],
         full: Callable[[str], None],
     ) -> None:
         self._broker, self._clock = control.broker, control.clock
         self._done = done
-        self._trouble = trouble
+        self._on_error = on_error
         self._full = full
         self._lock = threading.Lock()
-        self._open: set[Batch] = set()
+        self._open: set[OutputBatch] = set()
         self._lines: dict[str, _QueueBacklog] = {}
 
-    def publish(self, batch: Batch) -> None:
+    def publish(self, batch: OutputBatch) -> None:
         """Publish the outputs of a batch, from any thread; it is done when all are confirmed."""
         if not batch.outgoing:
             self._done(batch)
@@ -100,15 +100,17 @@ class Outputs:
             )
         if now:
             future = self._broker.publish_soon(now)
-            future.add_done_callback(partial(self._published, batch, now))
+            future.add_done_callback(partial(self._handle_publish_result, batch, now))
 
-    def late(self) -> list[Batch]:
+    def late(self) -> list[OutputBatch]:
         """Return the unleased batches whose outputs have been waiting for a while."""
         before = self._clock.monotonic() - LATE
         with self._lock:
             return [batch for batch in self._open if batch.since < before and not batch.is_leased]
 
-    def _published(self, batch: Batch, messages: Sequence[Outgoing], future: Future[None]) -> None:
+    def _handle_publish_result(
+        self, batch: OutputBatch, messages: Sequence[Outgoing], future: Future[None]
+    ) -> None:
         error = future.exception()
         if error is None:
             self._confirm(batch, len(messages))
@@ -117,12 +119,12 @@ class Outputs:
         if found.is_full:
             self._full(found.back[0][1].queue)
         elif found.back:
-            self._trouble(str(error))
+            self._on_error(str(error))
         with self._lock:
             self._wait(batch, [output for _, output in found.back])
-        self._settle(found)
+        self._complete(found)
 
-    def _wait(self, batch: Batch, messages: Iterable[Outgoing]) -> None:
+    def _wait(self, batch: OutputBatch, messages: Iterable[Outgoing]) -> None:
         """Append messages to the backlogs of their queues; call it under the lock."""
         for message in messages:
             backlog = self._lines.get(message.queue)
@@ -160,13 +162,13 @@ class Outputs:
             is_over, is_well = not backlog.waiting, not self._lines
         if is_well:
             self._full("")
-            self._trouble("")
+            self._on_error("")
         # First, so that batches are done in the order in which they came.
-        self._settle(found)
+        self._complete(found)
         if not is_over:
             _later(backlog.pause if found.back else 0.0, partial(self._publish_next, backlog))
 
-    def _settle(self, found: _PublishResult) -> None:
+    def _complete(self, found: _PublishResult) -> None:
         lost = {output.message.id for _, output in found.lost}
         for batch in {batch for batch, _ in found.lost}:
             batch.outgoing = [
@@ -175,7 +177,7 @@ class Outputs:
         for batch, _ in (*found.taken, *found.lost):
             self._confirm(batch, 1)
 
-    def _confirm(self, batch: Batch, count: int) -> None:
+    def _confirm(self, batch: OutputBatch, count: int) -> None:
         with self._lock:
             batch.left -= count
             is_done = not batch.left and batch in self._open
@@ -198,7 +200,7 @@ class _PublishResult:
         self.is_missing = "unroutable" in reasons.values()
         self.is_full = bool(reasons) and not self.is_missing
         if error is not None and not reasons:
-            self.back = [(batch, output.repeated()) for batch, output in some]
+            self.back = [(batch, output.as_repeat()) for batch, output in some]
             return
         for waiting in some:
             reason = reasons.get(waiting[1].message.id)

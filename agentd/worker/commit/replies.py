@@ -22,8 +22,8 @@ def replies_of(
     `commit` is when its commit began and ended, in monotonic seconds.
     """
     call = finished.call
-    asked = _waiting_senders(item)
-    if not asked or call.status not in TERMINAL:
+    requests = _waiting_senders(item)
+    if not requests or call.status not in TERMINAL:
         return []
     answer = Answer(
         id=call.id,
@@ -33,7 +33,7 @@ def replies_of(
         result=finished.result if call.status is CallStatus.FINISHED else None,
         times=_times(item, call, *commit) if TIMES in item.message.extra else None,
     )
-    return [(message, answer) for message in asked]
+    return [(message, answer) for message in requests]
 
 
 def replies_from_record(items: Iterable[ActiveCall]) -> list[tuple[Message, Answer]]:

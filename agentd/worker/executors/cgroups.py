@@ -41,7 +41,7 @@ class MemoryGroup:
         for name, value in settings.items():
             (self._folder / name).write_text(str(value))
 
-    def used(self) -> int:
+    def used_bytes(self) -> int:
         """Return the bytes in use, without cached files."""
         found = self._read("memory.stat")
         return found.get("anon", 0) + found.get("shmem", 0)
@@ -67,7 +67,7 @@ class MemoryGroup:
 
 def limit_memory(pid: int, limit: int) -> MemoryGroup | None:
     """Limit the memory of a process and its future descendants; None if this process may not."""
-    parent = _delegated()
+    parent = _delegated_group()
     try:
         return MemoryGroup(parent, pid, limit) if parent else None
     except OSError as error:
@@ -83,7 +83,7 @@ def remove_unused(parent: Path) -> None:
                 folder.rmdir()
 
 
-def _delegated() -> Path | None:
+def _delegated_group() -> Path | None:
     """Return the group in which systemd lets this process create others."""
     with suppress(OSError):
         parent = Path(_ROOT + procfs.control_groups().get("", "")).parent

@@ -47,7 +47,7 @@ class Executor(Protocol):
         """All calls that it holds, whether they run or are queued."""
         ...
 
-    def running(self) -> Sequence[ActiveCall]:
+    def running_calls(self) -> Sequence[ActiveCall]:
         """Return the calls that run now, oldest first."""
         ...
 

@@ -18,10 +18,18 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.batches import Commit
 from agentd.worker.executors.ended_calls import EndedCalls
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
-from agentd.worker.executors.outcomes import cancelled, cut_short
+from agentd.worker.executors.outcomes import cut_short, from_cancellation
 from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import ExecutorProcess, Phase
-from agentd.worker.intake.prefetch import LONG, MeanDuration, ahead, linger, packed, steady, window
+from agentd.worker.intake.prefetch import (
+    LONG,
+    MeanDuration,
+    ahead,
+    batch_size,
+    linger,
+    steady,
+    window,
+)
 from flowctl.clock import Clock
 from flowctl.errors import FlowError, Malformed
 from flowctl.model.calls.messages import Message
@@ -55,11 +63,11 @@ class ExecutorManager:
 
     def set_pace(self, pace: MeanDuration) -> None:
         """Set the duration of calls, which decides how many an executor is given."""
-        self.pace, self._ahead, self._packed = pace, ahead(pace), packed(pace)
+        self.pace, self._ahead, self._packed = pace, ahead(pace), batch_size(pace)
 
     def has_loaded(self) -> bool:
         """Return whether an executor has loaded the code and accepts calls."""
-        return bool(self.pool.serving())
+        return bool(self.pool.serving_executors())
 
     def has_room(self) -> bool:
         """Return whether a further call would start at once."""
@@ -85,13 +93,15 @@ class ExecutorManager:
             self.pool.flush(self._unflushed.pop())
         return has_calls
 
-    def running(self) -> list[ActiveCall]:
+    def running_calls(self) -> list[ActiveCall]:
         """Return the calls that run now."""
-        return [call for executor in self.pool.working() for call in executor.running()]
+        return [
+            call for executor in self.pool.busy_executors() for call in executor.running_calls()
+        ]
 
     def calls(self) -> list[ActiveCall]:
         """Return the calls that run, or are queued in executors."""
-        return [call for executor in self.pool.working() for call in executor.calls]
+        return [call for executor in self.pool.busy_executors() for call in executor.calls]
 
     def is_stuck(self) -> bool:
         """Return whether every executor that may have calls is full of long calls."""
@@ -100,7 +110,7 @@ class ExecutorManager:
     def _are_stuck(self, serving: Sequence[Executor]) -> bool:
         late = self._clock.monotonic() - LONG
         for executor in serving:
-            running = executor.running()
+            running = executor.running_calls()
             if len(running) < executor.capacity or running[-1].started >= late:
                 return False
         return bool(serving)
@@ -109,9 +119,9 @@ class ExecutorManager:
         """Return how many deliveries to hold for the executors, including running calls."""
         serving = self.pool.within_size()
         capacity = sum(map(_capacity, serving))
-        wanted = window(self.pace, capacity, stuck=self._are_stuck(serving))
-        are_short = wanted > 2 * capacity  # for longer calls, each delivery matters
-        self._window = steady(self._window, wanted) if are_short else wanted
+        depth = window(self.pace, capacity, stuck=self._are_stuck(serving))
+        are_short = depth > 2 * capacity  # for longer calls, each delivery matters
+        self._window = steady(self._window, depth) if are_short else depth
         return self._window
 
     def linger(self, ended: Sequence[Commit], waiting: Collection[ActiveCall]) -> float:
@@ -119,7 +129,7 @@ class ExecutorManager:
         if any(map(_is_awaited, ended)):
             return 0.0
         capacity = free = 0
-        for executor in self.pool.serving():
+        for executor in self.pool.serving_executors():
             capacity += executor.capacity
             free += max(0, executor.capacity - len(executor.calls))
         # Packed calls leave executors idle on purpose.
@@ -144,7 +154,7 @@ class ExecutorManager:
         now, due = self._clock.monotonic(), inf
         if now >= self._ended.due:
             self._report_ended(now)
-        for executor in self.pool.working():
+        for executor in self.pool.busy_executors():
             due = min(due, executor.supervise(now))
         return min(due, self._ended.due)
 
@@ -158,18 +168,22 @@ class ExecutorManager:
     def end_late(self, limit: float) -> None:
         """Time out calls that run longer than `limit` seconds (0: no limit), and stuck starts."""
         now = self._clock.monotonic()
-        for executor in self.pool.working():
+        for executor in self.pool.busy_executors():
             executor.end_late(now, limit)
             self.pool.flush(executor)
         self.pool.kill_late(now)
 
     def timeout_due(self, limit: float) -> float:
         """Return when the next running call exceeds `limit` seconds."""
-        return min((executor.timeout_due(limit) for executor in self.pool.working()), default=inf)
+        return min(
+            (executor.timeout_due(limit) for executor in self.pool.busy_executors()), default=inf
+        )
 
-    def cancel(self, matches: Callable[[Message], bool], outcome: MakeOutcome = cancelled) -> None:
+    def cancel(
+        self, matches: Callable[[Message], bool], outcome: MakeOutcome = from_cancellation
+    ) -> None:
         """Interrupt the running calls that match, and return those that have not started."""
-        for executor in self.pool.working():
+        for executor in self.pool.busy_executors():
             executor.cancel(matches, outcome)
             self.pool.flush(executor)
 
@@ -230,7 +244,7 @@ class ExecutorManager:
         else:
             process.memory.mark_loaded()
             process.reads_short_calls = bool(frame.head.get("short_calls"))
-            self.pool.succeeded(process, self._clock.monotonic())
+            self.pool.record_ready(process, self._clock.monotonic())
             self._callbacks.ready(frame.head)
 
     def _replace_oversized(self) -> None:
@@ -269,8 +283,8 @@ class ExecutorManager:
         try:
             self.pool.adjust(self._clock.monotonic())
         except OSError as error:
-            if self.pool.serving():
-                delay = self.pool.failed(self._clock.monotonic())
+            if self.pool.serving_executors():
+                delay = self.pool.record_failure(self._clock.monotonic())
                 log.warning("cannot start an executor (retry in %.0f s): %s", delay, error)
             else:
                 self._report_start_failure(f"cannot start an executor: {error}")
@@ -278,7 +292,7 @@ class ExecutorManager:
             self._report_start_failure(f"{error.message}; {error.remedy}")
 
     def _report_start_failure(self, reason: str) -> None:
-        delay = self.pool.failed(self._clock.monotonic())
+        delay = self.pool.record_failure(self._clock.monotonic())
         log.error("executors cannot start (retry in %.0f s): %s", delay, reason)
         self._callbacks.broken(reason)
 

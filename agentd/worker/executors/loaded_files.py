@@ -43,12 +43,12 @@ class LoadedCode:
         self._recorded: CodeFiles | None = None
         self._replaced_at = deque([-inf] * MAX_REPLACEMENTS, maxlen=MAX_REPLACEMENTS)
 
-    def starting(self, number: int, assignment: Assignment) -> None:
+    def record_start(self, number: int, assignment: Assignment) -> None:
         """Record the files that executor `number` is about to load."""
         self._processor = assignment.processor
         if files := codefiles.read(self._processor.spec.source):
             self._files[number] = files
-            if not self._pool.serving():
+            if not self._pool.serving_executors():
                 self._record(files)
 
     def ready(self) -> None:
@@ -57,7 +57,7 @@ class LoadedCode:
         self._files = {number: files for number, files in self._files.items() if number in alive}
         serving = sorted(
             executor.process.number
-            for executor in self._pool.serving()
+            for executor in self._pool.serving_executors()
             if executor.process.number in self._files
         )
         if not serving:
@@ -66,7 +66,7 @@ class LoadedCode:
         self._record(newest)
         outdated = [number for number in serving if self._files[number] != newest]
         if outdated:
-            changed = first_of(newest.changed(self._files[outdated[-1]]))
+            changed = first_of(newest.changed_paths(self._files[outdated[-1]]))
             self._replace(outdated, changed)
 
     def _replace(self, outdated: Container[int], changed: str) -> None:

@@ -13,7 +13,7 @@ from typing import Protocol
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.cgroups import limit_memory
-from agentd.worker.executors.outcomes import crashed
+from agentd.worker.executors.outcomes import from_crash
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Failure
 from flowctl.system import procfs
@@ -57,7 +57,9 @@ class MemoryMonitor:
             return False
         self._begin(call)
         started = time.thread_time()
-        self._used = self._group.used() if self._group else used_by(self._process.pid, self.limit)
+        self._used = (
+            self._group.used_bytes() if self._group else tree_usage(self._process.pid, self.limit)
+        )
         pause = max(
             (self.limit - self._used) / _MAX_FILL_RATE, (time.thread_time() - started) / _CPU_SHARE
         )
@@ -96,7 +98,7 @@ class MemoryMonitor:
         If it would have fitted without the memory left by earlier calls, it is retried like a
         call whose executor crashed.
         """
-        outcome = crashed(call, 0, clock)
+        outcome = from_crash(call, 0, clock)
         left = self._before - self._loaded
         if self._used + self._refused - max(0, left) > self.limit:
             outcome.failure = Failure(type="MemoryError", message=self.reason())
@@ -106,7 +108,7 @@ class MemoryMonitor:
         return outcome
 
 
-def used_by(pid: int, limit: int) -> int:
+def tree_usage(pid: int, limit: int) -> int:
     """Return the bytes used by a process and its descendants.
 
     Up to `limit`, shared pages may count for each of them, since the exact share is slow to read.

@@ -39,20 +39,20 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
     elif frame.kind is Kind.EMIT:
         item.emitted.take(_emission(item, frame, clock))
     elif frame.kind is Kind.DONE:
-        return done(item, frame, clock)
+        return from_done_frame(item, frame, clock)
     elif frame.kind is Kind.FAILED:
-        return _failed(item, frame.head, clock)
+        return _from_failure_frame(item, frame.head, clock)
     return None
 
 
-def done(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
+def from_done_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
     """Return the outcome in a DONE frame."""
     head, now = frame.head, clock.now()
     result = Value(frame.body, str(head.get("content_type", JSON)))
     outcome = CallEnd(item.started_at or now, now, float(head["duration"]), result)
     outcome.outputs = item.outputs
     if item.transcript:
-        outcome.printed = _printed(item, is_killed=False)
+        outcome.printed = _flush_output(item, is_killed=False)
     if "content_type" in head:
         outcome.routes = head.get("routes")
         if head.get("generator"):
@@ -60,22 +60,22 @@ def done(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
     return outcome
 
 
-def crashed(item: ActiveCall, status: int, clock: Clock) -> CallEnd:
+def from_crash(item: ActiveCall, status: int, clock: Clock) -> CallEnd:
     """Return the outcome of a call whose executor ended with exit status `status`."""
     if status < 0:
         name = signal.Signals(-status).name if -status in set(signal.Signals) else str(-status)
         message = f"the executor was ended by {name}"
     else:
         message = f"the executor exited with {status} during the call"
-    return _ended(item, Failure(type="killed", message=message), clock)
+    return _failure_outcome(item, Failure(type="killed", message=message), clock)
 
 
-def timed_out(item: ActiveCall, limit: float, clock: Clock) -> CallEnd:
+def from_timeout(item: ActiveCall, limit: float, clock: Clock) -> CallEnd:
     """Return the outcome of a call that ran longer than `limit` seconds."""
     message = f"it ran longer than {limit:g} s"
     if item.route.processor.spec.source.kind is SourceKind.COMMAND:
         message += "; a program must flush its output after each answer (sed -u, jq --unbuffered)"
-    return _ended(item, Failure(type="timeout", message=message), clock)
+    return _failure_outcome(item, Failure(type="timeout", message=message), clock)
 
 
 def too_many_outputs(item: ActiveCall, clock: Clock) -> CallEnd | None:
@@ -83,12 +83,12 @@ def too_many_outputs(item: ActiveCall, clock: Clock) -> CallEnd | None:
     if item.yielded <= MAX_YIELDED:
         return None
     message = f"its {len(item.outputs or ())} outputs take more than {MAX_YIELDED >> 20} MiB"
-    return _ended(item, Failure(type="TooLarge", message=message), clock)
+    return _failure_outcome(item, Failure(type="TooLarge", message=message), clock)
 
 
-def cancelled(item: ActiveCall, clock: Clock) -> CallEnd:
+def from_cancellation(item: ActiveCall, clock: Clock) -> CallEnd:
     """Return the outcome of a cancelled call."""
-    return _ended(item, CANCELLED, clock)
+    return _failure_outcome(item, CANCELLED, clock)
 
 
 def cut_short(item: ActiveCall, clock: Clock) -> CallEnd:
@@ -96,7 +96,7 @@ def cut_short(item: ActiveCall, clock: Clock) -> CallEnd:
     failure = Failure(
         type="interrupted", message="its worker was stopped before the call had ended"
     )
-    return _ended(item, failure, clock)
+    return _failure_outcome(item, failure, clock)
 
 
 def log_idle_output(stream: str, text: str) -> None:
@@ -136,13 +136,13 @@ def _emission(item: ActiveCall, frame: Frame, clock: Clock) -> Event:
     return emission(item.message, place, channel, frame.body, clock.now())
 
 
-def _failed(item: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
+def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) -> CallEnd:
     failure = Failure(
         type=str(head.get("type")),
         message=item.mask.hide(_clean(head.get("message"))),
         traceback=item.mask.hide(_clean(head.get("traceback"))),
     )
-    outcome = _ended(item, failure, clock, duration=float(head.get("duration") or 0.0))
+    outcome = _failure_outcome(item, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
     outcome.retry_after = float(head.get("retry_after") or 0.0)
     return outcome
@@ -152,12 +152,12 @@ def _clean(text: object) -> str:
     return str(text or "").replace("\x00", "\ufffd")
 
 
-def _ended(
+def _failure_outcome(
     item: ActiveCall, failure: Failure, clock: Clock, *, duration: float | None = None
 ) -> CallEnd:
     now = clock.now()
     # Only the executor measures the duration: without it, the call was ended while it ran.
-    printed = _printed(item, is_killed=duration is None)
+    printed = _flush_output(item, is_killed=duration is None)
     if duration is None:
         duration = max(0.0, clock.monotonic() - item.started) if item.started else 0.0
     return CallEnd(
@@ -169,7 +169,7 @@ def _ended(
     )
 
 
-def _printed(item: ActiveCall, *, is_killed: bool) -> str:
+def _flush_output(item: ActiveCall, *, is_killed: bool) -> str:
     """Log the last incomplete lines of a call that has ended, and return all that it printed."""
     if not item.transcript:
         return ""

@@ -56,7 +56,7 @@ class Pool:
         """Return whether any executor is alive."""
         return bool(self._executors)
 
-    def serving(self) -> list[Executor]:
+    def serving_executors(self) -> list[Executor]:
         """Return the executors that accept calls."""
         return [e for e in self._executors.values() if e.process.phase is _READY]
 
@@ -65,7 +65,7 @@ class Pool:
 
         A retiring one keeps its place until its calls end, so that the concurrency is not exceeded.
         """
-        serving = self.serving()
+        serving = self.serving_executors()
         if len(serving) == len(self._executors):
             return serving
         retiring = [executor for executor in self._in_phase(_RETIRING) if executor.calls]
@@ -75,9 +75,12 @@ class Pool:
     @property
     def is_idle(self) -> bool:
         """Whether all desired executors serve and none has a call."""
-        return len(self._executors) == len(self.serving()) == self.size and not self.working()
+        return (
+            len(self._executors) == len(self.serving_executors()) == self.size
+            and not self.busy_executors()
+        )
 
-    def working(self) -> list[Executor]:
+    def busy_executors(self) -> list[Executor]:
         """Return the executors with a call."""
         return [executor for executor in self._executors.values() if executor.calls]
 
@@ -121,7 +124,7 @@ class Pool:
     def stop(self) -> None:
         """Retire all executors and start no others; those that have not loaded the code are killed."""
         self._is_stopped = True
-        for executor in self.serving():
+        for executor in self.serving_executors():
             self.retire(executor)
         for executor in self._in_phase(Phase.STARTING, Phase.BROKEN):
             executor.process.kill()
@@ -157,12 +160,12 @@ class Pool:
                     log.warning("killing executor %d: it did not exit in time", process.number)
                     process.kill()
 
-    def succeeded(self, process: ExecutorProcess, now: float) -> None:
+    def record_ready(self, process: ExecutorProcess, now: float) -> None:
         """Record that a process has loaded the code."""
         process.phase, process.since = Phase.READY, now
         self.failures, self._not_before = 0, 0.0
 
-    def failed(self, now: float) -> float:
+    def record_failure(self, now: float) -> float:
         """Record a failed start; return the seconds until the next attempt."""
         self.failures += 1
         delay = _BACKOFF.delay(self.failures)

@@ -14,7 +14,7 @@ from math import inf
 from agentd.execution.frames import Frame, Kind
 from agentd.runtime.interrupts import CANCEL, DUMP_STACK, GRACE, TIMEOUT
 from agentd.worker.call.active_call import ActiveCall, CallState
-from agentd.worker.call.routing import CallEnd, Route
+from agentd.worker.call.routing import CallEnd, CallRoute
 from agentd.worker.executors import outcomes
 from agentd.worker.executors.executor import EndedCall, ExecutorCallbacks, MakeOutcome, call_head
 from agentd.worker.executors.interruption import DUMP_SECONDS, Interruption
@@ -49,11 +49,11 @@ class SerialExecutor:
         """When queued calls were last recalled."""
         self._unpermitted = 0
         """Number of calls since the last `flush`."""
-        self._route: Route | None = None
+        self._route: CallRoute | None = None
         self._input = ("", False)
         """With `_route`, what the last ROUTE frame described: content type, and whether it is named."""
 
-    def running(self) -> Sequence[ActiveCall]:
+    def running_calls(self) -> Sequence[ActiveCall]:
         """Return its first call."""
         return (self.calls[0],) if self.calls else ()
 
@@ -97,7 +97,7 @@ class SerialExecutor:
         """Apply a frame to the running call."""
         calls, interruption = self.calls, self.interruption
         if frame.kind is _DONE and calls and not interruption:
-            return self._finish(outcomes.done(calls[0], frame, self._clock))
+            return self._finish(outcomes.from_done_frame(calls[0], frame, self._clock))
         if frame.kind is Kind.OUTPUT and not (frame.head.get("id") and calls):
             stream, text = str(frame.head.get("stream")), frame.body.decode(errors="replace")
             self.process.log_output(stream, text)
@@ -145,7 +145,9 @@ class SerialExecutor:
         interruption = self.interruption
         if interruption is None:
             if limit and now >= self.timeout_due(limit):
-                self._interrupt(TIMEOUT, lambda call, clock: outcomes.timed_out(call, limit, clock))
+                self._interrupt(
+                    TIMEOUT, lambda call, clock: outcomes.from_timeout(call, limit, clock)
+                )
         elif now < interruption.deadline:
             pass
         elif interruption.traceback or interruption.is_dump_requested:
@@ -175,7 +177,7 @@ class SerialExecutor:
         if memory.was_enforced(call):
             self._end_all(memory.outcome(call, self._clock))
         else:
-            self._end_all(outcomes.crashed(call, status, self._clock))
+            self._end_all(outcomes.from_crash(call, status, self._clock))
 
     def abandon(self) -> None:
         """Report the running call if it was interrupted."""

@@ -45,7 +45,7 @@ class Cancellations:
         self._left = {key: item for key, item in held.items() if self.covers(item.message)}
         self.unconfirmed = position
 
-    def confirmed(self, held: Held) -> int:
+    def position_to_confirm(self, held: Held) -> int:
         """Return the position to confirm once the worker has released all of these calls, else 0."""
         self._left = {key: item for key, item in self._left.items() if held.get(key) is item}
         if self._left:

@@ -60,16 +60,16 @@ class Consumer:
 
     def consume(self, queues: Set[str], gathers: Set[str]) -> None:
         """Consume from exactly these queues; values for gathers come from `gathers`."""
-        for is_gather, wanted in (
+        for is_gather, to_consume in (
             (False, frozenset(queues - gathers)),
             (True, frozenset(queues & gathers)),
         ):
-            before, self._queues[is_gather] = self._queues[is_gather], wanted
+            before, self._queues[is_gather] = self._queues[is_gather], to_consume
             if subscription := self._subscriptions.get(is_gather):
-                subscription.add(wanted - before)
-                subscription.drop(before - wanted)
-            elif wanted or not is_gather:
-                self._subscribe(wanted, is_gather=is_gather)
+                subscription.add(to_consume - before)
+                subscription.drop(before - to_consume)
+            elif to_consume or not is_gather:
+                self._subscribe(to_consume, is_gather=is_gather)
 
     def _subscribe(self, queues: Set[str], *, is_gather: bool) -> None:
         self._subscriptions[is_gather] = self._broker.consume(
@@ -81,15 +81,15 @@ class Consumer:
         )
 
     def _receive_gathered(self, batch: Sequence[Delivery | Broken]) -> None:
-        self._receive([structs.replace(delivery, tag=_negated(delivery.tag)) for delivery in batch])
+        self._receive([structs.replace(delivery, tag=_negate(delivery.tag)) for delivery in batch])
 
     def window(self, calls: int, gathered: int) -> None:
         """Set the prefetch of calls and of values for gathers."""
-        for is_gather, wanted in ((False, calls), (True, gathered)):
-            if wanted != self._windows.get(is_gather):
-                self._windows[is_gather] = wanted
+        for is_gather, queues in ((False, calls), (True, gathered)):
+            if queues != self._windows.get(is_gather):
+                self._windows[is_gather] = queues
                 if subscription := self._subscriptions.get(is_gather):
-                    subscription.window(wanted)
+                    subscription.window(queues)
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
@@ -133,9 +133,9 @@ class Consumer:
             subscription.close()
 
 
-def _negated(tag: Tag) -> Tag:
+def _negate(tag: Tag) -> Tag:
     return -tag[0], -tag[1]
 
 
 def _tags_of(tags: Sequence[Tag], *, is_gather: bool) -> Sequence[Tag]:
-    return [_negated(tag) if is_gather else tag for tag in tags if (tag[1] < 0) == is_gather]
+    return [_negate(tag) if is_gather else tag for tag in tags if (tag[1] < 0) == is_gather]

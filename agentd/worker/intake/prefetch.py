@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 HELD_SECONDS = 0.1
-"""Seconds of work per executor that may wait in the worker; see `_held`."""
+"""Seconds of work per executor that may wait in the worker; see `_seconds_to_hold`."""
 AHEAD_SECONDS = 0.01
 """Seconds of work that may be queued in one executor behind the running call."""
 LONG = 0.3
@@ -70,7 +70,9 @@ def window(pace: MeanDuration, executors: int, *, stuck: bool = False) -> int:
         return 0
     if stuck or pace.mean >= LONG:
         return executors
-    return min(MAX_PREFETCH, executors + max(1, executors * _fitting(pace, _held(pace))))
+    return min(
+        MAX_PREFETCH, executors + max(1, executors * _calls_within(pace, _seconds_to_hold(pace)))
+    )
 
 
 def ahead(pace: MeanDuration) -> int:
@@ -79,15 +81,15 @@ def ahead(pace: MeanDuration) -> int:
     >>> ahead(MeanDuration(mean=2.0, seen=50))
     1
     """
-    return min(MAX_AHEAD, 1 + _fitting(pace, AHEAD_SECONDS))
+    return min(MAX_AHEAD, 1 + _calls_within(pace, AHEAD_SECONDS))
 
 
-def packed(pace: MeanDuration) -> int:
+def batch_size(pace: MeanDuration) -> int:
     """Return how many calls are better given to one executor than distributed.
 
-    >>> packed(MeanDuration(mean=0.00002, seen=50))
+    >>> batch_size(MeanDuration(mean=0.00002, seen=50))
     64
-    >>> packed(MeanDuration(mean=0.001, seen=50))
+    >>> batch_size(MeanDuration(mean=0.001, seen=50))
     0
     """
     return ahead(pace) if pace.known and pace.mean < SHORT else 0
@@ -107,31 +109,33 @@ def linger(pace: MeanDuration, executors: int, *, sends: bool = True) -> float:
     >>> linger(MeanDuration(mean=0.000005, seen=50), executors=1, sends=False)
     0.0128
     """
-    batch, longest = (COMMIT_BATCH, MAX_LINGER) if sends else (LAST_BATCH, LAST_SHARE * _held(pace))
+    batch, longest = (
+        (COMMIT_BATCH, MAX_LINGER) if sends else (LAST_BATCH, LAST_SHARE * _seconds_to_hold(pace))
+    )
     return (
         min(longest, batch * max(pace.mean / max(1, executors), _OVERHEAD)) if pace.known else 0.0
     )
 
 
-def steady(present: int, wanted: int) -> int:
+def steady(present: int, desired: int) -> int:
     """Return the prefetch to use: each change makes RabbitMQ start or cancel a consumer.
 
     >>> steady(40, 38), steady(40, 44), steady(40, 30), steady(5, 4), steady(5, 0)
     (40, 40, 30, 4, 0)
     """
-    return present if abs(wanted - present) <= present // _TOLERATED else wanted
+    return present if abs(desired - present) <= present // _TOLERATED else desired
 
 
-def _held(pace: MeanDuration) -> float:
+def _seconds_to_hold(pace: MeanDuration) -> float:
     """Return the seconds of work to hold per executor.
 
     Calls under 20 ms get up to twice as much: a commit costs as much cpu time as one of them.
 
-    >>> [round(_held(MeanDuration(mean=mean)), 3) for mean in (0.0, 0.005, 0.02, 0.2)]
+    >>> [round(_seconds_to_hold(MeanDuration(mean=mean)), 3) for mean in (0.0, 0.005, 0.02, 0.2)]
     [0.2, 0.175, 0.1, 0.1]
     """
     return max(HELD_SECONDS, 2 * HELD_SECONDS - 5 * pace.mean)
 
 
-def _fitting(pace: MeanDuration, seconds: float) -> int:
+def _calls_within(pace: MeanDuration, seconds: float) -> int:
     return int(seconds / max(pace.mean, _OVERHEAD)) if pace.known else 0

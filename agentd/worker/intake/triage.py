@@ -11,7 +11,7 @@ from msgspec import Struct
 from agentd.execution.identity import Identity
 from agentd.worker.call.active_call import ActiveCall, CallState, active_call_of
 from agentd.worker.call.builtin_processors import call_extras
-from agentd.worker.call.routing import Route
+from agentd.worker.call.routing import CallRoute
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
@@ -28,7 +28,7 @@ key_of: Callable[[Message], Key] = attrgetter("id", "attempt")
 """Return the key of one execution; a retry is a separate one, and may arrive very early."""
 
 
-def unpublished(outgoing: Outgoing) -> Delivery:
+def local_delivery(outgoing: Outgoing) -> Delivery:
     """Return the delivery of a message that reaches its worker without a broker."""
     return Delivery(
         tag=(0, 0), queue=outgoing.queue, message=outgoing.message, redelivered=False, deliveries=0
@@ -57,7 +57,7 @@ class Triage:
         self._identity = identity
         self._clock = clock
         self._has_accounts = has_accounts
-        self._routes: dict[str, Route] = {}
+        self._routes: dict[str, CallRoute] = {}
 
     def assign(self, assignment: Assignment) -> None:
         """Set the sockets and plugs of the assignment."""
@@ -107,11 +107,11 @@ class Triage:
         route = self._routes.get(step.queue)
         if route is None or step.delay or key_of(step.message) in flight:
             return None
-        call = active_call_of(unpublished(step), route, self._clock.now())
+        call = active_call_of(local_delivery(step), route, self._clock.now())
         call.tags, call.outbox_entry = [], step
         return call
 
-    def _place_broken(self, broken: Broken, route: Route | None, found: TriagedBatch) -> None:
+    def _place_broken(self, broken: Broken, route: CallRoute | None, found: TriagedBatch) -> None:
         if route is None:
             found.unbound.append(broken.tag)
             return
@@ -124,9 +124,9 @@ class Triage:
 
     def _route(
         self, assignment: Assignment, socket: Socket, queue: str, inbound: Plug | None
-    ) -> Route:
+    ) -> CallRoute:
         outbound = tuple(p for p in assignment.outbound if p.spec.source == socket.name)
-        return Route(
+        return CallRoute(
             network=self._identity.network,
             worker=self._identity.worker,
             agent=self._identity.agent,

@@ -58,9 +58,9 @@ class EmbeddedBroker:
         *,
         name: str = "",
         clock: Clock | None = None,
-        patience: float = TIMEOUT,
+        connect_timeout: float = TIMEOUT,
     ) -> None:
-        self._patience = patience
+        self._connect_timeout = connect_timeout
         self._path = path.resolve()
         self._clock = clock or SystemClock()
         self._name = name or "flowctl"
@@ -69,7 +69,7 @@ class EmbeddedBroker:
         self._delivery = DeliveryThread(
             self._path, self._writer, self._reader, self._clock, self._name
         )
-        self._speaker = ReplySender()
+        self._reply_sender = ReplySender()
         self._offers = OfferSender(self._path, self._reader, self._clock)
         self._listener: ReplyListener | None = None
         self._listening = threading.Lock()
@@ -96,9 +96,9 @@ class EmbeddedBroker:
             return outgoing
         return self._offers.offer(outgoing, lambda reply: listener.on_replies([reply]))
 
-    def blocked(self) -> str:
+    def block_reason(self) -> str:
         """Return that the disk is almost full, if it is."""
-        self._writer.call(_nothing, time_left(self._patience))
+        self._writer.call(_no_op, time_left(self._connect_timeout))
         free = disk_usage(self._path.parent).free
         return f"low disk space: {free // 1024} KiB free" if free < LEAST_FREE else ""
 
@@ -133,10 +133,10 @@ class EmbeddedBroker:
     def prepare_replies(self) -> None:
         """Do nothing: replies need no connection."""
 
-    def tell(self, answers: Sequence[Outgoing]) -> None:
+    def send_replies(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to their addresses; those that cannot be delivered at once are lost."""
         if others := self._delivery.offers.reply(answers):
-            self._speaker.tell(others)
+            self._reply_sender.send_replies(others)
 
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
         """Return the depths of these queues."""
@@ -219,7 +219,7 @@ class EmbeddedBroker:
 
     def check(self) -> str:
         """Return one line that describes the broker, after it has answered."""
-        self._writer.call(_nothing)
+        self._writer.call(_no_op)
         count = len(self._reader.run(read_queues))
         noun = "queue" if count == 1 else "queues"
         return f"embedded broker {self._path}, SQLite {sqlite3.sqlite_version}, {count} {noun}"
@@ -229,7 +229,7 @@ class EmbeddedBroker:
         self._delivery.close()
         self._writer.close()
         self._reader.close()
-        self._speaker.close()
+        self._reply_sender.close()
         self._offers.close()
         if self._listener is not None:
             self._listener.close()
@@ -241,7 +241,9 @@ class EmbeddedBroker:
         dead = [one.id for one in on_record if sessions.is_dead(self._path, one.id)]
         moment = self._reader.run(rows.next_due_time)
         if dead or (moment is not None and moment <= now):
-            self._writer.call(partial(_catch_up, self._path, dead), time_left(self._patience))
+            self._writer.call(
+                partial(_catch_up, self._path, dead), time_left(self._connect_timeout)
+            )
 
     def _try_to_catch_up(self) -> None:
         """Do so for a reader, which can read although another process locks the file."""
@@ -270,5 +272,5 @@ def _catch_up(path: Path, dead: Sequence[int], tx: Transaction) -> None:
     rows.process_due(tx)
 
 
-def _nothing(tx: Transaction) -> None:
+def _no_op(tx: Transaction) -> None:
     """Do nothing; a successful commit shows that the file is writable."""

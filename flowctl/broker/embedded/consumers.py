@@ -76,7 +76,7 @@ class EmbeddedSubscription:
 
     def flush(self) -> None:
         """Wait until earlier acknowledgements and returns are written."""
-        self._home.writer.call(_nothing)
+        self._home.writer.call(_no_op)
 
     def close(self) -> None:
         """Stop consuming and return unacknowledged deliveries."""
@@ -140,7 +140,7 @@ class Consumers:
             raise
         return subscription
 
-    def missing(self) -> dict[str, EmbeddedSubscription]:
+    def missing_queues(self) -> dict[str, EmbeddedSubscription]:
         """Return missing queues that should be consumed, each with one of its subscriptions."""
         return {
             name: one
@@ -154,7 +154,7 @@ class Consumers:
             subscription.prefetch = prefetch
             subscription.more = True
         if self._with_room():
-            self.writer.submit(_nothing, sync=False)
+            self.writer.submit(_no_op, sync=False)
 
     def end(
         self, subscription: EmbeddedSubscription, tags: Sequence[Tag], *, is_acknowledged: bool
@@ -205,7 +205,7 @@ class Consumers:
             for subscription in self._subscriptions.values():
                 subscription.more = True
         if has_room := bool(self._with_room()):
-            self.writer.run_if_idle(_nothing)
+            self.writer.run_if_idle(_no_op)
         return has_room
 
     def claim(self, tx: Transaction) -> None:
@@ -256,14 +256,14 @@ class Consumers:
             found = [row for name in subscription.queues if (row := tx.queue(name))]
             subscription.queue_ids = {row.id: row.spec.name for row in found}
             sessions.add_consumer(tx, session, subscription.number, subscription.queue_ids)
-        tx.after.append(partial(self._entered, session))
+        tx.after.append(partial(self._on_entered, session))
 
     def names(self, queue_ids: Iterable[int]) -> set[str]:
         """Return the names by which these queues were known here."""
         known = {i: name for one in self.all() for i, name in one.queue_ids.items()}
         return {known[i] for i in queue_ids if i in known}
 
-    def _entered(self, session: int) -> None:
+    def _on_entered(self, session: int) -> None:
         # The caller may have given up waiting for it.
         with self._lock:
             if self.entering == session:
@@ -279,14 +279,14 @@ class Consumers:
 
     def _claim_for(self, tx: Transaction, subscription: EmbeddedSubscription) -> None:
         with self._lock:
-            wanted, generation = subscription.free, self.generation
+            capacity, generation = subscription.free, self.generation
             # Before claiming, so that a notification that arrives meanwhile is not lost.
-            subscription.more, subscription.is_claiming = not wanted, True
+            subscription.more, subscription.is_claiming = not capacity, True
             self._turn += 1
-        claimed = rows.claim(tx, self.session, subscription.number, wanted, self._turn)
+        claimed = rows.claim(tx, self.session, subscription.number, capacity, self._turn)
         tx.flush()
         if claimed:
-            full = len(claimed) == wanted
+            full = len(claimed) == capacity
             tx.after.append(partial(self._add_delivery, subscription, generation, claimed, full))
         tx.after.append(partial(setattr, subscription, "is_claiming", False))
 
@@ -347,5 +347,5 @@ def _close(
     sessions.remove_consumer(tx, session, subscription.number, subscription.queue_ids)
 
 
-def _nothing(tx: Transaction) -> None:
+def _no_op(tx: Transaction) -> None:
     """Do nothing; messages are claimed at the end of every transaction."""

@@ -37,7 +37,7 @@ _log = logging.getLogger(__name__)
 TICK = 1.0
 MAX_FREE_PAGES = 8192
 """Free pages that the file may keep; more are returned to the disk when idle."""
-PATIENCE = 5.0
+WRITE_TIMEOUT = 5.0
 """Seconds that this thread waits for the file before it continues with other work."""
 
 
@@ -75,7 +75,7 @@ class DeliveryThread:
         self._why = ""
         self._renewal: Future[bool] | None = None
         self._renewed_at = 0.0
-        self._ripening: Future[None] | None = None
+        self._due_job: Future[None] | None = None
         self._next_tick = 0.0
         self._claiming = 0
         """The ID of the thread while it claims messages after a notification."""
@@ -108,11 +108,11 @@ class DeliveryThread:
         self.wake()
         thread = self._thread
         if thread is not None and thread is not threading.current_thread():
-            thread.join(PATIENCE * 2)
+            thread.join(WRITE_TIMEOUT * 2)
         session = self.consumers.void()
         if session:
             with suppress(BrokerUnavailable):
-                self._writer.call(lambda tx: sessions.leave(tx, session), PATIENCE)
+                self._writer.call(lambda tx: sessions.leave(tx, session), WRITE_TIMEOUT)
         self._leave_presence()
         self._waker.close()
 
@@ -147,7 +147,7 @@ class DeliveryThread:
             self._waker.drain()
         # Offers are read before notifications, so that all messages published before them are claimed below.
         offers = self.offers.read(ready)
-        if ready and self._heard():
+        if ready and self._drain_wakeups():
             self._claiming = threading.get_ident()
             has_room = self.consumers.check_all_queues()
             self._claiming = 0
@@ -158,16 +158,16 @@ class DeliveryThread:
     def _time_left(self, until: float) -> float:
         left = min(self._next_tick, until) - self._clock.monotonic()
         due = self.consumers.due
-        if due is not None and self._ripening is None:
+        if due is not None and self._due_job is None:
             left = min(left, due - self._clock.now().timestamp())
         return max(0.0, left)
 
-    def _heard(self) -> bool:
-        heard = False
+    def _drain_wakeups(self) -> bool:
+        was_woken = False
         with suppress(BlockingIOError):
             while self._presence is not None and self._presence.socket.recv(16):
-                heard = True
-        return heard
+                was_woken = True
+        return was_woken
 
     def _deliver(self) -> None:
         for subscription, generation, claimed in self.consumers.take():
@@ -218,7 +218,7 @@ class DeliveryThread:
         session = self.consumers.session
         return FileState(
             sessions=sessions.sessions(connection),
-            found=sorted(self.consumers.missing().keys() & set(read_queues(connection))),
+            found=sorted(self.consumers.missing_queues().keys() & set(read_queues(connection))),
             lost_queues=sessions.lost_queues(connection, session),
             work=sessions.has_work(connection, session),
             moment=rows.next_due_time(connection),
@@ -233,7 +233,7 @@ class DeliveryThread:
             names = ", ".join(sorted(self.consumers.names(state.lost_queues)))
             self._lose(f"deleted and declared again: {names}")
             return
-        for name, subscription in self.consumers.missing().items():
+        for name, subscription in self.consumers.missing_queues().items():
             if name in state.found:
                 subscription.add([name])
         if state.work:
@@ -272,18 +272,18 @@ class DeliveryThread:
 
     def _process_due(self) -> None:
         """Process due and expired messages; one request at a time."""
-        if self._ripening is not None and self._ripening.done():
-            if self._ripening.exception() is None:
+        if self._due_job is not None and self._due_job.done():
+            if self._due_job.exception() is None:
                 self._check_due()
             else:
                 # A full disk fails at once, repeatedly: the next tick retries.
                 self.consumers.due = None
-            self._ripening = None
+            self._due_job = None
         due = self.consumers.due
-        if due is None or due > self._clock.now().timestamp() or self._ripening is not None:
+        if due is None or due > self._clock.now().timestamp() or self._due_job is not None:
             return
-        self._ripening = self._writer.submit(rows.process_due, PATIENCE)
-        self._ripening.add_done_callback(lambda _: self.wake())
+        self._due_job = self._writer.submit(rows.process_due, WRITE_TIMEOUT)
+        self._due_job.add_done_callback(lambda _: self.wake())
 
     def _check_due(self) -> None:
         with suppress(BrokerUnavailable):
@@ -310,7 +310,7 @@ class DeliveryThread:
         self.consumers.entering = presence.id
         enter = partial(self.consumers.enter, session=presence.id, old=self._old, name=self._name)
         try:
-            self._writer.call(enter, PATIENCE)
+            self._writer.call(enter, WRITE_TIMEOUT)
         except BrokerUnavailable:
             self.consumers.entering = 0
             self._leave_presence()

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from flowctl.errors import BrokerUnavailable
-from flowctl.forking import PATIENCE, Lock, ProcessBound
+from flowctl.forking import FORK_TIMEOUT, Lock, ProcessBound
 
 VERSION = 1
 BUSY = 1.0
@@ -97,7 +97,7 @@ class FileUser(ProcessBound):
 
     def before_fork(self) -> None:
         """Close the connection, and keep other threads from opening it."""
-        self._is_paused = self.at_work.acquire(timeout=PATIENCE)
+        self._is_paused = self.at_work.acquire(timeout=FORK_TIMEOUT)
         if self._is_paused:
             self.disconnect()
 
@@ -144,8 +144,8 @@ def translate_errors(path: Path) -> Iterator[None]:
         raise unavailable(path, error) from error
     except OSError as error:
         remedy = _FIND_BLOCKER if isinstance(error, TimeoutError) else ""
-        said = error.strerror or str(error)
-        raise BrokerUnavailable(f"embedded broker {path}: {said}", remedy=remedy) from error
+        reason = error.strerror or str(error)
+        raise BrokerUnavailable(f"embedded broker {path}: {reason}", remedy=remedy) from error
 
 
 def unavailable(path: Path, error: sqlite3.Error) -> BrokerUnavailable:

@@ -29,7 +29,7 @@ WRITING = b"writing"
 """Precedes the answer while the consumer writes the message; that may take as long as publishing it."""
 MAX_OFFERED = 64 * 1024
 """Maximum bytes of an offer."""
-PATIENCE = 0.5
+OFFER_TIMEOUT = 0.5
 """Seconds that the consumer has for its answer."""
 BUSY_PAUSE = 0.05
 """Seconds without offers after one was declined."""
@@ -41,14 +41,14 @@ _MAX_ANSWER = 4 * MAX_OFFERED
 _REPLY = decoding.msgpack_decoder(tuple[bytes, bytes])
 
 
-class _Connection:
+class _OfferConnection:
     """A connection to a session, for one offer at a time."""
 
     def __init__(self, path: Path, session: int) -> None:
         self.session = session
         self._buffer = memoryview(bytearray(_MAX_ANSWER))
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self.socket.settimeout(PATIENCE)
+        self.socket.settimeout(OFFER_TIMEOUT)
         try:
             with sessions.offer_address(path, session) as address:
                 self.socket.connect(address)
@@ -60,9 +60,9 @@ class _Connection:
         """Return the answer of the consumer; empty if it ended or did not answer in time."""
         if (answer := self._receive()) == WRITING:
             # Half of the time is left for publishing the message.
-            self.socket.settimeout(max(PATIENCE, min(sessions.LEASE, until_deadline() / 2)))
+            self.socket.settimeout(max(OFFER_TIMEOUT, min(sessions.LEASE, until_deadline() / 2)))
             answer = self._receive()
-            self.socket.settimeout(PATIENCE)
+            self.socket.settimeout(OFFER_TIMEOUT)
         return answer
 
     def _receive(self) -> bytes:
@@ -79,13 +79,13 @@ class OfferSender:
         self._path, self._reader, self._clock = path, reader, clock
         self._consumers: dict[str, tuple[int, float]] = {}
         """By queue: the session that gets offers, or 0, and the time until which that holds."""
-        self._idle: list[_Connection] = []
+        self._idle: list[_OfferConnection] = []
         self._lock = threading.Lock()
 
     def offer(self, outgoing: Outgoing, on_reply: Callable[[Message], None]) -> Outgoing | None:
         """Do as `Broker.offer` describes."""
         queue = outgoing.queue
-        packet = _packet(outgoing) if until_deadline() > 2 * PATIENCE else b""
+        packet = _packet(outgoing) if until_deadline() > 2 * OFFER_TIMEOUT else b""
         if not packet or not (session := self._consumer(queue)):
             return outgoing
         try:
@@ -95,7 +95,7 @@ class OfferSender:
             return outgoing
         if not answer:
             self._pause(queue, CACHED_FOR)
-            return outgoing.repeated()
+            return outgoing.as_repeat()
         if answer == DECLINED:
             self._pause(queue, BUSY_PAUSE)
             return outgoing
@@ -122,7 +122,7 @@ class OfferSender:
         self._consumers[queue] = 0, self._clock.monotonic() + seconds
 
     def _exchange(self, session: int, packet: bytes) -> bytes:
-        connection, answer = self._take(session) or _Connection(self._path, session), b""
+        connection, answer = self._take(session) or _OfferConnection(self._path, session), b""
         try:
             connection.socket.send(packet, socket.MSG_NOSIGNAL)
             answer = connection.answer()
@@ -133,14 +133,14 @@ class OfferSender:
                 connection.socket.close()
         return answer
 
-    def _take(self, session: int) -> _Connection | None:
+    def _take(self, session: int) -> _OfferConnection | None:
         with self._lock:
             for index, connection in enumerate(self._idle):
                 if connection.session == session:
                     return self._idle.pop(index)
         return None
 
-    def _keep(self, connection: _Connection) -> None:
+    def _keep(self, connection: _OfferConnection) -> None:
         with self._lock:
             self._idle.insert(0, connection)
             if len(self._idle) > MAX_IDLE:

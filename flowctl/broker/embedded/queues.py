@@ -102,9 +102,9 @@ def shrink(tx: Transaction) -> None:
         tx.execute("PRAGMA incremental_vacuum(1)")
 
 
-def _difference(found: QueueSpec, wanted: QueueSpec) -> str:
+def _difference(found: QueueSpec, desired: QueueSpec) -> str:
     fields = ("ttl", "max_length", "dead_letter")
-    pairs = [(name, getattr(found, name), getattr(wanted, name)) for name in fields]
+    pairs = [(name, getattr(found, name), getattr(desired, name)) for name in fields]
     return ", ".join(f"{name} is {a!r}, expected {b!r}" for name, a, b in pairs if a != b)
 
 

@@ -42,7 +42,7 @@ class ReplyListener:
 
     def __init__(self, path: Path, name: str) -> None:
         self._id = new_id()
-        self._friends = {0, os.geteuid(), path.parent.stat().st_uid}
+        self._trusted_uids = {0, os.geteuid(), path.parent.stat().st_uid}
         self.on_replies: Callable[[Sequence[Message]], None] = _ignore
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
@@ -68,7 +68,7 @@ class ReplyListener:
     def _run(self) -> None:
         while not self._closing:
             data, notes, _flags, _from = self._socket.recvmsg(MAX_RECEIVED, _SPACE)
-            if data and any(_sender(note) in self._friends for _, _, note in notes):
+            if data and any(_sender(note) in self._trusted_uids for _, _, note in notes):
                 self._hand(data)
 
     def _hand(self, data: bytes) -> None:
@@ -90,7 +90,7 @@ class ReplySender:
         self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._socket.setblocking(False)
 
-    def tell(self, answers: Sequence[Outgoing]) -> None:
+    def send_replies(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to those addresses that belong to this broker."""
         by_address: dict[str, list[Message]] = {}
         for answer in answers:

@@ -162,8 +162,8 @@ def insert_held(tx: Transaction, session: int, row: int, queue: QueueRow, new: N
     tx.count("unacked", queue.id, 1)
 
 
-def claim(tx: Transaction, session: int, number: int, wanted: int, turn: int) -> list[Claimed]:
-    """Claim up to `wanted` messages for a consumer, an equal share of each queue, oldest first."""
+def claim(tx: Transaction, session: int, number: int, remaining: int, turn: int) -> list[Claimed]:
+    """Claim up to `remaining` messages for a consumer, an equal share of each queue, oldest first."""
     queues = tx.execute(
         "SELECT q.id, q.name FROM consumer c JOIN queue q ON q.id = c.queue"
         " WHERE c.session = ? AND c.number = ? AND q.ready > 0 ORDER BY q.id",
@@ -172,13 +172,13 @@ def claim(tx: Transaction, session: int, number: int, wanted: int, turn: int) ->
     turn = turn % len(queues) if queues else 0
     queues = queues[turn:] + queues[:turn]
     claimed: list[Claimed] = []
-    while queues and wanted:
-        share = max(1, wanted // len(queues))
+    while queues and remaining:
+        share = max(1, remaining // len(queues))
         left = []
         for queue in queues:
-            got = _claim_from(tx, session, queue, min(share, wanted))
+            got = _claim_from(tx, session, queue, min(share, remaining))
             claimed += got
-            wanted -= len(got)
+            remaining -= len(got)
             if len(got) == share:
                 left.append(queue)
         queues = left
@@ -187,14 +187,14 @@ def claim(tx: Transaction, session: int, number: int, wanted: int, turn: int) ->
 
 def remove_done(tx: Transaction, session: int, ids: Sequence[int]) -> None:
     """Delete acknowledged messages of this session."""
-    gone = _held(tx, session, ids)
+    gone = _held_messages(tx, session, ids)
     _count_each(tx, "unacked", gone, -1)
     erase(tx, gone)
 
 
 def release(tx: Transaction, session: int, ids: Sequence[int]) -> None:
     """Return messages of this session to their positions."""
-    _give_back(tx, _held(tx, session, ids))
+    _give_back(tx, _held_messages(tx, session, ids))
 
 
 def release_all(tx: Transaction, session: int) -> None:
@@ -267,13 +267,13 @@ def _expiry(tx: Transaction, spec: QueueSpec) -> float | None:
 
 
 def _claim_from(
-    tx: Transaction, session: int, queue: tuple[int, str], wanted: int
+    tx: Transaction, session: int, queue: tuple[int, str], remaining: int
 ) -> list[Claimed]:
     rows = tx.execute(
         "SELECT m.id, m.deliveries, c.properties, c.body FROM message m"
         f" JOIN content c ON c.id = m.id WHERE m.owner = {READY} AND m.queue = ?"
         " ORDER BY m.seq, m.id LIMIT ?",
-        (queue[0], wanted),
+        (queue[0], remaining),
     ).fetchall()
     if not rows:
         return []
@@ -350,7 +350,7 @@ def erase(tx: Transaction, gone: Sequence[tuple[int, int]]) -> None:
         tx.execute(f"DELETE FROM {table} WHERE id IN (SELECT value FROM json_each(?))", (ids,))
 
 
-def _held(tx: Transaction, session: int, ids: Sequence[int]) -> list[tuple[int, int]]:
+def _held_messages(tx: Transaction, session: int, ids: Sequence[int]) -> list[tuple[int, int]]:
     """Return those of these messages (id, queue) that the session holds."""
     return tx.execute(
         "SELECT id, queue FROM message WHERE +owner = ? AND id IN (SELECT value FROM json_each(?))",

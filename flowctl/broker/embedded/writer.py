@@ -79,7 +79,7 @@ class Writer(FileUser):
         self._changed = threading.Condition()
         self._closing = False
         self._log = -1
-        self._owed_since: float | None = None
+        self._unsynced_since: float | None = None
         """Time of the first commit that is not synced yet."""
         self._thread = threading.Thread(target=self._run, name=f"{name}-writer", daemon=True)
         self._started = False
@@ -132,7 +132,7 @@ class Writer(FileUser):
             self.submit(work, sync=False)
             return
         try:
-            was_synced, job = self._owed_since is None, Job(work, inf, Future(), sync=False)
+            was_synced, job = self._unsynced_since is None, Job(work, inf, Future(), sync=False)
             _start(job)
             if not self._closing:  # else the file may be closed for good
                 self._commit([job])
@@ -160,7 +160,7 @@ class Writer(FileUser):
 
     def disconnect(self) -> None:
         """Close the file; the next transaction opens it again."""
-        if self._owed_since is not None:
+        if self._unsynced_since is not None:
             self._sync_pending()
         super().disconnect()
         if self._log >= 0:
@@ -246,13 +246,13 @@ class Writer(FileUser):
 
     def _seconds_until_sync(self) -> float | None:
         """Return the seconds until a sync is due; None if everything is synced."""
-        if self._owed_since is None:
+        if self._unsynced_since is None:
             return None
-        return max(0.0, self._owed_since + SYNC_DELAY - self._clock.monotonic())
+        return max(0.0, self._unsynced_since + SYNC_DELAY - self._clock.monotonic())
 
     def _sync(self, jobs: list[Job]) -> None:
-        if self._owed_since is None:
-            self._owed_since = self._clock.monotonic()
+        if self._unsynced_since is None:
+            self._unsynced_since = self._clock.monotonic()
         if any(job.sync for job in jobs) or self._seconds_until_sync() == 0.0:
             self._flush()
 
@@ -260,7 +260,7 @@ class Writer(FileUser):
         if self._log < 0:
             self._log = open_log(self._path)
         os.fdatasync(self._log)
-        self._owed_since = None
+        self._unsynced_since = None
 
     def _sync_pending(self) -> None:
         """Sync commits that no caller waits for, when there is no other work."""
@@ -269,7 +269,7 @@ class Writer(FileUser):
                 self._flush()
         except BrokerUnavailable as error:
             _log.warning("%s", error)
-            self._owed_since = None
+            self._unsynced_since = None
 
     def _begin(self) -> sqlite3.Connection:
         connection = self._connect()
@@ -284,11 +284,11 @@ class Writer(FileUser):
     def _isolate_failure(self, jobs: list[Job], error: Exception) -> None:
         """Fail the job that raised an error and repeat the others; nothing is half done."""
         _log.error("an operation on %s failed: %r", self._path, error)
-        culprits = [job for job in jobs if self._doing in (job, None)]
+        suspects = [job for job in jobs if self._doing in (job, None)]
         self._current, self._doing = [], None
-        _fail(culprits, error)
+        _fail(suspects, error)
         with self._changed:
-            self._jobs.extendleft(job for job in reversed(jobs) if job not in culprits)
+            self._jobs.extendleft(job for job in reversed(jobs) if job not in suspects)
 
     def _give_up(self, jobs: list[Job], error: BrokerUnavailable) -> None:
         """Fail jobs that cannot be done; those that can still be done stay first in the queue."""

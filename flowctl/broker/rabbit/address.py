@@ -81,7 +81,7 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
     place, _, query = url.partition("?")
     options = parse_qsl(query, keep_blank_values=True)
     tls = {_TLS[option]: value for option, value in options if option in _TLS}
-    parameters = _parsed(
+    parameters = _parse_url(
         place, [pair for pair in options if pair[0] not in _TLS and pair != _BY_NETWORK]
     )
     parameters.connection_attempts, parameters.retry_delay = 1, 0
@@ -102,7 +102,7 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
     return parameters
 
 
-def _parsed(place: str, options: list[tuple[str, str]]) -> pika.URLParameters:
+def _parse_url(place: str, options: list[tuple[str, str]]) -> pika.URLParameters:
     """Parse with pika; an invalid option is named without its value, which may be a secret."""
     try:
         return pika.URLParameters(f"{place}?{urlencode(options)}")

@@ -112,9 +112,9 @@ def delay_level(seconds: float) -> int:
     >>> delay_level(0.01), delay_level(1), delay_level(1.1), delay_level(60)
     (112, 1024, 1280, 65536)
     """
-    wanted = max(LEAST_DELAY, -int(-seconds * 1000 // 1))
-    step = 1 << max(0, wanted.bit_length() - 3)
-    return -(-wanted // step) * step
+    millis = max(LEAST_DELAY, -int(-seconds * 1000 // 1))
+    step = 1 << max(0, millis.bit_length() - 3)
+    return -(-millis // step) * step
 
 
 def reconnect_ceiling(failures: int, outage: float) -> float:
@@ -169,8 +169,8 @@ def mismatch(queue: str, text: str) -> QueueMismatch:
     found = _MISMATCH.search(text)
     detail = text
     if found:
-        wanted, current = (_value(found[name]) for name in ("wanted", "found"))
-        detail = f"{found['name']} is {current}, expected {wanted}"
+        desired, current = (_value(found[name]) for name in ("wanted", "found"))
+        detail = f"{found['name']} is {current}, expected {desired}"
     return QueueMismatch(
         f'queue "{queue}" exists with other arguments: {detail}',
         remedy="stop the processor that reads it for a moment: the scheduler then replaces it; "
@@ -191,17 +191,17 @@ def size_limit(text: str) -> int | None:
 def refusal(queue: str, code: int, text: str) -> FlowError:
     """Return the error for an operation on a queue that failed for an unknown reason."""
     if code == REFUSED:
-        return denied(text)
+        return permission_error(text)
     return BrokerUnavailable(
         f'queue "{queue}": the broker returned error {code}: {text}',
         remedy=_LIMITED if is_limit(text) else "",
     )
 
 
-def denied(text: str) -> BrokerDenied:
+def permission_error(text: str) -> BrokerDenied:
     """Return the error for a missing permission, from the broker's message.
 
-    >>> denied("ACCESS_REFUSED - access to queue 'q' in vhost '/' refused for user 'web'").message
+    >>> permission_error("ACCESS_REFUSED - access to queue 'q' in vhost '/' refused for user 'web'").message
     "access to queue 'q' in vhost '/' refused for user 'web'"
     """
     found = _RIGHT.search(text)

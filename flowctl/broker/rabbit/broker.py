@@ -27,7 +27,7 @@ from flowctl.broker.rabbit.consume import RabbitSubscription
 from flowctl.broker.rabbit.held import take_held
 from flowctl.broker.rabbit.loop import Loop
 from flowctl.broker.rabbit.publish import PendingMessage, Publisher, encode_messages
-from flowctl.broker.rabbit.read import forwarded
+from flowctl.broker.rabbit.read import forward_properties
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, ReplySender
 from flowctl.broker.rabbit.topology import Topology, declare
 from flowctl.clock import time_left
@@ -69,10 +69,10 @@ class RabbitBroker:
         url: str,
         *,
         name: str = "",
-        patience: float = LONG_ANSWER,
+        connect_timeout: float = LONG_ANSWER,
         passwords: Candidates = tuple,
     ) -> None:
-        self._patience = patience
+        self._connect_timeout = connect_timeout
         name = name or f"flowctl-{new_id()[-8:]}"
         self._place = redact(url)
         parameters = [
@@ -86,7 +86,7 @@ class RabbitBroker:
         self._publish_link, self._consume_link, self._admin_link = self._links
         self._topology = Topology(by_network=is_by_network(url))
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)
-        self._speaker = ReplySender(self._loop, self._publish_link)
+        self._reply_sender = ReplySender(self._loop, self._publish_link)
         self._subscriptions: list[RabbitSubscription] = []
         self._known_queues: set[str] = set()
         self._closed = Event()
@@ -120,12 +120,12 @@ class RabbitBroker:
         """Return the message: RabbitMQ delivers only what was published."""
         return outgoing
 
-    def blocked(self) -> str:
+    def block_reason(self) -> str:
         """Return the alarm that keeps the broker from accepting messages; empty if there is none."""
         self._check_open()
-        timeout = time_left(min(ANSWER, self._patience))
+        timeout = time_left(min(ANSWER, self._connect_timeout))
         by_network = self._topology.by_network
-        return probe.blocked(self._loop, self._publish_link, timeout, by_network=by_network)
+        return probe.block_reason(self._loop, self._publish_link, timeout, by_network=by_network)
 
     def consume(
         self,
@@ -150,7 +150,7 @@ class RabbitBroker:
         )
         self._consume_link.wait(ANSWER)
         self._loop.call(lambda: subscription.begin(names))
-        if not subscription.settled.wait(ANSWER):
+        if not subscription.subscribed.wait(ANSWER):
             subscription.fault = subscription.fault or self._consume_link.error()
         if subscription.fault is not None:
             subscription.close()
@@ -176,10 +176,10 @@ class RabbitBroker:
         The server reveals it only inside messages, so one is sent to a missing queue and comes back.
         """
         if not self._publisher.reply_address:
-            asked = Message.first(CallId(new_id()), Value(b""), reply_to=ADDRESS)
+            request = Message.first(CallId(new_id()), Value(b""), reply_to=ADDRESS)
             with suppress(PublishFailed, BrokerUnavailable, BrokerDenied):
                 self.publish(
-                    [Outgoing(queue=f"{network}.{NOWHERE}", message=asked)], timeout=LOOKUP
+                    [Outgoing(queue=f"{network}.{NOWHERE}", message=request)], timeout=LOOKUP
                 )
         return self._publisher.reply_address
 
@@ -187,10 +187,10 @@ class RabbitBroker:
         """Start to open the connection for replies."""
         self._loop.call(self._publish_link.open)
 
-    def tell(self, answers: Sequence[Outgoing]) -> None:
+    def send_replies(self, answers: Sequence[Outgoing]) -> None:
         """Send replies to their addresses without waiting; undeliverable ones are lost."""
         if answers and not self._closed.is_set():
-            self._speaker.tell(answers)
+            self._reply_sender.send_replies(answers)
 
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
         """Return how much these queues hold; a queue that does not exist is left out.
@@ -201,7 +201,7 @@ class RabbitBroker:
         names = list(queues)
         found = self._run(admin.depths(names), ANSWER + len(names) * EACH)
         self._known_queues.update(found)
-        own = self._unacked()
+        own = self._count_unacked()
         return {queue: replace(depth, unacked=own.get(queue, 0)) for queue, depth in found.items()}
 
     def queues(self) -> list[str]:
@@ -225,7 +225,7 @@ class RabbitBroker:
         """Pass copies of all messages of these queues to `take`, and of all delayed messages for them."""
         names = list(queues)
         # Delayed ones first: one that becomes ready meanwhile would otherwise be missed in both places.
-        self._run(export.delayed(frozenset(names), take), LONG_ANSWER)
+        self._run(export.export_delayed(frozenset(names), take), LONG_ANSWER)
         for name in names:
             self._run(export.ready(name, take), LONG_ANSWER)
 
@@ -236,7 +236,7 @@ class RabbitBroker:
             # Deliveries in transit arrive before the answer, and a broken connection gives none.
             run(self._loop, self._consume_link, _server(), LOOKUP)
         intakes = [subscription.deliveries for subscription in self._subscriptions]
-        return self._loop.ask(lambda: take_held(intakes), ANSWER)
+        return self._loop.call_and_wait(lambda: take_held(intakes), ANSWER)
 
     def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
         """Return where a message is, as far as that can be determined: see `search`."""
@@ -257,22 +257,22 @@ class RabbitBroker:
 
         def forward(chosen: Sequence[admin.FetchedMessage]) -> Future[None]:
             items = [
-                PendingMessage(target, raw.name, forwarded(raw.properties), raw.body)
+                PendingMessage(target, raw.name, forward_properties(raw.properties), raw.body)
                 for raw in chosen
             ]
             for item in items:
                 item.repeat()
             return self._publisher.submit(items, {}, PUBLISH)
 
-        wanted = None if ids is None else set(ids)
-        return self._run(admin.move(source, forward, wanted, limit), LONG_ANSWER)
+        selected = None if ids is None else set(ids)
+        return self._run(admin.move(source, forward, selected, limit), LONG_ANSWER)
 
     def delete(self, queue: str, *, if_empty: bool = True) -> bool:
         """Delete a queue; with `if_empty` refuse (return False) while it holds messages.
 
         What other processes have unacknowledged cannot be seen: it would be lost if they died.
         """
-        if if_empty and self._unacked().get(queue, 0):
+        if if_empty and self._count_unacked().get(queue, 0):
             return False
         gone = self._run(admin.delete(queue, if_empty=if_empty))
         if gone:
@@ -288,7 +288,7 @@ class RabbitBroker:
         """Delete these queues with all of their messages, including delayed ones."""
         names = frozenset(queues)
         self.delete_all(names)
-        self._run(export.delayed(names, lambda _copies: None, remove=True), LONG_ANSWER)
+        self._run(export.export_delayed(names, lambda _copies: None, remove=True), LONG_ANSWER)
 
     def refusals(self, queues: Sequence[QueueSpec]) -> list[BrokerDenied]:
         """Publish, declare and consume once; return the missing permissions."""
@@ -340,18 +340,18 @@ class RabbitBroker:
     def _run(self, script: Script[T], timeout: float = ANSWER) -> T:
         self._check_open()
         timeout = time_left(timeout)
-        self._admin_link.wait(min(timeout, self._patience))
+        self._admin_link.wait(min(timeout, self._connect_timeout))
         return run(self._loop, self._admin_link, script, timeout)
 
-    def _unacked(self) -> dict[str, int]:
+    def _count_unacked(self) -> dict[str, int]:
         def count() -> dict[str, int]:
             total: dict[str, int] = {}
             for subscription in self._subscriptions:
-                for queue, number in subscription.unacked().items():
+                for queue, number in subscription.count_unacked().items():
                     total[queue] = total.get(queue, 0) + number
             return total
 
-        return self._loop.ask(count, ANSWER)
+        return self._loop.call_and_wait(count, ANSWER)
 
     def _check_open(self) -> None:
         if self._closed.is_set():

@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from pika.exceptions import AMQPError, ChannelClosedByBroker
 
 from flowctl.broker.rabbit.amqp.codec import Delivered, Returned
-from flowctl.broker.rabbit.arguments import denied
+from flowctl.broker.rabbit.arguments import permission_error
 from flowctl.broker.rabbit.connection import RabbitConnection, refusal_of
 from flowctl.broker.rabbit.loop import Loop, wait_for
 from flowctl.errors import BrokerUnavailable
@@ -42,33 +42,33 @@ class ScriptRunner:
     def _go(self, resume: Callable[[], Step]) -> None:
         self._waiting = False
         try:
-            self._ask(resume())
+            self._request(resume())
         except StopIteration as end:
             self._end(end.value, None)
         except Exception as error:  # noqa: BLE001 - handed to whoever waits
             self._end(None, error)
 
-    def _ask(self, step: Step) -> None:
+    def _request(self, step: Step) -> None:
         self._waiting = True
         if self._channel is not None and self._channel.is_open:
-            step(self._channel, self._answered)
+            step(self._channel, self._on_answer)
             return
         self._channel = self._connection.channel(
-            on_open_callback=lambda channel: self._opened(channel, step)
+            on_open_callback=lambda channel: self._on_opened(channel, step)
         )
-        self._channel.add_on_close_callback(self._closed)
+        self._channel.add_on_close_callback(self._on_closed)
 
-    def _opened(self, channel: Any, step: Step) -> None:
+    def _on_opened(self, channel: Any, step: Step) -> None:
         try:
-            step(channel, self._answered)
+            step(channel, self._on_answer)
         except AMQPError as error:
             self._throw(error)
 
-    def _answered(self, *answer: Any) -> None:
+    def _on_answer(self, *answer: Any) -> None:
         if self._waiting:
             self._go(lambda: self._script.send(answer))
 
-    def _closed(self, channel: Any, error: Exception) -> None:
+    def _on_closed(self, channel: Any, error: Exception) -> None:
         if channel is self._channel and self._waiting:
             self._channel = None
             self._throw(error)
@@ -98,7 +98,7 @@ def run(loop: Loop, link: RabbitConnection, script: Script[T], timeout: float) -
     link.wait(timeout)
     answer: Future[T] = Future()
 
-    def done(value: T, error: Exception | None) -> None:
+    def on_done(value: T, error: Exception | None) -> None:
         if error is not None:
             answer.set_exception(translate_error(error))
         else:
@@ -108,7 +108,7 @@ def run(loop: Loop, link: RabbitConnection, script: Script[T], timeout: float) -
         if link.connection is None:
             answer.set_exception(link.error())
         else:
-            ScriptRunner(link.connection, script, done)
+            ScriptRunner(link.connection, script, on_done)
 
     loop.call(begin)
     return wait_for(answer, timeout)
@@ -119,10 +119,10 @@ def translate_error(error: Exception) -> Exception:
     if not isinstance(error, AMQPError):
         return error
     if refusal := refusal_of(error):
-        return denied(refusal)
-    told = BrokerUnavailable(f"the broker refused the operation: {error}")
-    told.__cause__ = error
-    return told
+        return permission_error(refusal)
+    unavailable = BrokerUnavailable(f"the broker refused the operation: {error}")
+    unavailable.__cause__ = error
+    return unavailable
 
 
 def fetch(queue: str, count: int) -> Step:
@@ -154,9 +154,11 @@ class _Fetch:
     def begin(self) -> None:
         self._channel.connection.read(self._channel, self._take)
         self._channel.basic_qos(prefetch_count=max(1, self._count))
-        self._tag = self._channel.basic_consume(self._queue, ignore_delivery, callback=self._begun)
+        self._tag = self._channel.basic_consume(
+            self._queue, ignore_delivery, callback=self._on_begun
+        )
 
-    def _begun(self, _frame: Any) -> None:
+    def _on_begun(self, _frame: Any) -> None:
         if self._count:
             self._watch()
         else:

@@ -125,7 +125,7 @@ class RabbitConnection:
             self.connection.abort(why)
         elif self._is_opened and self._timer is None:
             self._abandon()
-            self._lost(ConnectionLoss(why))
+            self._on_lost(ConnectionLoss(why))
 
     def close(self, done: Callable[[], None]) -> None:
         """Close for good; `done` is called afterwards."""
@@ -133,17 +133,17 @@ class RabbitConnection:
         self._loss = ConnectionLoss("this connection was closed")
         self._loop.forget(self._timer)
         self._abandon(keep=1)
-        doomed = self.connection or next((attempt for attempt, _ in self._attempts), None)
-        if doomed is None or doomed.is_closed:
+        to_close = self.connection or next((attempt for attempt, _ in self._attempts), None)
+        if to_close is None or to_close.is_closed:
             done()
             return
-        self._loop.later(3.0, lambda: doomed.abort("closing took too long"))
+        self._loop.later(3.0, lambda: to_close.abort("closing took too long"))
         self.on_down.append(lambda _why: done())
         # The broker reads nothing from this connection, so it would not confirm the close
         if self.blocked:
-            doomed.abort("closed during an alarm")
-        elif not doomed.is_closing:
-            doomed.close()
+            to_close.abort("closed during an alarm")
+        elif not to_close.is_closing:
+            to_close.close()
 
     def _connect(self) -> None:
         self._timer = None
@@ -167,9 +167,9 @@ class RabbitConnection:
         attempt = Connection(
             node,
             self._loop.io,
-            on_open_callback=self._opened,
-            on_open_error_callback=self._failed,
-            on_close_callback=self._closed,
+            on_open_callback=self._on_opened,
+            on_open_error_callback=self._on_open_failed,
+            on_close_callback=self._on_closed,
         )
         self._attempts.append((attempt, node))
 
@@ -190,7 +190,7 @@ class RabbitConnection:
             if not (attempt.is_closed or attempt.is_closing):
                 attempt.close()
 
-    def _opened(self, connection: Any) -> None:
+    def _on_opened(self, connection: Any) -> None:
         node = self._take(connection)
         if node is None:
             connection.close()
@@ -209,7 +209,7 @@ class RabbitConnection:
         for listener in self.on_up:
             listener(connection)
 
-    def _failed(self, connection: Any, error: BaseException) -> None:
+    def _on_open_failed(self, connection: Any, error: BaseException) -> None:
         if self._take(connection) is None:
             return
         loss = read_loss(error)
@@ -221,9 +221,9 @@ class RabbitConnection:
         elif self._refusal and self._passwords_left and self._is_opened:
             self._log_in()
         else:
-            self._lost(self._refusal or loss)
+            self._on_lost(self._refusal or loss)
 
-    def _closed(self, connection: Any, error: BaseException) -> None:
+    def _on_closed(self, connection: Any, error: BaseException) -> None:
         if connection is not self.connection:
             return
         self.connection, self.blocked = None, ""
@@ -231,9 +231,9 @@ class RabbitConnection:
         if self._clock.monotonic() - self._since > STABLE_AFTER:
             self._failures = 0
         self._since = self._clock.monotonic()
-        self._lost(read_loss(error))
+        self._on_lost(read_loss(error))
 
-    def _lost(self, loss: ConnectionLoss) -> None:
+    def _on_lost(self, loss: ConnectionLoss) -> None:
         if self._is_opened:
             self._loss = loss
             self._try_again()
@@ -261,9 +261,9 @@ class RabbitConnection:
         self._loop.later(_TICK, self._tick)
         if self.connection is None:
             return
-        heard, now = self.connection.bytes_received, self._clock.monotonic()
-        if heard != self._received[0]:
-            self._received = (heard, now)
+        received, now = self.connection.bytes_received, self._clock.monotonic()
+        if received != self._received[0]:
+            self._received = (received, now)
         elif now - self._received[1] >= SILENCE:
             self.drop(f"no data from the broker for {SILENCE:g} s")
 
@@ -285,7 +285,7 @@ class RabbitConnection:
 def read_loss(error: BaseException) -> ConnectionLoss:
     """Return why a connection failed or ended."""
     if isinstance(error, ConnectionClosedByBroker):
-        return _closed_by_broker(error)
+        return _loss_from_close(error)
     if isinstance(error, ProbableAuthenticationError | ProbableAccessDeniedError):
         return _while_opening(error)
     if isinstance(error, ConnectionClosedByClient):
@@ -327,7 +327,7 @@ def refusal_of(error: BaseException) -> str:
     return str(error.reply_text).removeprefix("ACCESS_REFUSED - ")
 
 
-def _closed_by_broker(error: ConnectionClosedByBroker) -> ConnectionLoss:
+def _loss_from_close(error: ConnectionClosedByBroker) -> ConnectionLoss:
     text = f"the broker returned error {error.reply_code}: {error.reply_text}"
     if is_limit(error.reply_text):
         return ConnectionLoss(text)

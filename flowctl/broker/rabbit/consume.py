@@ -16,7 +16,7 @@ from pika import spec
 from pika.exceptions import AMQPError
 
 from flowctl.broker.base import Broken, Delivery
-from flowctl.broker.rabbit.amqp.codec import Delivered, encode_settled
+from flowctl.broker.rabbit.amqp.codec import Delivered, encode_acks
 from flowctl.broker.rabbit.arguments import refused_name
 from flowctl.broker.rabbit.channel_script import ScriptRunner
 from flowctl.broker.rabbit.connection import RabbitConnection, channel_loss, refusal_of
@@ -26,7 +26,7 @@ from flowctl.broker.rabbit.prefetch import QueueConsumers, SubscriptionConsumers
 from flowctl.broker.rabbit.read import parse_delivery
 from flowctl.broker.rabbit.refused import RefusedQueues
 from flowctl.broker.rabbit.topology import Topology, ensure
-from flowctl.broker.rabbit.window import UnsettledDeliveries
+from flowctl.broker.rabbit.window import UnackedDeliveries
 from flowctl.errors import FlowError, NotFound
 from flowctl.model.ids import new_id
 
@@ -70,7 +70,7 @@ class RabbitSubscription:
         self._short = False
         self._todo: list[tuple[bool, _Tags]] = []
         self._todo_lock = Lock()
-        self.settled = Event()
+        self.subscribed = Event()
         """Set once every queue of the beginning is consumed or was found missing."""
         self.fault: FlowError | None = None
 
@@ -110,7 +110,7 @@ class RabbitSubscription:
 
     def flush(self) -> None:
         """Wait until earlier acknowledgements and returns are sent."""
-        self._loop.ask(self._settle_all, FLUSH_WITHIN)
+        self._loop.call_and_wait(self._flush_acks, FLUSH_WITHIN)
 
     def close(self) -> None:
         """Stop consuming and return all unacknowledged deliveries."""
@@ -119,7 +119,7 @@ class RabbitSubscription:
         if not self._loop.inside:
             done.wait(5.0)
 
-    def unacked(self) -> dict[str, int]:
+    def count_unacked(self) -> dict[str, int]:
         """Return the number of unsettled deliveries by queue; call it in the loop's thread."""
         return dict(self._intake.per_queue)
 
@@ -144,7 +144,7 @@ class RabbitSubscription:
             self._notify(True, "reconnected")
         for flow in list(self._flows.by_queue.values()):
             self._seek(flow)
-        self._check_settled()
+        self._check_subscribed()
 
     def _on_down(self, why: str) -> None:
         if self._channel is not None:
@@ -166,15 +166,15 @@ class RabbitSubscription:
     def _forget(self, why: str) -> None:
         """Mark all deliveries as void: the broker redelivers them."""
         self._channel = None
-        self._intake.lost()
-        self._flows.lost()
+        self._intake.clear()
+        self._flows.clear()
         if not self.closed:
             self._lost = True
             self._notify(False, why)
 
     def _on_cancel(self, frame: Any) -> None:
         """Handle a cancel by the broker: the queue was deleted, or moved to another node."""
-        flow = self._flows.ended(frame.method.consumer_tag)
+        flow = self._flows.end_consumer(frame.method.consumer_tag)
         self._give_back()
         if flow is not None:
             self._seek(flow, f'the broker ended the consumer of "{flow.queue}"', cancelled=True)
@@ -196,65 +196,67 @@ class RabbitSubscription:
 
     def _seek(self, flow: QueueConsumers, why: str = "", *, cancelled: bool = False) -> None:
         """Make sure that the queue exists, then consume from it."""
-        if flow.sought or self._channel is None:
+        if flow.is_looked_up or self._channel is None:
             return
-        flow.sought = True
+        flow.is_looked_up = True
         if flow.queue in self._refused:
             return
         generation = self._generation
 
-        def found(there: bool | None, error: Exception | None) -> None:
+        def on_found(there: bool | None, error: Exception | None) -> None:
             if generation == self._generation and self._channel is not None:
-                flow.sought = False
-                self._found(flow, bool(there), error, why)
+                flow.is_looked_up = False
+                self._on_found(flow, bool(there), error, why)
 
         spec = self._topology.specs.get(flow.queue)
-        ScriptRunner(self._link.connection, ensure(flow.queue, spec, cancelled=cancelled), found)
+        ScriptRunner(self._link.connection, ensure(flow.queue, spec, cancelled=cancelled), on_found)
 
-    def _found(self, flow: QueueConsumers, there: bool, error: Exception | None, why: str) -> None:
+    def _on_found(
+        self, flow: QueueConsumers, there: bool, error: Exception | None, why: str
+    ) -> None:
         if self._flows.by_queue.get(flow.queue) is not flow:
             return
         if there:
-            if why or flow.told:
+            if why or flow.is_reported:
                 self._notify(True, f"{why or flow.queue}; consuming again")
-            flow.told = False
+            flow.is_reported = False
             self._share_out()
         else:
-            self._missing(flow, error, why)
-        self._check_settled()
+            self._on_missing(flow, error, why)
+        self._check_subscribed()
 
-    def _missing(self, flow: QueueConsumers, error: Exception | None, why: str) -> None:
-        if not self.settled.is_set():
+    def _on_missing(self, flow: QueueConsumers, error: Exception | None, why: str) -> None:
+        if not self.subscribed.is_set():
             fault = error if isinstance(error, FlowError) else None
             self.fault = self.fault or fault or NotFound("queue", flow.queue)
             del self._flows.by_queue[flow.queue]
             return
-        if not flow.told:
-            flow.told = True
+        if not flow.is_reported:
+            flow.is_reported = True
             self._notify(True, f"{why or 'waiting'}: {error or NotFound('queue', flow.queue)}")
         self._loop.later(MISSING_PAUSE, lambda: self._seek(flow))
 
-    def _check_settled(self) -> None:
+    def _check_subscribed(self) -> None:
         flows = self._flows.by_queue.values()
-        if not any(flow.sought and flow.queue not in self._refused for flow in flows):
-            self.settled.set()
+        if not any(flow.is_looked_up and flow.queue not in self._refused for flow in flows):
+            self.subscribed.set()
 
     def _permit(self, queue: str) -> None:
         """Consume from a queue that was refused before."""
         if (flow := self._flows.by_queue.get(queue)) is not None:
-            flow.sought = False
+            flow.is_looked_up = False
             self._seek(flow, why=f'permission to read "{queue}" was granted')
 
     def _share_out(self, *, eager: bool = True) -> None:
         """Assign each queue its share of the prefetch; if not `eager`, only on large differences."""
         if self._channel is None or not self._channel.is_open:
             return
-        ready = [flow for flow in self._flows.by_queue.values() if not flow.sought]
+        ready = [flow for flow in self._flows.by_queue.values() if not flow.is_looked_up]
         active = [flow.queue for flow in ready if flow.active]
-        wanted = shares(self._intake.window, [flow.queue for flow in ready], active)
+        allotted = shares(self._intake.window, [flow.queue for flow in ready], active)
         self._short = False
         for flow in ready:
-            share = wanted[flow.queue]
+            share = allotted[flow.queue]
             least = 1 if eager else max(1, share // 4)
             self._flows.grant(self._channel, flow, share, self._intake, least=least)
             self._short |= flow.granted < share
@@ -264,7 +266,7 @@ class RabbitSubscription:
             return
         self._loop.later(CALM, self._tick)
         flows = self._flows.by_queue.values()
-        if not (self._short or self._intake.unsettled or any(flow.active for flow in flows)):
+        if not (self._short or self._intake.unacked or any(flow.active for flow in flows)):
             return  # agents watch thousands of empty queues
         for flow in flows:
             flow.active = self._intake.per_queue[flow.queue] > 0
@@ -296,7 +298,7 @@ class RabbitSubscription:
     def _on_message(self, delivered: Delivered) -> None:
         queue = self._flows.queue_of(delivered.consumer)
         delivery = parse_delivery(self._generation, queue, delivered)
-        self._intake.arrived(delivered.number, queue, delivered.consumer, delivery)
+        self._intake.add(delivered.number, queue, delivered.consumer, delivery)
         flow = self._flows.by_queue.get(queue)
         if flow is None:
             self._intake.park({queue})
@@ -330,27 +332,27 @@ class RabbitSubscription:
             self._todo.append((done, tags))
             first = len(self._todo) == 1
         if first:
-            self._loop.call(self._settle_all)
+            self._loop.call(self._flush_acks)
 
-    def _settle_all(self) -> None:
+    def _flush_acks(self) -> None:
         with self._todo_lock:
             todo, self._todo = self._todo, []
         done = [tag for finished, tags in todo if finished for tag in tags]
         back = [tag for finished, tags in todo if not finished for tag in tags]
-        self._settle(done, requeue=False)
-        self._settle(back, requeue=True)
+        self._acknowledge(done, requeue=False)
+        self._acknowledge(back, requeue=True)
         if self._short:
             self._share_out(eager=False)
         self._schedule_delivery()
 
-    def _settle(self, tags: _Tags, *, requeue: bool) -> None:
+    def _acknowledge(self, tags: _Tags, *, requeue: bool) -> None:
         numbers = [number for generation, number in tags if generation == self._generation]
         if not numbers or self._channel is None or not self._channel.is_open:
             return
         self._intake.note_returned(numbers if requeue else ())
-        upto, alone = self._intake.settle(numbers)
+        upto, alone = self._intake.forget(numbers)
         number = self._channel.channel_number
-        if frames := encode_settled(number, upto, alone, requeue=requeue):
+        if frames := encode_acks(number, upto, alone, requeue=requeue):
             self._channel.connection.emit(frames)
 
     def _give_back(self) -> None:
@@ -360,13 +362,13 @@ class RabbitSubscription:
         would get the same again at once, until it counts as a message that nobody survives.
         """
         numbers = self._intake.take_back(lambda consumer: not self._flows.queue_of(consumer))
-        self._settle([(self._generation, number) for number in numbers], requeue=True)
+        self._acknowledge([(self._generation, number) for number in numbers], requeue=True)
 
     def _close(self, done: Callable[[], None]) -> None:
         if self.closed:
             done()
             return
-        self._settle_all()
+        self._flush_acks()
         self.closed = True
         self._refused.close()
         self._link.on_up.remove(self._on_up)
@@ -383,21 +385,21 @@ class RabbitSubscription:
 
 
 def close_channel(
-    loop: Loop, channel: Any, consumers: SubscriptionConsumers, deliveries: UnsettledDeliveries[Any]
+    loop: Loop, channel: Any, consumers: SubscriptionConsumers, deliveries: UnackedDeliveries[Any]
 ) -> None:
     """Cancel the consumers, return their deliveries, then close the channel.
 
     A queue confirms a cancel only after the acknowledgements before it, which could be lost if the
     channel closed at once. Deliveries that a closing channel returns count as failed.
     """
-    left = set(consumers.living())
+    left = set(consumers.live_tags())
 
     def close() -> None:
         if channel.is_open:
             # This includes deliveries that arrived before the cancel was confirmed.
-            if deliveries.unsettled:
-                channel.basic_nack(max(deliveries.unsettled), multiple=True)
-                deliveries.lost()
+            if deliveries.unacked:
+                channel.basic_nack(max(deliveries.unacked), multiple=True)
+                deliveries.clear()
             channel.close()
 
     def on_cancelled(frame: Any) -> None:

@@ -47,14 +47,19 @@ def ready(queue: str, take: Take) -> Script[None]:
         if not (left := known[queue].ready):
             break
         while left > 0 and (fresh := (yield from fetch_some(queue, min(size, left)))):
-            take([Outgoing(queue=queue, message=_named(queue, raw, unnamed)) for raw in fresh])
+            take(
+                [
+                    Outgoing(queue=queue, message=_message_with_id(queue, raw, unnamed))
+                    for raw in fresh
+                ]
+            )
             size = chunk_after(sum(len(raw.body) for raw in fresh) / len(fresh))
             left -= len(fresh)
             held += [raw._replace(properties={}, body=b"") for raw in fresh]
     yield from give_back(queue, held)
 
 
-def _named(queue: str, raw: FetchedMessage, unnamed: Counter[bytes]) -> Message:
+def _message_with_id(queue: str, raw: FetchedMessage, unnamed: Counter[bytes]) -> Message:
     """Return a message; one without an ID gets the same each time, so that it is recognized later."""
     if raw.properties.get("message_id"):
         return readable_message(raw.properties, raw.body)
@@ -64,7 +69,7 @@ def _named(queue: str, raw: FetchedMessage, unnamed: Counter[bytes]) -> Message:
     return readable_message(raw.properties | {"message_id": name}, raw.body)
 
 
-def delayed(queues: Collection[str], take: Take, *, remove: bool = False) -> Script[None]:
+def export_delayed(queues: Collection[str], take: Take, *, remove: bool = False) -> Script[None]:
     """Copy the delayed messages for these queues, with the rest of their delay; `remove` deletes them."""
     now = SystemClock().now()
     seconds = {name: level / 1000 for level in levels() for name in delay_names(level)}

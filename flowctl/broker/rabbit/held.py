@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flowctl.broker.base import Broken, Delivery
-from flowctl.broker.rabbit.window import UnsettledDeliveries
+from flowctl.broker.rabbit.window import UnackedDeliveries
 from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import Outgoing
 
@@ -13,7 +13,7 @@ MAX_RETURNED = 10_000
 """Maximum number of returned messages that a subscription remembers."""
 
 
-class TrackedDeliveries(UnsettledDeliveries[Delivery | Broken]):
+class TrackedDeliveries(UnackedDeliveries[Delivery | Broken]):
     """Deliveries of one channel, with the IDs of those that went back to their queues."""
 
     def __init__(self, window: int) -> None:
@@ -27,10 +27,10 @@ class TrackedDeliveries(UnsettledDeliveries[Delivery | Broken]):
             if isinstance(item, Delivery) and len(self.returned) < MAX_RETURNED:
                 self.returned[item.message.id] = item.queue
 
-    def lost(self) -> None:
+    def clear(self) -> None:
         """Forget all deliveries; the broker returns them to their queues."""
         self.note_returned(self.items)
-        super().lost()
+        super().clear()
 
 
 def take_held(intakes: Iterable[TrackedDeliveries]) -> HeldMessages:

@@ -44,14 +44,14 @@ class Loop(ProcessBound):
         notice()  # a forked child must not use the connections of its parent
         self.io.call(act)
 
-    def ask(self, act: Callable[[], T], timeout: float) -> T:
+    def call_and_wait(self, act: Callable[[], T], timeout: float) -> T:
         """Call `act` in the loop's thread and return its result; call it from other threads.
 
         Raises:
             BrokerUnavailable: the loop did not answer within `timeout`.
         """
         answer: Future[T] = Future()
-        self.call(lambda: settle_with(answer, act))
+        self.call(lambda: complete_with(answer, act))
         return wait_for(answer, timeout)
 
     def later(self, delay: float, act: Callable[[], object]) -> Any:
@@ -85,15 +85,15 @@ class Loop(ProcessBound):
             except Exception as error:  # noqa: BLE001 - reported and logged below
                 # A bug, or data that pika cannot read: reconnect instead of stopping.
                 _log.exception("unexpected error in the broker thread; reconnecting")
-                self._tell(f"{type(error).__name__}: {error}")
+                self._report_crash(f"{type(error).__name__}: {error}")
         self.io.close()
 
-    def _tell(self, why: str) -> None:
+    def _report_crash(self, why: str) -> None:
         for listener in self.on_crash:
             self.call(lambda listener=listener: listener(why))  # type: ignore[misc]
 
 
-def settle_with(answer: Future[T], act: Callable[[], T]) -> None:
+def complete_with(answer: Future[T], act: Callable[[], T]) -> None:
     """Complete a future with the result or exception of `act`."""
     try:
         answer.set_result(act())

@@ -20,7 +20,7 @@ MAX_CONSUMERS = 8
 """Maximum consumers of one queue; if more are needed, small ones are cancelled first."""
 
 
-class Unsettled(Protocol):
+class UnackedCounts(Protocol):
     """Counts of unsettled deliveries."""
 
     per_queue: Counter[str]
@@ -30,7 +30,7 @@ class Unsettled(Protocol):
 class QueueConsumers:
     """The consumers of one queue."""
 
-    __slots__ = ("active", "ending", "parts", "queue", "sought", "told")
+    __slots__ = ("active", "ending", "is_looked_up", "is_reported", "parts", "queue")
 
     def __init__(self, queue: str) -> None:
         self.queue = queue
@@ -40,9 +40,9 @@ class QueueConsumers:
         """The same for consumers whose cancel is not confirmed: they may still deliver."""
         self.active = False
         """Whether messages arrived recently."""
-        self.sought = False
+        self.is_looked_up = False
         """Whether a check for the queue is in progress."""
-        self.told = False
+        self.is_reported = False
         """Whether the missing queue was reported."""
 
     @property
@@ -69,7 +69,7 @@ class SubscriptionConsumers:
         channel: Any,
         flow: QueueConsumers,
         share: int,
-        unsettled: Unsettled,
+        unacked: UnackedCounts,
         *,
         least: int = 1,
     ) -> None:
@@ -77,17 +77,17 @@ class SubscriptionConsumers:
 
         It grows only by at least `least`, to avoid many small consumers.
         """
-        allowed = share - left_behind(flow, unsettled)
+        allowed = share - count_left_behind(flow, unacked)
         while flow.granted > max(0, allowed):
             for tag in adjust(flow.parts, max(0, allowed)):
                 self._end(channel, flow, tag)
-            allowed = share - left_behind(flow, unsettled)
+            allowed = share - count_left_behind(flow, unacked)
         if allowed - flow.granted < least:
             return
         if len(flow.parts) >= MAX_CONSUMERS:
             for tag in sorted(flow.parts, key=flow.parts.__getitem__)[: MAX_CONSUMERS // 2]:
                 self._end(channel, flow, tag)
-            allowed = share - left_behind(flow, unsettled)
+            allowed = share - count_left_behind(flow, unacked)
         if allowed > flow.granted:
             self._begin(channel, flow, allowed - flow.granted)
 
@@ -96,7 +96,7 @@ class SubscriptionConsumers:
         for tag in list(flow.parts):
             self._end(channel, flow, tag)
 
-    def ended(self, tag: str) -> QueueConsumers | None:
+    def end_consumer(self, tag: str) -> QueueConsumers | None:
         """Record that the broker cancelled a consumer; return its queue."""
         flow = self.by_queue.get(self._queues.pop(tag, ""))
         if flow is not None:
@@ -114,17 +114,17 @@ class SubscriptionConsumers:
         """Return the tags of all consumers that were not cancelled."""
         return [tag for flow in self.by_queue.values() for tag in flow.parts]
 
-    def living(self) -> list[str]:
+    def live_tags(self) -> list[str]:
         """Return the tags of all consumers that may deliver, including those of dropped queues."""
         return list(self._queues)
 
-    def lost(self) -> None:
+    def clear(self) -> None:
         """Remove all consumers, because their channel was closed."""
         self._queues.clear()
         for flow in self.by_queue.values():
             flow.parts.clear()
             flow.ending.clear()
-            flow.sought = False
+            flow.is_looked_up = False
 
     def _begin(self, channel: Any, flow: QueueConsumers, size: int) -> None:
         self._count += 1
@@ -147,10 +147,10 @@ def cancel(channel: Any, tag: str) -> None:
     channel.basic_cancel(tag, callback=lambda _frame: None)
 
 
-def left_behind(flow: QueueConsumers, unsettled: Unsettled) -> int:
+def count_left_behind(flow: QueueConsumers, unacked: UnackedCounts) -> int:
     """Return how many deliveries of ended consumers are unsettled or may still arrive."""
     known = (*flow.parts, *flow.ending)
-    ended = unsettled.per_queue[flow.queue] - sum(unsettled.per_consumer[tag] for tag in known)
+    ended = unacked.per_queue[flow.queue] - sum(unacked.per_consumer[tag] for tag in known)
     return ended + sum(flow.ending.values())
 
 

@@ -15,7 +15,7 @@ from typing import Any
 from pika.exceptions import ChannelClosedByBroker
 
 from flowctl.broker.base import QueueSpec
-from flowctl.broker.rabbit.arguments import PROBE, denied
+from flowctl.broker.rabbit.arguments import PROBE, permission_error
 from flowctl.broker.rabbit.channel_script import (
     Script,
     ScriptRunner,
@@ -28,7 +28,7 @@ from flowctl.broker.rabbit.topology import declare
 from flowctl.errors import BrokerDenied, QueueMismatch
 
 
-def accepted(*, by_network: bool = False) -> Script[None]:
+def publish_probe(*, by_network: bool = False) -> Script[None]:
     """Publish a byte and wait until it is confirmed; `by_network` is as in `Topology`."""
     try:
         yield partial(_publish, PROBE if by_network else "")
@@ -42,7 +42,7 @@ def refusals(queues: Sequence[QueueSpec], *, by_network: bool) -> Script[list[Br
     found: dict[str, BrokerDenied] = {}
     specs = [[], *([queue] for queue in queues)]
     acts = [
-        accepted(by_network=by_network),
+        publish_probe(by_network=by_network),
         *(declare(some, by_network=by_network) for some in specs),
     ]
     for act in [*acts, *(try_consuming(queue.name) for queue in queues)]:
@@ -50,7 +50,7 @@ def refusals(queues: Sequence[QueueSpec], *, by_network: bool) -> Script[list[Br
             yield from act
         except ChannelClosedByBroker as error:
             if refusal := refusal_of(error):
-                found[refusal] = denied(refusal)
+                found[refusal] = permission_error(refusal)
         except BrokerDenied as error:
             found[error.message] = error
         except QueueMismatch:
@@ -63,7 +63,7 @@ def _publish(exchange: str, channel: Any, callback: Callable[..., None]) -> None
     channel.basic_publish(exchange, PROBE, b"?")
 
 
-def blocked(loop: Loop, link: RabbitConnection, timeout: float, *, by_network: bool) -> str:
+def block_reason(loop: Loop, link: RabbitConnection, timeout: float, *, by_network: bool) -> str:
     """Return why the broker accepts no messages, as reported by it; empty if it accepts them.
 
     Raises:
@@ -73,7 +73,7 @@ def blocked(loop: Loop, link: RabbitConnection, timeout: float, *, by_network: b
     link.wait(timeout)
     answer: Future[str] = Future()
 
-    def settle(_value: Any = None, error: Exception | None = None) -> None:
+    def on_done(_value: Any = None, error: Exception | None = None) -> None:
         if answer.done():
             return
         if error is not None:
@@ -83,15 +83,15 @@ def blocked(loop: Loop, link: RabbitConnection, timeout: float, *, by_network: b
 
     def begin() -> None:
         if link.connection is None:
-            settle(error=link.error())
+            on_done(error=link.error())
         elif link.blocked:
-            settle()
+            on_done()
         else:
-            link.on_blocked.append(settle)
-            ScriptRunner(link.connection, accepted(by_network=by_network), settle)
+            link.on_blocked.append(on_done)
+            ScriptRunner(link.connection, publish_probe(by_network=by_network), on_done)
 
     loop.call(begin)
     try:
         return wait_for(answer, timeout)
     finally:
-        loop.call(lambda: link.on_blocked.remove(settle) if settle in link.on_blocked else None)
+        loop.call(lambda: link.on_blocked.remove(on_done) if on_done in link.on_blocked else None)

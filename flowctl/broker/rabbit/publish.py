@@ -24,15 +24,15 @@ from flowctl.broker.rabbit.amqp.codec import (
 )
 from flowctl.broker.rabbit.amqp.wire import header_of
 from flowctl.broker.rabbit.arguments import (
-    denied,
     network_exchange,
+    permission_error,
     refused_name,
     size_limit,
 )
 from flowctl.broker.rabbit.channel_script import ScriptRunner, ignore_delivery
 from flowctl.broker.rabbit.connection import RabbitConnection, is_missing, refusal_of
 from flowctl.broker.rabbit.loop import Loop
-from flowctl.broker.rabbit.probe import accepted
+from flowctl.broker.rabbit.probe import publish_probe
 from flowctl.broker.rabbit.renewal import ChannelRenewal
 from flowctl.broker.rabbit.replies import ADDRESS, NOWHERE, OnAnswers
 from flowctl.broker.rabbit.topology import Topology
@@ -53,7 +53,7 @@ MAX_EMITTED = 256 * 1024
 _REOPEN = 0.2
 
 
-class Batch:
+class PublishBatch:
     """The messages of one call, with their results."""
 
     def __init__(self, count: int) -> None:
@@ -62,7 +62,7 @@ class Batch:
         self.reasons: dict[str, str] = {}
         self.timer: Any = None
 
-    def settle(self, message_id: str, reason: str = "") -> None:
+    def record_result(self, message_id: str, reason: str = "") -> None:
         """Record the result of one message; the last one completes the future."""
         if reason:
             self.reasons[message_id] = reason
@@ -113,7 +113,7 @@ class PendingMessage:
         self.header = header_of(properties)
         self.exchange = ""
         self.returned = False
-        self.batch: Batch
+        self.batch: PublishBatch
 
     @property
     def dead(self) -> bool:
@@ -165,7 +165,7 @@ class Publisher:
 
         `reasons` are those of messages that could not be encoded.
         """
-        batch = Batch(len(items))
+        batch = PublishBatch(len(items))
         batch.reasons = reasons
         if not items:
             batch.end(PublishFailed(reasons) if reasons else None)
@@ -187,7 +187,7 @@ class Publisher:
 
     def stop(self, error: BrokerUnavailable) -> None:
         """Fail all unconfirmed messages; call it in the loop's thread."""
-        for item in [*self._renewal.reset(), *self._window.lost(), *self._waiting]:
+        for item in [*self._renewal.reset(), *self._window.pop_all(), *self._waiting]:
             item.batch.end(error)
         self._waiting.clear()
         self._waiting_bytes = 0
@@ -198,7 +198,7 @@ class Publisher:
         is_awaited = any(not item.dead for item in self._waiting)
         return not is_awaited and self._window.first(lambda item: not item.dead) is None
 
-    def _accept(self, batch: Batch, items: Sequence[PendingMessage], timeout: float) -> None:
+    def _accept(self, batch: PublishBatch, items: Sequence[PendingMessage], timeout: float) -> None:
         self._link.open()
         if self._waiting_bytes > MAX_WAITING:
             batch.end(BrokerUnavailable("too many messages wait for the broker"))
@@ -211,7 +211,7 @@ class Publisher:
         self._waiting_bytes += sum(len(item.body) for item in items)
         self._pump()
 
-    def _expire(self, batch: Batch, timeout: float) -> None:
+    def _expire(self, batch: PublishBatch, timeout: float) -> None:
         if not batch.future.done():
             batch.end(late(self._link, batch.left, timeout))
         # While the broker is unavailable nothing is sent that would remove them: they would accumulate.
@@ -223,7 +223,7 @@ class Publisher:
     def _on_up(self, connection: Any) -> None:
         # Messages sent during an alarm are processed after it, although their sender got an error.
         self._accepted = False
-        probe = accepted(by_network=self._topology.by_network)
+        probe = publish_probe(by_network=self._topology.by_network)
         ScriptRunner(connection, probe, lambda _value, _error: self._on_accepted(connection))
         connection.channel(on_open_callback=self._on_channel)
 
@@ -279,7 +279,7 @@ class Publisher:
         exchange = refused_name(text)
         for item in self._waiting:
             if item.exchange == exchange:
-                item.batch.end(denied(text))
+                item.batch.end(permission_error(text))
 
     def _reopen(self, connection: Any) -> None:
         # Not on a new connection: it may be opening its own channel, and two would stall this one.
@@ -289,7 +289,7 @@ class Publisher:
     def _take_back(self) -> None:
         """Put unconfirmed messages before the waiting ones, in their order."""
         self._channel, self._ready, self.reply_address = None, False, ""
-        under_way = [i for i in (*self._renewal.reset(), *self._window.lost()) if not i.dead]
+        under_way = [i for i in (*self._renewal.reset(), *self._window.pop_all()) if not i.dead]
         for item in under_way:
             item.repeat()
             self._waiting_bytes += len(item.body)
@@ -300,24 +300,24 @@ class Publisher:
     def _pump(self) -> None:
         while self._waiting and self._ready and self._accepted and not self._link.blocked:
             item = self._waiting[0]
-            if (is_wanted := not item.dead) and not self._window.room(len(item.body)):
+            if (is_alive := not item.dead) and not self._window.room(len(item.body)):
                 break
             self._waiting.popleft()
             self._waiting_bytes -= len(item.body)
-            if is_wanted:
+            if is_alive:
                 self._send(item)
         self._emit()
 
     def _send(self, item: PendingMessage) -> None:
         if not self._watching:
             self._watch()
-        self._window.sent(item, len(item.body))
-        self._frames.append(self._framed(item))
+        self._window.add(item, len(item.body))
+        self._frames.append(self._encode_frames(item))
         self._frames_size += len(self._frames[-1])
         if self._frames_size > MAX_EMITTED:
             self._emit()
 
-    def _framed(self, item: PendingMessage) -> bytes:
+    def _encode_frames(self, item: PendingMessage) -> bytes:
         number, place = self._channel.channel_number, (item.exchange, item.queue)
         if (route := self._routes.get(place)) is None:
             route = self._routes[place] = encode_route(number, *place, mandatory=True)
@@ -361,31 +361,31 @@ class Publisher:
 
     def _on_confirm(self, confirm: Confirm) -> None:
         self._confirms += 1
-        for item in self._window.settled(confirm.number, confirm.multiple):
+        for item in self._window.pop_confirmed(confirm.number, confirm.multiple):
             if item.returned:
-                self._settle(item, "unroutable")
+                self._finish(item, "unroutable")
             elif not confirm.is_refused:
                 self._renewal.working.add(item.queue)
-                self._settle(item)
+                self._finish(item)
             elif not self._renewal.holds(item.queue, item):
-                self._settle(item, self._topology.why_refused(item.queue))
-        if self._renewal.is_wanted:
+                self._finish(item, self._topology.why_refused(item.queue))
+        if self._renewal.is_requested:
             self._ready = False
             if not len(self._window) and self._channel.is_open:
                 self._channel.close()
         self._pump()
 
-    def _settle(self, item: PendingMessage, reason: str = "") -> None:
-        item.batch.settle(item.id, reason)
+    def _finish(self, item: PendingMessage, reason: str = "") -> None:
+        item.batch.record_result(item.id, reason)
         if not item.batch.left:
             self._loop.forget(item.batch.timer)
 
-    def _refuse(self, wanted: Callable[[PendingMessage], bool], reason: str) -> None:
-        doomed = [item for item in self._waiting if wanted(item)]
-        self._waiting = deque(item for item in self._waiting if not wanted(item))
-        for item in doomed:
+    def _refuse(self, matches: Callable[[PendingMessage], bool], reason: str) -> None:
+        refused = [item for item in self._waiting if matches(item)]
+        self._waiting = deque(item for item in self._waiting if not matches(item))
+        for item in refused:
             self._waiting_bytes -= len(item.body)
-            self._settle(item, reason)
+            self._finish(item, reason)
 
 
 def encode_messages(messages: Sequence[Outgoing]) -> tuple[list[PendingMessage], dict[str, str]]:

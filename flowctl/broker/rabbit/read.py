@@ -7,7 +7,7 @@ from typing import Any
 from pika import BasicProperties
 
 from flowctl.broker.base import Broken, Delivery
-from flowctl.broker.properties import from_properties, republished, salvage
+from flowctl.broker.properties import from_properties, republish_headers, salvage
 from flowctl.broker.rabbit.amqp.codec import Delivered
 from flowctl.broker.rabbit.arguments import death_of
 from flowctl.errors import Malformed
@@ -39,14 +39,14 @@ def readable_message(properties: dict[str, Any], body: bytes) -> Message:
     return salvage(_with_origin(properties, properties.get("headers") or {}), body)
 
 
-def forwarded(properties: dict[str, Any]) -> BasicProperties:
+def forward_properties(properties: dict[str, Any]) -> BasicProperties:
     """Return the properties for publishing a fetched message to another queue.
 
     The queue in which it expired is kept. `user_id` is omitted: the broker accepts only our own.
     """
     headers = _with_origin(properties, properties.get("headers") or {}).get("headers") or {}
     kept = {name: value for name, value in properties.items() if name != "user_id"}
-    return BasicProperties(**kept | {"headers": republished(headers)})
+    return BasicProperties(**kept | {"headers": republish_headers(headers)})
 
 
 def _returns(headers: dict[str, Any]) -> int:

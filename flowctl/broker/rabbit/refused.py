@@ -48,10 +48,10 @@ class RefusedQueues:
             self._loop.later(PAUSE, lambda: self._try(queue))
         else:
             ScriptRunner(
-                connection, try_consuming(queue), lambda _, error: self._tried(queue, error)
+                connection, try_consuming(queue), lambda _, error: self._on_tried(queue, error)
             )
 
-    def _tried(self, queue: str, error: Exception | None) -> None:
+    def _on_tried(self, queue: str, error: Exception | None) -> None:
         if error is not None:
             self._loop.later(PAUSE, lambda: self._try(queue))
         elif queue in self._names:

@@ -25,7 +25,7 @@ class ChannelRenewal(Generic[T]):
     def __init__(self, clock: Clock) -> None:
         self.working: set[str] = set()
         """Queues that have accepted a message of this channel."""
-        self.is_wanted = False
+        self.is_requested = False
         self._clock = clock
         self._held: list[T] = []
         self._lost_at = -inf
@@ -43,13 +43,13 @@ class ChannelRenewal(Generic[T]):
         now = self._clock.monotonic()
         if now - self._lost_at < ELECTION:
             self._held.append(message)
-            self.is_wanted = True
+            self.is_requested = True
             return True
-        self.is_wanted |= now - self._refusing.setdefault(queue, now) >= INTERVAL
+        self.is_requested |= now - self._refusing.setdefault(queue, now) >= INTERVAL
         return False
 
     def reset(self) -> list[T]:
         """Forget the channel, and return the messages that were kept."""
         held, self._held = self._held, []
-        self.working, self._refusing, self.is_wanted = set(), {}, False
+        self.working, self._refusing, self.is_requested = set(), {}, False
         return held

@@ -39,9 +39,9 @@ class ReplySender:
         link.on_up.append(lambda _connection: self._pump())
         link.on_down.append(lambda _why: self._lose())
 
-    def tell(self, answers: Sequence[Outgoing]) -> None:
+    def send_replies(self, answers: Sequence[Outgoing]) -> None:
         """Send replies soon; thread-safe."""
-        letters = [letter for answer in answers if (letter := _written(answer))]
+        letters = [letter for answer in answers if (letter := _encode_reply(answer))]
         self._loop.call(lambda: self._accept(letters))
 
     def _accept(self, letters: Sequence[_EncodedReply]) -> None:
@@ -58,17 +58,19 @@ class ReplySender:
         elif self._channel is not None:
             letters, number = list(self._waiting), self._channel.channel_number
             self._waiting.clear()
-            connection.emit(b"".join(_framed(number, letter, connection) for letter in letters))
+            connection.emit(
+                b"".join(_encode_frames(number, letter, connection) for letter in letters)
+            )
         elif not self._opening:
             self._opening = True
-            connection.channel(on_open_callback=self._opened)
+            connection.channel(on_open_callback=self._on_opened)
 
-    def _opened(self, channel: Any) -> None:
+    def _on_opened(self, channel: Any) -> None:
         self._opening, self._channel = False, channel
-        channel.add_on_close_callback(self._closed)
+        channel.add_on_close_callback(self._on_closed)
         self._pump()
 
-    def _closed(self, channel: Any, _error: Exception) -> None:
+    def _on_closed(self, channel: Any, _error: Exception) -> None:
         if channel is self._channel:
             self._lose()
 
@@ -76,7 +78,7 @@ class ReplySender:
         self._channel, self._opening = None, False
 
 
-def _written(answer: Outgoing) -> _EncodedReply | None:
+def _encode_reply(answer: Outgoing) -> _EncodedReply | None:
     try:
         header = header_of(to_properties(answer.message), mode=1)
     except FlowError:
@@ -84,7 +86,7 @@ def _written(answer: Outgoing) -> _EncodedReply | None:
     return answer.queue, header, answer.message.body
 
 
-def _framed(channel: int, letter: _EncodedReply, connection: Any) -> bytes:
+def _encode_frames(channel: int, letter: _EncodedReply, connection: Any) -> bytes:
     address, header, body = letter
     route = encode_route(channel, "", address, mandatory=False)
     return encode_publish(channel, route, header, body, connection.body_limit)

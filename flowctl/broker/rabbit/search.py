@@ -22,19 +22,19 @@ MAX_SEARCHED = 10_000
 
 def locate(message_id: str, queues: Iterable[str]) -> Script[QueuePosition | None]:
     """Return where a message is: in one of these queues, or delayed, as far as this user may read them."""
-    for queue in (yield from _filled(queues)):
-        messages = yield from _permitted(admin.peek(queue, MAX_SEARCHED, 0), [])
+    for queue in (yield from _nonempty_queues(queues)):
+        messages = yield from _if_permitted(admin.peek(queue, MAX_SEARCHED, 0), [])
         for ahead, message in enumerate(messages):
             if message.id == message_id:
                 return QueuePosition(queue=queue, message=message, ahead=ahead)
     names = (name for level in levels() for name in delay_names(level))
-    for queue in (yield from _permitted(_filled(names), [])):
-        if found := (yield from _permitted(_delayed(message_id, queue), None)):
+    for queue in (yield from _if_permitted(_nonempty_queues(names), [])):
+        if found := (yield from _if_permitted(_search_delayed(message_id, queue), None)):
             return found
     return None
 
 
-def _permitted(script: Script[T], default: T) -> Script[T]:
+def _if_permitted(script: Script[T], default: T) -> Script[T]:
     """Return the result of a script, or `default` if this user may not read the queue."""
     try:
         return (yield from script)
@@ -46,12 +46,12 @@ def _permitted(script: Script[T], default: T) -> Script[T]:
         return default
 
 
-def _filled(queues: Iterable[str]) -> Script[list[str]]:
+def _nonempty_queues(queues: Iterable[str]) -> Script[list[str]]:
     depths = yield from admin.depths(queues)
     return [queue for queue, depth in depths.items() if depth.ready]
 
 
-def _delayed(message_id: str, level: str) -> Script[QueuePosition | None]:
+def _search_delayed(message_id: str, level: str) -> Script[QueuePosition | None]:
     """Search a queue of delayed messages: each contains the name of its target queue."""
     (held,) = yield fetch(level, MAX_SEARCHED)
     yield return_all

@@ -31,24 +31,24 @@ class UnconfirmedPublishes(Generic[T]):
             return True
         return len(self._items) < self._limit and self._size + size <= self._size_limit
 
-    def sent(self, item: T, size: int) -> None:
+    def add(self, item: T, size: int) -> None:
         """Record that `item` was the next publish of the channel."""
         self._items[self._next] = (item, size)
         self._size += size
         self._next += 1
 
-    def settled(self, number: int, multiple: bool) -> list[T]:
+    def pop_confirmed(self, number: int, multiple: bool) -> list[T]:
         """Remove and return the messages of a confirm or refusal."""
         numbers = [number]
         if multiple:
             numbers = [n for n in self._items if n <= number]
         return [item for n in numbers if (item := self._pop(n)) is not None]
 
-    def first(self, wanted: Callable[[T], bool]) -> T | None:
-        """Return the oldest message that is `wanted`, without removing it."""
-        return next((item for item, _ in self._items.values() if wanted(item)), None)
+    def first(self, matches: Callable[[T], bool]) -> T | None:
+        """Return the oldest message that is `matches`, without removing it."""
+        return next((item for item, _ in self._items.values() if matches(item)), None)
 
-    def lost(self) -> list[T]:
+    def pop_all(self) -> list[T]:
         """Remove and return all messages, oldest first, and restart the numbering."""
         items = [item for item, _ in self._items.values()]
         self._items.clear()
@@ -61,12 +61,12 @@ class UnconfirmedPublishes(Generic[T]):
         return item
 
 
-class UnsettledDeliveries(Generic[T]):
+class UnackedDeliveries(Generic[T]):
     """Deliveries of one channel: passed on up to the window, the rest held, until settled."""
 
     def __init__(self, window: int) -> None:
         self.window = window
-        self.unsettled: dict[int, tuple[str, str]] = {}
+        self.unacked: dict[int, tuple[str, str]] = {}
         """Queue and consumer by delivery number, in the order of arrival."""
         self.items: dict[int, T] = {}
         """The unsettled deliveries themselves."""
@@ -75,9 +75,9 @@ class UnsettledDeliveries(Generic[T]):
         self._held: deque[tuple[int, T]] = deque()
         self._parked: list[int] = []
 
-    def arrived(self, number: int, queue: str, consumer: str, item: T) -> None:
+    def add(self, number: int, queue: str, consumer: str, item: T) -> None:
         """Record a delivery."""
-        self.unsettled[number] = (queue, consumer)
+        self.unacked[number] = (queue, consumer)
         self.items[number] = item
         self.per_queue[queue] += 1
         self.per_consumer[consumer] += 1
@@ -90,7 +90,7 @@ class UnsettledDeliveries(Generic[T]):
 
     def due(self) -> list[T]:
         """Return the deliveries that may be passed on now."""
-        room = self.window - (len(self.unsettled) - len(self._held) - len(self._parked))
+        room = self.window - (len(self.unacked) - len(self._held) - len(self._parked))
         return [self._held.popleft()[1] for _ in range(min(max(0, room), len(self._held)))]
 
     def park(self, queues: Collection[str]) -> None:
@@ -99,7 +99,7 @@ class UnsettledDeliveries(Generic[T]):
 
     def take_back(self, has_ended: Callable[[str], bool]) -> list[int]:
         """Return parked deliveries, and those held while paused, of ended consumers."""
-        back = [n for n in self._parked if has_ended(self.unsettled[n][1])]
+        back = [n for n in self._parked if has_ended(self.unacked[n][1])]
         if back:
             gone = set(back)
             self._parked = [n for n in self._parked if n not in gone]
@@ -109,28 +109,28 @@ class UnsettledDeliveries(Generic[T]):
 
     def _pick(self, is_meant: Callable[[str, str], bool]) -> list[int]:
         """Remove the matching held deliveries and return their numbers."""
-        chosen = [n for n, _ in self._held if is_meant(*self.unsettled[n])]
+        chosen = [n for n, _ in self._held if is_meant(*self.unacked[n])]
         if chosen:
             gone = set(chosen)
             self._held = deque(pair for pair in self._held if pair[0] not in gone)
         return chosen
 
-    def settle(self, numbers: Iterable[int]) -> tuple[int, list[int]]:
+    def forget(self, numbers: Iterable[int]) -> tuple[int, list[int]]:
         """Forget these deliveries; return (all up to this one or 0, and these alone).
 
         Unknown numbers are left out: settling one twice would close the channel.
         """
-        known = self.unsettled.keys() & numbers
-        oldest = list(takewhile(known.__contains__, self.unsettled))
-        for (queue, consumer), count in Counter(map(self.unsettled.pop, known)).items():
+        known = self.unacked.keys() & numbers
+        oldest = list(takewhile(known.__contains__, self.unacked))
+        for (queue, consumer), count in Counter(map(self.unacked.pop, known)).items():
             self._forget(queue, consumer, count)
         for number in known:
             del self.items[number]
         return oldest[-1] if oldest else 0, sorted(known.difference(oldest))
 
-    def lost(self) -> None:
+    def clear(self) -> None:
         """Forget everything: the channel was closed, and all deliveries are repeated."""
-        self.unsettled.clear()
+        self.unacked.clear()
         self.items.clear()
         self.per_queue.clear()
         self.per_consumer.clear()

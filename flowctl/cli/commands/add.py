@@ -24,7 +24,7 @@ from flowctl.cli.frame.options import (
     schemas_of,
     with_given,
 )
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, read_code, session_of
 from flowctl.errors import Conflict, InvalidInput
 from flowctl.model.calls.canvas import CanvasKeys
@@ -81,7 +81,7 @@ First = Annotated[
 )
 @field_options(
     ProcessorSpec,
-    "cpus retry_max retry_backoff retry_on timeout requirements env host description socket type_"
+    "concurrency retry_max retry_backoff retry_on timeout requirements env host description socket type_"
     " steps final size errors",
     CanvasKeys,
     is_new=True,
@@ -253,7 +253,7 @@ def deployment(
     agent: Annotated[
         str, typer.Option("--agent", help="Agent to run on.", autocompletion=complete_agent)
     ],
-    cpus: Annotated[
+    concurrency: Annotated[
         int, typer.Option("-c", *option("concurrency"), min=1, help="Concurrency on this agent.")
     ] = 1,
     own_name: Annotated[
@@ -265,18 +265,20 @@ def deployment(
     with session.control() as control:
         found = processors.find(control, name)
         host = fleet.agent(control, agent)
-        wanted = own_name or f"{found.name}.{agent}"
-        spec = DeploymentSpec(name=wanted, processor=found.name, agent=agent, cpus=cpus)
+        deployment_name = own_name or f"{found.name}.{agent}"
+        spec = DeploymentSpec(
+            name=deployment_name, processor=found.name, agent=agent, concurrency=concurrency
+        )
         _apply(
             session,
             control,
             found.network,
             network_edits.with_deployment(spec),
             "deployment",
-            wanted,
+            deployment_name,
         )
         if host.status in GONE:
-            say(session.flags, f"not running yet: {fleet.expected(host)}")
+            print_message(session.flags, f"not running yet: {fleet.describe_effect(host)}")
 
 
 @app.command(name="network", epilog="flowctl add network shop")
@@ -293,7 +295,7 @@ def network(
                 f'network "{name}" already exists', remedy="use `flowctl apply` to change it"
             )
         network_edits.carry_out(control, planned)
-    _tell(session, "network", name, {})
+    _show_added(session, "network", name, {})
 
 
 def _apply(
@@ -309,9 +311,9 @@ def _apply(
     )
     warn(session, [planned])
     if planned.changes.new:
-        say(session.flags, f"network {network} created")
-    _tell(session, kind, name, {"network": network})
+        print_message(session.flags, f"network {network} created")
+    _show_added(session, kind, name, {"network": network})
 
 
-def _tell(session: Session, kind: str, name: str, document: dict[str, Any]) -> None:
+def _show_added(session: Session, kind: str, name: str, document: dict[str, Any]) -> None:
     show_done(session.flags, kind, name, f"{kind} {name} added", document)

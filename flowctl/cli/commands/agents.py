@@ -7,10 +7,10 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.frame.batch import existing, for_each
+from flowctl.cli.frame.batch import existing_names, for_each
 from flowctl.cli.frame.completion import complete_agent
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Interrupt, Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.model.cluster.fleet import Agent
@@ -60,7 +60,7 @@ def rm(
     session = session_of(ctx)
     names = [_bare(name) for name in names]
     with session.control() as control:
-        if found := existing(names, partial(fleet.agent, control)):
+        if found := existing_names(names, partial(fleet.agent, control)):
             session.confirm(f"Remove {', '.join(found)}?", yes=yes)
 
         def one(name: str) -> None:
@@ -78,11 +78,11 @@ def request_agents(ctx: typer.Context, names: list[str], verb: str, *, force: bo
         def one(name: str) -> None:
             run = partial(operation.run, control, name, "")
             found: Agent = (
-                running_calls.interrupting(control, "agent", name, run) if force else run()
+                running_calls.run_and_interrupt(control, "agent", name, run) if force else run()
             )
-            show_done(session.flags, "agent", name, fleet.expected(found), builtin(found))
-            if awaited := running_calls.awaited(control, verb, "agent", name, force=force):
-                say(session.flags, awaited)
+            show_done(session.flags, "agent", name, fleet.describe_effect(found), builtin(found))
+            if awaited := running_calls.describe_awaited(control, verb, "agent", name, force=force):
+                print_message(session.flags, awaited)
 
         for_each([_bare(name) for name in names], one)
 

@@ -8,7 +8,7 @@ import typer
 
 from flowctl import exit_codes
 from flowctl.cli.frame.lazy import ListGroup, command_app
-from flowctl.cli.frame.output import emit, say, show_done, show_table
+from flowctl.cli.frame.output import emit, print_message, show_done, show_table
 from flowctl.cli.frame.parameters import Watch
 from flowctl.cli.frame.session import read_text, session_of
 from flowctl.cli.frame.watch import watch
@@ -66,11 +66,11 @@ def set_(
 ) -> None:
     """Replace the custom alert rules; an empty file restores the defaults."""
     session = session_of(ctx)
-    wanted = read_text(file)
+    rules_text = read_text(file)
     with session.control() as control:
-        found = service.write(control, wanted, "stdin" if file == "-" else file)
+        found = service.write(control, rules_text, "stdin" if file == "-" else file)
     watched = [rule for rule in found if rule.enabled]
-    said = f"{plural(len(watched), 'rule')} enabled"
-    show_done(session.flags, "rules", "alerts", said, {"rules": [rule.name for rule in watched]})
+    summary = f"{plural(len(watched), 'rule')} enabled"
+    show_done(session.flags, "rules", "alerts", summary, {"rules": [rule.name for rule in watched]})
     if not watched:
-        say(session.flags, "all alert rules are disabled")
+        print_message(session.flags, "all alert rules are disabled")

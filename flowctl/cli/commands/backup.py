@@ -13,7 +13,7 @@ from typing import Annotated, BinaryIO
 import typer
 
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done, show_sheet
+from flowctl.cli.frame.output import print_message, show_done, show_sheet
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
 from flowctl.config.settings import redact
@@ -61,13 +61,13 @@ def backup(
         "calls": rows["call"],
         "messages": backups.message_count(rows),
     }
-    said = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
+    summary = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
     if file == "-":
-        say(session.flags, f"backup written: {said}")
+        print_message(session.flags, f"backup written: {summary}")
         return
     written = Path(file).stat().st_size
-    said = f"{file} written: {said}, {size(written)}"
-    show_done(session.flags, "backup", file, said, {**counts, "size": written})
+    summary = f"{file} written: {summary}, {size(written)}"
+    show_done(session.flags, "backup", file, summary, {**counts, "size": written})
 
 
 @contextmanager
@@ -118,14 +118,16 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
         "networks": loaded.rows["network"], "calls": loaded.rows["call"] - loaded.incomplete,
         "messages": backups.message_count(loaded.rows),
     }  # fmt: skip
-    said = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
-    show_done(session.flags, "backup", name, f"{name} restored: {said}", counts)
+    summary = ", ".join(plural(count, noun[:-1]) for noun, count in counts.items())
+    show_done(session.flags, "backup", name, f"{name} restored: {summary}", counts)
     if loaded.incomplete:
         left = plural(loaded.incomplete, "call")
-        say(session.flags, f"{left} began while the backup was made, and are not in it")
+        print_message(session.flags, f"{left} began while the backup was made, and are not in it")
     for warning in missing:
-        say(session.flags, f"warning: {warning}")
-    say(session.flags, "next: start the scheduler and the agents; the scheduler sends the messages")
+        print_message(session.flags, f"warning: {warning}")
+    print_message(
+        session.flags, "next: start the scheduler and the agents; the scheduler sends the messages"
+    )
 
 
 @contextmanager

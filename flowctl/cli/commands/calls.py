@@ -18,7 +18,7 @@ from flowctl.cli.frame.output import (
     emit,
     emit_json,
     item_writer,
-    say,
+    print_message,
     show_document,
     show_items,
     show_lines,
@@ -29,7 +29,7 @@ from flowctl.cli.frame.parameters import SocketName, Timeout
 from flowctl.cli.frame.payloads import Form, form_of, read_payloads
 from flowctl.cli.frame.sending import Sender, send_lines
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.canvas import Node
@@ -43,7 +43,7 @@ from flowctl.render.calls.call_tables import body_value
 from flowctl.render.calls.traces import trace_document, trace_text
 from flowctl.services.calls import balancing, calls, canvases, queued, replays
 from flowctl.services.calls.replies import PendingCall, Requester
-from flowctl.services.calls.results import RecordedCall, recorded
+from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
 from flowctl.text.formatting import harmless
@@ -104,7 +104,7 @@ def call(
     """
     session = session_of(ctx)
     limit = seconds(timeout)
-    if is_timed and (each or is_async or canvases.written(socket)):
+    if is_timed and (each or is_async or canvases.parse_canvas(socket)):
         raise InvalidInput("--timing needs one socket and one call to wait for")
     options = SendOptions(key=key)
     if each:
@@ -113,12 +113,12 @@ def call(
         _call_each(session, socket, data, options, form=form_of(text, raw), limit=limit)
         return
     payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
-    if canvas := canvases.written(socket):
+    if canvas := canvases.parse_canvas(socket):
         _call_canvas(session, canvas, payloads, options, limit, is_async=is_async)
         return
     with session.control(timeout=limit) as control:
         target = piping.target_of(control, socket)
-        (chosen,) = balancing.balanced(control, target.sockets, 1)
+        (chosen,) = balancing.balance(control, target.sockets, 1)
         ids = target.ids(key, range(len(payloads)))
         if is_async:
             calls.send(control, chosen, payloads, options, ids=ids)
@@ -130,7 +130,7 @@ def call(
             chosen, payloads, options, ids=ids, times=times, will_wait=will_wait
         )
         answer = _await(session, control, pending, limit)
-        with timing.shown(control, times):
+        with timing.show_times(control, times):
             _print_answer(session, answer)
 
 
@@ -187,18 +187,18 @@ def _await(
     stall: StallWatch | None = None,
 ) -> Answer:
     began = control.clock.monotonic()
-    told = ""
+    last_progress = ""
 
-    def tell(sentence: str) -> None:
-        nonlocal told
+    def show_progress(sentence: str) -> None:
+        nonlocal last_progress
         if stall:
             stall.check_call(pending.ids[0])
-        if sentence != told and control.clock.monotonic() - began > 2:
-            told = sentence
-            say(session.flags, f"waiting: {sentence}")
+        if sentence != last_progress and control.clock.monotonic() - began > 2:
+            last_progress = sentence
+            print_message(session.flags, f"waiting: {sentence}")
 
     try:
-        return pending.wait(control, limit or None, on_change=tell)
+        return pending.wait(control, limit or None, on_change=show_progress)
     except TimedOut as error:
         raise piping.late(error, pending) from error
 
@@ -208,7 +208,7 @@ def _print_answer(session: Session, answer: Answer) -> None:
         calls.refuse_failed(answer)
     except CallFailed:
         if answer.failure and answer.failure.traceback:
-            tell(answer.failure.traceback.rstrip("\n") + "\n")
+            write_stderr(answer.failure.traceback.rstrip("\n") + "\n")
         raise
     _write(session, answer.result or NULL)
 
@@ -256,7 +256,7 @@ def send(
     The messages are stored durably before their IDs are printed. With --each, a file is checked before
     anything is sent; lines of a pipe are sent as they arrive.
     """
-    session, form, canvas = session_of(ctx), form_of(text, raw), canvases.written(socket)
+    session, form, canvas = session_of(ctx), form_of(text, raw), canvases.parse_canvas(socket)
     is_streamed = each and not arg
     payloads = [] if is_streamed else read_payloads(data, form=form, arguments=arg or [])
     if canvas:
@@ -301,7 +301,7 @@ def result(
                 return _await(
                     session, control, RecordedCall(CallId(call_id)), limit, StallWatch(control)
                 )
-            return recorded(control, queued.find(control, call_id).call)
+            return recorded_outcome(control, queued.find(control, call_id).call)
 
         if name != "-":
             _print_answer(session, answer_of(name.removeprefix("call/")))

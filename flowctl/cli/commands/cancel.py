@@ -15,7 +15,7 @@ from flowctl.errors import FlowError, Unavailable
 from flowctl.model.calls.call_queries import Cancelled, Unconfirmed
 from flowctl.model.ids import CallId
 from flowctl.render.basics.table import builtin
-from flowctl.render.calls.call_tables import cancelled, cancelled_call
+from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 
@@ -77,7 +77,7 @@ def _report(
 ) -> None:
     if isinstance(found, Cancelled):
         gone = cancellations.run_outcome(found, silent)
-        show_done(session.flags, "run", gone.run_id, cancelled(gone), builtin(gone))
+        show_done(session.flags, "run", gone.run_id, describe_cancellation(gone), builtin(gone))
         return
     ended = cancellations.outcome(control, found, silent)
     record = builtin(ended.call) if ended.call else {}

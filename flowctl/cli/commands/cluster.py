@@ -15,7 +15,7 @@ import typer
 from flowctl import exit_codes
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_object
+from flowctl.cli.frame.output import print_message, show_object
 from flowctl.cli.frame.parameters import Interrupt
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import FlowError, Refused
@@ -47,7 +47,7 @@ def up(
             help="Number of agents; several are named a1, a2, ... (default: 1).",
         ),
     ] = None,
-    cpus: Annotated[
+    slots: Annotated[
         int,
         typer.Option(
             *option("slots"),
@@ -65,15 +65,17 @@ def up(
     several = tuple(f"a{number + 1}" for number in range(agents or 1))
     names = several if len(several) > 1 else (settings.agent,)
     with session.control(migrate=True) as control:
-        order = local_daemons.StartRequest(agents=names, cpus=cpus or local_daemons.offered())
-        local_daemons.check_same_options(settings.paths, names if agents else (), cpus)
+        order = local_daemons.StartRequest(
+            agents=names, slots=slots or local_daemons.default_slots()
+        )
+        local_daemons.check_same_options(settings.paths, names if agents else (), slots)
         local_daemons.recall(control, order, detached=detach)
         members = local_daemons.start(settings, order, detached=detach)
         try:
             present = local_daemons.alive(settings.paths)
             local_daemons.await_ready(control, present)
-            _tell_ready(session, present, "ready" if members else "already up")
-            _tell_drained(session, control, present)
+            _report_ready(session, present, "ready" if members else "already up")
+            _report_drained(session, control, present)
             if not detach:
                 _stay(members)
         except BaseException:
@@ -84,37 +86,39 @@ def up(
             _stop(session, control, members)
 
 
-def _tell_ready(session: Session, members: list[local_daemons.Member], how: str) -> None:
+def _report_ready(session: Session, members: list[local_daemons.Member], how: str) -> None:
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         agents = [member.name for member in members if member.program == "agentd"]
-        say(
+        print_message(
             session.flags,
             f"{how}: a scheduler and {plural(len(agents), 'agent')} ({', '.join(agents)})",
         )
-        say(session.flags, f"logs: {session.settings.paths.logs}")
-        say(session.flags, "next: flowctl apply RECIPE, flowctl status")
+        print_message(session.flags, f"logs: {session.settings.paths.logs}")
+        print_message(session.flags, "next: flowctl apply RECIPE, flowctl status")
     else:
         names = (member.name for member in members)
         show_object("up", {"members": builtin(members)}, session.flags, names)
         sys.stdout.flush()
 
 
-def _tell_drained(session: Session, control: Control, members: list[local_daemons.Member]) -> None:
+def _report_drained(
+    session: Session, control: Control, members: list[local_daemons.Member]
+) -> None:
     """Report drained agents: they run but receive no work."""
     names = {member.name for member in members if member.program == "agentd"}
     for agent in fleet.agents(control):
         if agent.name in names and agent.requested_status is Desired.PAUSED:
-            say(
+            print_message(
                 session.flags,
-                f"{fleet.expected(agent)} until you run: flowctl agent resume {agent.name}",
+                f"{fleet.describe_effect(agent)} until you run: flowctl agent resume {agent.name}",
             )
 
 
 def _stay(members: list[local_daemons.Member]) -> None:
     """Wait for Ctrl-C or SIGTERM, or until a daemon exits."""
-    asked = threading.Event()
-    signal.signal(signal.SIGTERM, lambda *_: asked.set())
-    for _ in poll(0.5, stop=asked):
+    stop_requested = threading.Event()
+    signal.signal(signal.SIGTERM, lambda *_: stop_requested.set())
+    for _ in poll(0.5, stop=stop_requested):
         for member in members:
             local_daemons.reap(member)
             if not local_daemons.is_alive(member):
@@ -141,14 +145,14 @@ def _reporter(
         except FlowError:  # daemons stop without their database, too
             calls, is_readable = "running calls, if there are any", False
         if calls and calls != shown:
-            say(session.flags, f"waiting for {calls}; to interrupt, {remedy}")
+            print_message(session.flags, f"waiting for {calls}; to interrupt, {remedy}")
         shown = calls
 
     return report
 
 
 def _stop(session: Session, control: Control, members: list[local_daemons.Member]) -> None:
-    say(session.flags, "stopping after the running calls")
+    print_message(session.flags, "stopping after the running calls")
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     stop = partial(local_daemons.stop, session.settings.paths, members, control.clock)
     try:
@@ -156,7 +160,7 @@ def _stop(session: Session, control: Control, members: list[local_daemons.Member
     except KeyboardInterrupt:
         killed = stop(force=True)
     for member in killed:
-        say(session.flags, f"{member.program} {member.name} did not stop and was killed")
+        print_message(session.flags, f"{member.program} {member.name} did not stop and was killed")
 
 
 @down_app.command(name="down", epilog="flowctl down")
@@ -173,12 +177,14 @@ def down(ctx: typer.Context, force: Interrupt = False) -> None:
     if not members:
         with contextlib.suppress(OSError):  # the home may not exist
             local_daemons.record_file(paths).unlink()
-        say(session.flags, "no daemons are running")
+        print_message(session.flags, "no daemons are running")
         return
     report = (lambda: None) if force else _reporter(session, members, "run: flowctl down --force")
     killed = local_daemons.stop(paths, members, SystemClock(), force=force, on_wait=report)
     names = ", ".join(member.name for member in members)
-    say(session.flags, f"stopped {names}")
+    print_message(session.flags, f"stopped {names}")
     if killed:
-        say(session.flags, f"{', '.join(item.name for item in killed)} killed after the time limit")
+        print_message(
+            session.flags, f"{', '.join(item.name for item in killed)} killed after the time limit"
+        )
         raise typer.Exit(exit_codes.PARTIAL)

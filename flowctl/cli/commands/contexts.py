@@ -10,7 +10,7 @@ from msgspec import structs
 
 from flowctl.cli.frame.completion import complete_context
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done, show_sheet, show_table
+from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
 from flowctl.cli.frame.parameters import NoPrompt
 from flowctl.cli.frame.session import read_text, session_of
 from flowctl.config.contexts import DEFAULT, Context
@@ -33,7 +33,7 @@ Name = Annotated[
 def ls(ctx: typer.Context) -> None:
     """List the contexts; a star marks the current one."""
     session = session_of(ctx)
-    found = contexts.listed(session.settings)
+    found = contexts.list_contexts(session.settings)
     current = session.settings.context
     rows = tuple(
         (
@@ -77,11 +77,11 @@ def show(
     session = session_of(ctx)
     settings = session.settings
     found = contexts.find(settings, name or settings.context)
-    said = contexts.document(found) | {"current": found.name == settings.context}
+    document = contexts.document(found) | {"current": found.name == settings.context}
     chosen = {} if name else {"chosen": settings.origin["context"]}
-    told = {**said, **chosen, "place": contexts.place(found)}
-    pairs = tuple((key.replace("_", " "), _word(value)) for key, value in told.items() if value)
-    show_sheet(Sheet("context", found.name, pairs, {**said, **chosen}), session.flags)
+    details = {**document, **chosen, "place": contexts.place(found)}
+    pairs = tuple((key.replace("_", " "), _word(value)) for key, value in details.items() if value)
+    show_sheet(Sheet("context", found.name, pairs, {**document, **chosen}), session.flags)
 
 
 def _word(value: object) -> str:
@@ -96,7 +96,7 @@ def use(ctx: typer.Context, name: Name) -> None:
     show_done(session.flags, "context", name, f"switched to context {name}", {})
     now = load()
     if now.context != name:
-        say(session.flags, f"{now.origin['context']} still selects {now.context} here")
+        print_message(session.flags, f"{now.origin['context']} still selects {now.context} here")
 
 
 @app.command(
@@ -142,8 +142,8 @@ def add(
     made = Context(
         name=name,
         home=_absolute(home),
-        state=_told(state, "state"),
-        broker=_told(broker, "broker"),
+        state=_check_url(state, "state"),
+        broker=_check_url(broker, "broker"),
         network=session.flags.network,
         readonly=readonly,
         production=production,
@@ -151,7 +151,9 @@ def add(
     )
     contexts.add(session.settings, made, replace=replace)
     show_done(session.flags, "context", name, f"context {name}: {contexts.place(made)}", {})
-    say(session.flags, f"to use it: flowctl context use {name}, or flowctl --context {name} ...")
+    print_message(
+        session.flags, f"to use it: flowctl context use {name}, or flowctl --context {name} ..."
+    )
 
 
 @app.command(
@@ -171,7 +173,7 @@ def import_(
     """Import a context that `flowctl user add` printed."""
     session = session_of(ctx)
     if file == "-" and sys.stdin.isatty():
-        say(session.flags, "paste the context, then press Enter and Ctrl-D")
+        print_message(session.flags, "paste the context, then press Enter and Ctrl-D")
         text = sys.stdin.read()
     else:
         text = read_text(file)
@@ -183,7 +185,7 @@ def import_(
         contexts.add(session.settings, added, replace=replace)
         sentence = f"context {added.name}: {contexts.place(added)}"
         show_done(session.flags, "context", added.name, sentence, {})
-        say(session.flags, f"to use it: flowctl context use {added.name}")
+        print_message(session.flags, f"to use it: flowctl context use {added.name}")
 
 
 @app.command(name="rm", epilog="flowctl context rm test")
@@ -199,7 +201,7 @@ def _absolute(home: str) -> str:
     return str(expand(home).absolute()) if home else ""
 
 
-def _told(url: str, what: str) -> str:
+def _check_url(url: str, what: str) -> str:
     """Return a URL; reject one with a password, since other users can read command lines."""
     if url == "-":
         return next(texts.lines(sys.stdin.buffer, texts.STDIN), "").strip()

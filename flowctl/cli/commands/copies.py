@@ -10,7 +10,7 @@ from flowctl.cli.commands.networks import await_network
 from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.recipe.syntax.times import seconds
@@ -50,13 +50,13 @@ def processor(
         made = copies.copy_processor(control, name, target)
         _show(session, made, f"processor {name} copied to {made.network}/{made.name}")
         if wait:
-            said = health.await_processors(
+            outcome = health.await_processors(
                 control,
                 [(made.network, made.name)],
                 timeout=limit,
-                on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+                on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
-            say(session.flags, said)
+            print_message(session.flags, outcome)
 
 
 @app.command(name="network", epilog="flowctl copy network shop test --wait")
@@ -82,22 +82,24 @@ def network(
             await_network(session, control, target, health.NOTHING_BEFORE, limit)
 
 
-def _show(session: Session, made: Copied, said: str) -> None:
+def _show(session: Session, made: Copied, message: str) -> None:
     kind, name = ("processor", made.name) if made.name else ("network", made.network)
-    show_done(session.flags, kind, name, said, builtin(made))
+    show_done(session.flags, kind, name, message, builtin(made))
     for old, new in made.plugs.items():
-        say(
+        print_message(
             session.flags,
             f'plug {old} is called {new} in the copy: change plugs["{old}"] in its code',
         )
     if made.links:
-        say(session.flags, f"not copied, since they lead to other networks: {first_of(made.links)}")
+        print_message(
+            session.flags, f"not copied, since they lead to other networks: {first_of(made.links)}"
+        )
     for secret in made.missing_secrets:
-        say(session.flags, f"secret {secret} has no value: flowctl secret set {secret}")
+        print_message(session.flags, f"secret {secret} has no value: flowctl secret set {secret}")
     if made.schedules:
         first = f"{made.network}/{made.schedules[0]}"
         what = first_of(made.schedules)
-        say(
+        print_message(
             session.flags,
             f"scheduled from now on: {what}; to pause: flowctl schedule pause {first}",
         )

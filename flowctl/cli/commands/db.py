@@ -13,7 +13,7 @@ import typer
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import json_text, save, say, show_document, show_object
+from flowctl.cli.frame.output import json_text, print_message, save, show_document, show_object
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.config.settings import redact
@@ -29,7 +29,7 @@ app = command_app(group=True)
 
 
 @contextmanager
-def _as_it_is(session: Session) -> Iterator[Control]:
+def _open_unchecked(session: Session) -> Iterator[Control]:
     """Open the control without checking the schema version."""
     if session.settings.state.startswith("sqlite:"):
         session.settings.paths.make()
@@ -47,12 +47,12 @@ def init(ctx: typer.Context) -> None:
 def migrate(ctx: typer.Context) -> None:
     """Migrate the database schema to this version of flowctl."""
     session = session_of(ctx)
-    with _as_it_is(session) as control:
+    with _open_unchecked(session) as control:
         done = database.migrate(control)
-    said = f"migrated: {', '.join(done)}" if done else "nothing to migrate"
-    _told(session.flags, said, {"migrated": done})
+    message = f"migrated: {', '.join(done)}" if done else "nothing to migrate"
+    _show_result(session.flags, message, {"migrated": done})
     for other in distribution.conflicting_distributions():
-        say(
+        print_message(
             session.flags,
             f'another package, "{other}", installs the same programs; run `flowctl doctor`',
         )
@@ -62,10 +62,10 @@ def migrate(ctx: typer.Context) -> None:
 def check(ctx: typer.Context) -> None:
     """Check the connection and the schema version of the database."""
     session = session_of(ctx)
-    with _as_it_is(session) as control:
-        said = database.check(control)
-        found, wanted = database.schema_versions(control)
-    _told(session.flags, f"{said}, schema {found}", {"schema": found, "wanted": wanted})
+    with _open_unchecked(session) as control:
+        message = database.check(control)
+        found, required = database.schema_versions(control)
+    _show_result(session.flags, f"{message}, schema {found}", {"schema": found, "wanted": required})
 
 
 @app.command(name="json", epilog="flowctl db json --out dump.json")
@@ -83,7 +83,7 @@ def as_json(
         }
     if out:
         save(out, json_text(document).encode())
-        say(session.flags, f"written to {out}")
+        print_message(session.flags, f"written to {out}")
     else:
         show_document(document, session.flags)
 
@@ -106,8 +106,8 @@ def dump(
         raise InvalidInput("cannot write a dump to a terminal", remedy="add --out FILE, or pipe it")
     with session.control() as control, _output(out) as stream:
         rows = database.write_dump(control, stream.write)
-    say(session.flags, f"{rows:,} rows written{f' to {out}' if out else ''}")
-    say(
+    print_message(session.flags, f"{rows:,} rows written{f' to {out}' if out else ''}")
+    print_message(
         session.flags,
         "waiting messages and dead letters are not included: use `flowctl backup` for them",
     )
@@ -141,16 +141,16 @@ def load(
         raise InvalidInput("nothing was piped in", remedy="name a file, or pipe a dump")
     name = texts.STDIN if file == "-" else file
     with (
-        _as_it_is(session) as control,
+        _open_unchecked(session) as control,
         _input(file) as stream,
         closing(texts.lines(stream, name)) as lines,
     ):
         rows = database.load_dump(control, lines, name)
         missing = missing_credentials.warnings(control)
-    said = f"{sum(rows.values()):,} rows loaded: {plural(rows['network'], 'network')}, {plural(rows['call'], 'call')}"
-    _told(session.flags, said, {"loaded": rows})
+    message = f"{sum(rows.values()):,} rows loaded: {plural(rows['network'], 'network')}, {plural(rows['call'], 'call')}"
+    _show_result(session.flags, message, {"loaded": rows})
     for warning in missing:
-        say(session.flags, f"warning: {warning}")
+        print_message(session.flags, f"warning: {warning}")
 
 
 @contextmanager
@@ -172,15 +172,15 @@ def drop(ctx: typer.Context, yes: Yes = False) -> None:
     where = redact(session.settings.state)
     session.confirm(f"Delete all data of flowctl in {where}?", yes=yes)
     session.confirm("This cannot be undone. Continue?", yes=yes)
-    with _as_it_is(session) as control:
+    with _open_unchecked(session) as control:
         had_tables = database.schema_versions(control)[0] > 0
         database.drop(control)
     result = "the tables of flowctl were deleted" if had_tables else "flowctl has no tables here"
-    _told(session.flags, f"{where}: {result}", {"dropped": where})
+    _show_result(session.flags, f"{where}: {result}", {"dropped": where})
 
 
-def _told(flags: Flags, said: str, document: dict[str, object]) -> None:
+def _show_result(flags: Flags, message: str, document: dict[str, object]) -> None:
     if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
-        say(flags, said)
+        print_message(flags, message)
     else:
         show_object("database", document, flags)

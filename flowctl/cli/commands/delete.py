@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import is_for_programs, say, show_deleted, show_done
+from flowctl.cli.frame.output import is_for_programs, print_message, show_deleted, show_done
 from flowctl.cli.frame.parameters import Since, Targets, Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.recipe.syntax.times import moment
@@ -80,10 +80,10 @@ def delete(
             deletion = deletions.prepare(control, *by_name[word], purge=purge, force=force)
             if deletion.plan and not yes:
                 found = recipes.with_affected(control, deletion.plan)
-                tell(plan_text(found.changes, found.waiting, found.affected))
+                write_stderr(plan_text(found.changes, found.waiting, found.affected))
             session.confirm(f"Delete {deletion.subject}?", yes=yes)
             for sentence in deletion.carry_out():
-                say(session.flags, sentence)
+                print_message(session.flags, sentence)
             if is_for_programs(session.flags):
                 show_done(session.flags, *by_name[word], "", {"done": "deleted"})
 
@@ -91,7 +91,7 @@ def delete(
 
 
 def _delete_calls(control: Control, session: Session, which: CallFilter, *, yes: bool) -> None:
-    wanted = replace(which, network=control.settings.network)
-    _, total = calls.page(control, wanted)
+    selection = replace(which, network=control.settings.network)
+    _, total = calls.page(control, selection)
     session.confirm(f"Delete {plural(total, 'recorded call')}?", yes=yes)
-    show_deleted(session.flags, "call", call_changes.delete(control, wanted))
+    show_deleted(session.flags, "call", call_changes.delete(control, selection))

@@ -14,13 +14,13 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import show_done
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput, RecipeError
 from flowctl.render.basics.kinds import address
 from flowctl.render.networks.changes import plan_document, plan_text
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
-from flowctl.services.editing.editor import edited
+from flowctl.services.editing.editor import edit_text
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Plan
 
@@ -46,23 +46,23 @@ def edit(
     if more or not name:
         raise InvalidInput("expected one object", remedy=f"flowctl edit {kind} NAME")
     with session.control() as control:
-        planned = _planned(session, control, editing.draft(control, kind, name))
+        planned = _edit_until_valid(session, control, editing.draft(control, kind, name))
         found = recipes.with_affected(control, planned)
         warn(session, [found])
-        tell(plan_text(found.changes, found.waiting, found.affected))
+        write_stderr(plan_text(found.changes, found.waiting, found.affected))
         session.confirm("Apply?", yes=yes)
-        said = editing.apply(control, found)
+        message = editing.apply(control, found)
     document = plan_document(found.changes, found.waiting, found.revision, found.affected)
-    show_done(session.flags, "network", found.changes.network, said, document)
+    show_done(session.flags, "network", found.changes.network, message, document)
 
 
-def _planned(session: Session, control: Control, draft: editing.Draft) -> Plan:
+def _edit_until_valid(session: Session, control: Control, draft: editing.TextDraft) -> Plan:
     """Reopen the editor until the text is a valid recipe or unchanged."""
     while True:
-        draft = draft.changed(edited(draft.page, ".yaml"))
+        draft = draft.with_page(edit_text(draft.page, ".yaml"))
         try:
-            return editing.planned(control, draft)
+            return editing.plan_edit(control, draft)
         except RecipeError as error:
-            if not (session.flags.asks and sys.stdin.isatty()):
+            if not (session.flags.is_interactive and sys.stdin.isatty()):
                 raise
             draft = replace(draft, problems=error.problems)

@@ -15,7 +15,7 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import (
     emit,
     is_whole,
-    say,
+    print_message,
     show_lines,
     show_names,
     show_table,
@@ -115,23 +115,25 @@ def listen(
 ) -> None:
     """Stream events of all hosts as they happen: as text on a terminal, as JSON lines in a pipe."""
     session = session_of(ctx)
-    wanted = EventFilter(channels=tuple(channels or ()), processor=processor, run=run, kind=kind)
+    event_filter = EventFilter(
+        channels=tuple(channels or ()), processor=processor, run=run, kind=kind
+    )
     with session.control() as control:
-        _listen(session, control, wanted, since, limit=0)
+        _listen(session, control, event_filter, since, limit=0)
 
 
 def _listen(
-    session: Session, control: Control, wanted: EventFilter, since: str, *, limit: int
+    session: Session, control: Control, event_filter: EventFilter, since: str, *, limit: int
 ) -> None:
-    for error in stream.unknown_names(control, wanted):
-        say(session.flags, f"{error.message}; waiting for it")
+    for error in stream.unknown_names(control, event_filter):
+        print_message(session.flags, f"{error.message}; waiting for it")
     if since or not limit:
         after = _begin(control, since)
     else:
-        found, after = stream.newest(control, wanted, limit)
-        _tell(session.flags, (document for _, document in found))
-    for documents in stream.follow(control, after, wanted):
-        _tell(session.flags, documents)
+        found, after = stream.newest(control, event_filter, limit)
+        _print_events(session.flags, (document for _, document in found))
+    for documents in stream.follow(control, after, event_filter):
+        _print_events(session.flags, documents)
 
 
 def _begin(control: Control, since: str) -> Mark:
@@ -140,7 +142,7 @@ def _begin(control: Control, since: str) -> Mark:
     return stream.begin(control, moment(since, control.clock.now()))
 
 
-def _tell(flags: Flags, documents: Iterable[Document]) -> None:
+def _print_events(flags: Flags, documents: Iterable[Document]) -> None:
     plain = flags.output in (OutputFormat.TABLE, OutputFormat.WIDE) and sys.stdout.isatty()
     if plain:
         emit("".join(map(line, documents)))

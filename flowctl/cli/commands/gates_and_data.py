@@ -9,7 +9,7 @@ import typer
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done, show_items, show_sheet, show_table
+from flowctl.cli.frame.output import print_message, show_done, show_items, show_sheet, show_table
 from flowctl.cli.frame.session import read_text, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.nodes import Inline, InlineKind
@@ -82,9 +82,9 @@ def _set(ctx: typer.Context, gates: list[str], *, closed: bool) -> None:
 
         def one(name: str) -> None:
             found = gates_and_data.set_gate(control, name, closed=closed)
-            idle = "" if closed else health.unserved(control, found.network, found.name)
-            said = f"gate {found.name} is {word}" + (f", but {idle}" if idle else "")
-            show_done(session.flags, "gate", found.name, said, {"gate": word})
+            idle = "" if closed else health.unserved_reason(control, found.network, found.name)
+            message = f"gate {found.name} is {word}" + (f", but {idle}" if idle else "")
+            show_done(session.flags, "gate", found.name, message, {"gate": word})
 
         for_each(gates, one)
 
@@ -103,8 +103,8 @@ def emit(
         sent = [{"id": call} for call in gates_and_data.emit(control, processor, name)]
         show_items("sent", sent, session.flags)
         found = processors.find(control, processor)
-        if idle := health.unserved(control, found.network, found.name):
-            say(session.flags, f"not processed yet: {idle}")
+        if idle := health.unserved_reason(control, found.network, found.name):
+            print_message(session.flags, f"not processed yet: {idle}")
 
 
 @data_app.command(name="ls", epilog="flowctl data ls prices")

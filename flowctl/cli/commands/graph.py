@@ -17,7 +17,7 @@ import typer
 from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.flags import Flags, colorful
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, emit_json, json_text, say
+from flowctl.cli.frame.output import emit, emit_json, json_text, print_message
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, StateUnavailable
 from flowctl.graph.bottleneck import Limit
@@ -25,7 +25,7 @@ from flowctl.graph.build import Graph, VertexKind
 from flowctl.graph.exports import document, dot, mermaid
 from flowctl.graph.layout import Orient
 from flowctl.graph.live import Overlay
-from flowctl.graph.picture import Options, draw
+from flowctl.graph.picture import PictureOptions, draw
 from flowctl.graph.svg import svg
 from flowctl.graph.wrap import GraphSheet, lines, sheets
 from flowctl.model.networks.flow import Topology
@@ -118,11 +118,11 @@ def graph(
 ) -> None:
     """Draw a network as a graph of processors and plugs."""
     session = session_of(ctx)
-    wanted = GraphSelection(
+    selection = GraphSelection(
         VertexKind.SOCKET if sockets else VertexKind.PROCESSOR, focus=focus, hops=hops
     )
     form = output or Form.TEXT
-    options = Options(
+    options = PictureOptions(
         width=_width() if width is None else width,
         orient=orient,
         ascii=form is Form.ASCII,
@@ -132,7 +132,7 @@ def graph(
         raise InvalidInput("--live and --at exclude each other", remedy="omit one of them")
     with session.control() as control:
         name = object_names.the_network(control, network.removeprefix("network/"))
-        view = View(control, name, wanted, options)
+        view = View(control, name, selection, options)
         if moment := parsed_time(at, control.clock.now()):
             _past(view, moment, form, session.flags)
         elif live and form in (Form.TEXT, Form.ASCII) and sys.stdout.isatty():
@@ -150,23 +150,23 @@ class View:
     """The drawing of a network; its layout changes only with the network or the size of the terminal."""
 
     def __init__(
-        self, control: Control, name: str, wanted: GraphSelection, options: Options
+        self, control: Control, name: str, selection: GraphSelection, options: PictureOptions
     ) -> None:
-        self.control, self.name, self.wanted, self.options = control, name, wanted, options
-        self._shown: tuple[Graph, Options] | None = None
+        self.control, self.name, self.selection, self.options = control, name, selection, options
+        self._shown: tuple[Graph, PictureOptions] | None = None
         self._sheets: tuple[GraphSheet, ...] = ()
 
     def topology(self) -> Topology:
         """Read the network."""
         return networks.topology(self.control, self.name)
 
-    def reading(self, topology: Topology) -> Reading | None:
+    def read_metrics(self, topology: Topology) -> Reading | None:
         """Read the metrics, if they are shown."""
         return flow_graphs.measure(self.control, topology) if self.options.live else None
 
-    def sheets(self, topology: Topology, options: Options) -> tuple[GraphSheet, ...]:
+    def sheets(self, topology: Topology, options: PictureOptions) -> tuple[GraphSheet, ...]:
         """Return the drawing of a network, wrapped if it is wider than the terminal."""
-        shape = flow_graphs.graph(topology, self.wanted)
+        shape = flow_graphs.graph(topology, self.selection)
         if self._shown != (shape, options):
             seed = {
                 name: at
@@ -179,11 +179,11 @@ class View:
 
 def _once(view: View, form: Form, flags: Flags) -> None:
     topology = view.topology()
-    reading = view.reading(topology)
+    reading = view.read_metrics(topology)
     _draw(view, form, flags, topology, reading.overlay if reading else None)
     if form in (Form.TEXT, Form.ASCII):
         for line in _caption(view, reading):
-            say(flags, line)
+            print_message(flags, line)
 
 
 def _past(view: View, moment: datetime, form: Form, flags: Flags) -> None:
@@ -193,11 +193,11 @@ def _past(view: View, moment: datetime, form: Form, flags: Flags) -> None:
     _draw(view, form, flags, found.topology, found.reading.overlay, more)
     version = f", version {found.version}" if found.version else ""
     at = f"{clock_time(moment, 'seconds')} ({age(moment, now)} ago)"
-    say(flags, f"{view.name} at {at}{version}")
+    print_message(flags, f"{view.name} at {at}{version}")
     if limit := found.reading.limit:
-        say(flags, f"b  {limit.processor} limited {view.name}: {limit.reason}")
+        print_message(flags, f"b  {limit.processor} limited {view.name}: {limit.reason}")
     for item in found.unknown:
-        say(flags, f"not recorded: {item}")
+        print_message(flags, f"not recorded: {item}")
 
 
 def _draw(
@@ -209,7 +209,7 @@ def _draw(
     more: Mapping[str, Any] = MappingProxyType({}),
 ) -> None:
     """Write a network in one of the formats; `more` are further keys of its JSON."""
-    shape = flow_graphs.graph(topology, view.wanted)
+    shape = flow_graphs.graph(topology, view.selection)
     match form:
         case Form.DOT:
             emit(dot(shape))
@@ -222,7 +222,7 @@ def _draw(
             emit(svg(draw(shape, view.options), overlay))
         case Form.TEXT | Form.ASCII:
             picture = lines(view.sheets(topology, view.options), overlay)
-            emit("".join(f"{line}\n" for line in _painted(picture, flags)))
+            emit("".join(f"{line}\n" for line in _colorize(picture, flags)))
 
 
 _TINTS = (
@@ -233,13 +233,13 @@ _TINTS = (
 """Colors of error plugs, of plugs that lead back, and of the bottleneck's sign; shapes and texts show the same."""
 
 
-def _painted(lines: Iterable[str], flags: Flags) -> list[str]:
+def _colorize(lines: Iterable[str], flags: Flags) -> list[str]:
     if not colorful(flags.color):
         return list(lines)
-    return [_tinted(line) for line in lines]
+    return [_colorize_line(line) for line in lines]
 
 
-def _tinted(line: str) -> str:
+def _colorize_line(line: str) -> str:
     for pattern, color in _TINTS:
         line = pattern.sub(f"\x1b[{color}m\\g<0>\x1b[0m", line)
     return line
@@ -261,7 +261,7 @@ def _advice(limit: Limit) -> str:
         return f"try: flowctl why {limit.processor}"
     if limit.enough or limit.idle or limit.rated:
         return limit.advice
-    return f"{limit.advice}: flowctl scale {limit.processor}={limit.cpus}"
+    return f"{limit.advice}: flowctl scale {limit.processor}={limit.concurrency}"
 
 
 def _follow(view: View, flags: Flags) -> None:
@@ -280,7 +280,7 @@ def _follow(view: View, flags: Flags) -> None:
 def frame(view: View, flags: Flags) -> str:
     """Return the text that shows one live drawing in a terminal."""
     columns, rows = shutil.get_terminal_size()
-    options = Options(
+    options = PictureOptions(
         width=view.options.width or columns,
         height=rows - 4,
         orient=view.options.orient,
@@ -288,13 +288,13 @@ def frame(view: View, flags: Flags) -> str:
         live=True,
     )
     topology = view.topology()
-    reading = view.reading(topology)
+    reading = view.read_metrics(topology)
     shown = lines(view.sheets(topology, options), reading.overlay if reading else None)
     head = f"{view.name}  {clock_time(view.control.clock.now())}  (press Ctrl-C to stop)"
     picture = [line[:columns] for line in shown]
     # The texts are above the drawing, which may be taller than the screen.
-    told = [*_caption(view, reading), "", ""][:2]
-    frame = [head, *told, "", *_painted(picture, flags)][:rows]
+    caption = [*_caption(view, reading), "", ""][:2]
+    frame = [head, *caption, "", *_colorize(picture, flags)][:rows]
     return "\x1b[H" + "\r\n".join(f"{line}\x1b[K" for line in frame) + "\x1b[J"
 
 

@@ -13,8 +13,8 @@ from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
 from flowctl.cli.frame.output import emit, grid, show_object, show_table
-from flowctl.cli.frame.session import PATIENCE, Session, session_of
-from flowctl.render.basics.table import documented
+from flowctl.cli.frame.session import CONNECT_TIMEOUT, Session, session_of
+from flowctl.render.basics.table import to_document
 from flowctl.render.cluster import fleet as fleet_views
 from flowctl.render.cluster.health import findings, reasons
 from flowctl.render.networks import flow_tables as flow_views
@@ -41,7 +41,7 @@ def show_status(ctx: typer.Context) -> None:
         if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
             emit(_page(session, found, control.clock.now()))
         else:
-            document = {"healthy": not found.problems, **documented(found)}
+            document = {"healthy": not found.problems, **to_document(found)}
             names = [f"agent/{agent.name}" for agent in found.agents]
             names += [f"processor/{item.network}/{item.name}" for item in found.processors]
             show_object("status", document, session.flags, names)
@@ -74,9 +74,9 @@ def _page(session: Session, found: Status, now: datetime) -> str:
 
 def _agents(found: Status) -> str:
     running = sum(agent.status == "running" for agent in found.agents)
-    cpus = sum(agent.cpus for agent in found.agents if agent.status == "running")
-    used = sum(item.deployed_cpus for item in found.processors)
-    return f"{running} of {len(found.agents)} running, {used} of {plural(cpus, 'slot')} in use"
+    slots = sum(agent.slots for agent in found.agents if agent.status == "running")
+    used = sum(item.deployed_concurrency for item in found.processors)
+    return f"{running} of {len(found.agents)} running, {used} of {plural(slots, 'slot')} in use"
 
 
 def _dead(number: int | None) -> str:
@@ -105,12 +105,12 @@ def why(
             emit(f"{found.name} is {found.status}\n")
             for cause in causes:
                 remedy = f"\n    try: {cause.remedy}" if cause.remedy else ""
-                emit(f"  - {_indented(harmless(cause.text + cause.details))}{remedy}\n")
+                emit(f"  - {_indent(harmless(cause.text + cause.details))}{remedy}\n")
         else:
             show_table(reasons(causes, control.clock.now()), session.flags)
 
 
-def _indented(text: str) -> str:
+def _indent(text: str) -> str:
     return text.replace("\n", "\n    ")
 
 
@@ -120,7 +120,9 @@ def examine(ctx: typer.Context, management: Management = "") -> None:
     session = session_of(ctx)
     if session.settings.state.startswith("sqlite:"):
         session.settings.paths.make()
-    with open_control(session.settings, name="flowctl doctor", patience=PATIENCE) as control:
+    with open_control(
+        session.settings, name="flowctl doctor", connect_timeout=CONNECT_TIMEOUT
+    ) as control:
         found = doctor.examine(control, management_address(management))
         show_table(findings(found, control.clock.now()), session.flags)
     if any(item.grade == "fail" for item in found):

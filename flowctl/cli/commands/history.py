@@ -8,7 +8,14 @@ import typer
 
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import is_whole, say, show_object, show_pages, show_sheet, show_table
+from flowctl.cli.frame.output import (
+    is_whole,
+    print_message,
+    show_object,
+    show_pages,
+    show_sheet,
+    show_table,
+)
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.model.cluster.journal import Entry
 from flowctl.render.basics.table import builtin, tables
@@ -68,7 +75,7 @@ def undo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     """Undo your latest change, or the one with the given ID; later changes are kept."""
     session = session_of(ctx)
     with session.control() as control:
-        _tell(session, control, service.undo(control, number, force=force), "undone")
+        _show_entries(session, control, service.undo(control, number, force=force), "undone")
 
 
 @redo_app.command(name="redo", epilog="flowctl redo")
@@ -76,18 +83,18 @@ def redo(ctx: typer.Context, number: Number = 0, force: Force = False) -> None:
     """Redo the change that was undone last, or the one with the given ID."""
     session = session_of(ctx)
     with session.control() as control:
-        _tell(session, control, service.redo(control, number, force=force), "done again")
+        _show_entries(session, control, service.redo(control, number, force=force), "done again")
 
 
-def _tell(session: Session, control: Control, entries: list[Entry], done: str) -> None:
+def _show_entries(session: Session, control: Control, entries: list[Entry], done: str) -> None:
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         for entry in entries:
-            say(
+            print_message(
                 session.flags,
                 f"change {entry.id} {done}: {entry.action}, {service.effect(control, entry)}",
             )
         for name in [d.name for entry in entries for d in entry.differences if d.kind == "serving"]:
-            say(session.flags, fleet.expected(fleet.agent(control, name)))
+            print_message(session.flags, fleet.describe_effect(fleet.agent(control, name)))
     else:
         numbers = (str(entry.id) for entry in entries)
         show_object(done, {"items": builtin(entries)}, session.flags, numbers)

@@ -16,7 +16,7 @@ from flowctl.cli.frame.completion import complete_host
 from flowctl.cli.frame.host_progress import HostProgress
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
-from flowctl.cli.frame.output import say, show_table
+from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
@@ -34,12 +34,12 @@ from flowctl.services.hosts import (
     host_passwords,
     host_upgrade,
 )
-from flowctl.services.hosts.addresses import Address
-from flowctl.services.hosts.host_install import HostOutcome, Tell, WheelSet
+from flowctl.services.hosts.addresses import HostAddress
+from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
 
 app = command_app(group=True)
 
-_Work = Callable[[Control, list[Address], WheelSet, HostProgress], list[HostOutcome]]
+_Work = Callable[[Control, list[HostAddress], WheelSet, HostProgress], list[HostOutcome]]
 """An operation on the given hosts."""
 Hosts = Annotated[
     list[str],
@@ -80,7 +80,7 @@ Python = Annotated[
 def install(
     ctx: typer.Context,
     hosts: Hosts,
-    cpus: Annotated[
+    slots: Annotated[
         int | None,
         typer.Option(
             *option("slots"), min=0, help="Slots (concurrent calls) of the agent; 0: one per core."
@@ -104,17 +104,17 @@ def install(
     """
     labels = tuple(label) if label else None
     check_labels(labels or ())
-    wish = RequestedOptions(cpus=cpus, labels=labels, scheduler=scheduler)
+    requested = RequestedOptions(slots=slots, labels=labels, scheduler=scheduler)
 
     def work(
-        control: Control, targets: list[Address], wheels: WheelSet, progress: HostProgress
+        control: Control, targets: list[HostAddress], wheels: WheelSet, progress: HostProgress
     ) -> list[HostOutcome]:
-        def one(host: Address, tell: Tell) -> HostOutcome:
-            return host_install.install(control, host, wish, wheels, tell)
+        def one(host: HostAddress, report: Report) -> HostOutcome:
+            return host_install.install(control, host, requested, wheels, report)
 
         return _each(targets, one, progress)
 
-    _settle(ctx, hosts, {"key": key, "path": path, "python": python}, work)
+    _deploy(ctx, hosts, {"key": key, "path": path, "python": python}, work)
 
 
 @app.command(name="upgrade", epilog="flowctl host upgrade host1 host2\nflowctl host upgrade @all")
@@ -126,11 +126,11 @@ def upgrade(ctx: typer.Context, hosts: Hosts, key: Key = "", path: Path = "") ->
     """
 
     def work(
-        control: Control, targets: list[Address], wheels: WheelSet, progress: HostProgress
+        control: Control, targets: list[HostAddress], wheels: WheelSet, progress: HostProgress
     ) -> list[HostOutcome]:
-        return host_upgrade.Upgrade(control, wheels, progress.tell).run(targets, progress.end)
+        return host_upgrade.Upgrade(control, wheels, progress.report).run(targets, progress.end)
 
-    _settle(ctx, hosts, {"key": key, "path": path}, work)
+    _deploy(ctx, hosts, {"key": key, "path": path}, work)
 
 
 @app.command(name="status", epilog="flowctl host status\nflowctl host status @gpu")
@@ -149,12 +149,12 @@ def status(
 ) -> None:
     """Show the state of flowctl on hosts."""
     session = session_of(ctx)
-    words = hosts or [address.address for address in addresses.known(session.settings)]
+    words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
         targets = _targets(control, words, {"key": key, "path": path})
         with _progress(session, targets) as progress:
             found = _each(
-                targets, lambda host, tell: host_install.status(control, host, tell), progress
+                targets, lambda host, report: host_install.status(control, host, report), progress
             )
     _show(session, found)
 
@@ -197,29 +197,31 @@ def passwd(
     """
     session = session_of(ctx)
     check_new(out)
-    words = hosts or [address.address for address in addresses.known(session.settings)]
+    words = hosts or [address.address for address in addresses.known_addresses(session.settings)]
     with session.control(allow_newer=True) as control:
         targets = _targets(control, words, {"key": key, "path": path})
         change = host_passwords.PasswordChange(
-            control, lambda name, line: say(session.flags, f"{name}: {line}"),
+            control, lambda name, line: print_message(session.flags, f"{name}: {line}"),
             account=account, management=management_address(management),
         )  # fmt: skip
         found, logins = change.check(targets), " and ".join(change.logins)
         if change.is_interrupted:
-            say(session.flags, "an earlier change was interrupted; this command completes it")
+            print_message(
+                session.flags, "an earlier change was interrupted; this command completes it"
+            )
         try:
             if not force:
-                change.check_nobody_left(found)
+                change.check_all_reached(found)
             if dry_run:
-                say(session.flags, f"would change the passwords of {logins}")
+                print_message(session.flags, f"would change the passwords of {logins}")
                 return
             session.confirm(f"Change the passwords of {logins}?", yes=yes)
             found = change.run(targets, found, force=force)
             if not change.is_changed:
-                change.check_nobody_left(found)
+                change.check_all_reached(found)
         finally:
             show_table(passwords(found, SystemClock().now()), session.flags)
-    say(session.flags, f"passwords of {logins} changed")
+    print_message(session.flags, f"passwords of {logins} changed")
     _report_passwords(session, change.urls, found, out)
 
 
@@ -228,12 +230,12 @@ def _report_passwords(
 ) -> None:
     """Store new URLs for the user; exit with an error code if hosts do not have them."""
     for line in host_passwords.update_settings(session.settings, os.environ):
-        say(session.flags, line)
+        print_message(session.flags, line)
     if out:
         lines = [f"FLOWCTL_{name.upper()}={shlex.quote(url)}\n" for name, url in urls.items()]
         contexts.write_private(out, "".join(lines))
     if failed := [outcome.host for outcome in found if outcome.error]:
-        say(
+        print_message(
             session.flags,
             f"not complete on {', '.join(failed)}: repair, then run this command again",
         )
@@ -263,7 +265,7 @@ def remove(
         with _progress(session, targets) as progress:
             found = _each(
                 targets,
-                lambda host, tell: host_install.remove(control, host, tell, purge=purge),
+                lambda host, report: host_install.remove(control, host, report, purge=purge),
                 progress,
             )
     gone = [outcome.host for outcome in found if outcome.error is None]
@@ -271,7 +273,7 @@ def remove(
     _show(session, found)
 
 
-def _settle(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Work) -> None:
+def _deploy(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Work) -> None:
     """Install or upgrade hosts, and record their addresses."""
     session = session_of(ctx)
     with session.control(allow_newer=True) as control:
@@ -287,7 +289,7 @@ def _settle(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Wo
             )
         wheels = host_install.WheelSet(secret_keys=secret_values.keys_for_hosts(control))
         if not wheels.secret_keys:
-            say(
+            print_message(
                 session.flags,
                 "this machine has no keys for secrets, so none are copied: see Secrets in docs/accounts.md",
             )
@@ -301,28 +303,30 @@ def _settle(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Wo
     _show(session, found)
 
 
-def _targets(control: Control, words: list[str], how: dict[str, str]) -> list[Address]:
+def _targets(control: Control, words: list[str], how: dict[str, str]) -> list[HostAddress]:
     """Return the hosts; options override their remembered addresses."""
-    said = {name: text for name, text in how.items() if text}
-    if "key" in said:  # stored for commands run from other folders
-        said["key"] = str(expand(said["key"]).absolute())
-    found = addresses.meant(control.settings, host_groups.members(control, words))
-    return [replace(address, **said) for address in found]
+    given = {name: text for name, text in how.items() if text}
+    if "key" in given:  # stored for commands run from other folders
+        given["key"] = str(expand(given["key"]).absolute())
+    found = addresses.resolve_addresses(control.settings, host_groups.members(control, words))
+    return [replace(address, **given) for address in found]
 
 
-def _progress(session: Session, hosts: list[Address]) -> HostProgress:
+def _progress(session: Session, hosts: list[HostAddress]) -> HostProgress:
     return HostProgress(session.flags, [host.name for host in hosts])
 
 
 def _each(
-    hosts: list[Address], act: Callable[[Address, Tell], HostOutcome], progress: HostProgress
+    hosts: list[HostAddress],
+    act: Callable[[HostAddress, Report], HostOutcome],
+    progress: HostProgress,
 ) -> list[HostOutcome]:
     """Run an operation on all hosts at once."""
 
-    def one(host: Address) -> HostOutcome:
-        return act(host, lambda line: progress.tell(host.name, line))
+    def one(host: HostAddress) -> HostOutcome:
+        return act(host, lambda line: progress.report(host.name, line))
 
-    return host_install.on_each(hosts, one, progress.tell, progress.end)
+    return host_install.on_each(hosts, one, progress.report, progress.end)
 
 
 def _show(session: Session, found: list[HostOutcome]) -> None:

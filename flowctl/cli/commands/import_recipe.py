@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, save, say, show_document
+from flowctl.cli.frame.output import emit, print_message, save, show_document
 from flowctl.cli.frame.session import read_stdin, session_of
 from flowctl.errors import InvalidInput
 from flowctl.services.networks import recipes
@@ -54,6 +54,6 @@ def import_(
     else:
         emit(found.text)
     for remark in found.remarks:
-        say(flags, f"{source}:{remark}")
+        print_message(flags, f"{source}:{remark}")
     if is_file:
-        say(flags, f"recipe saved; next: flowctl plan {output}")
+        print_message(flags, f"recipe saved; next: flowctl plan {output}")

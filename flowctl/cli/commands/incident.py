@@ -11,9 +11,9 @@ import typer
 
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, say, show_object
+from flowctl.cli.frame.output import emit, print_message, show_object
 from flowctl.cli.frame.parameters import Since
-from flowctl.cli.frame.session import PATIENCE, session_of
+from flowctl.cli.frame.session import CONNECT_TIMEOUT, session_of
 from flowctl.recipe.syntax.times import moment
 from flowctl.services.control import open_control
 from flowctl.services.maintenance import incident_reports
@@ -48,7 +48,9 @@ def report(
     session = session_of(ctx)
     if session.settings.state.startswith("sqlite:"):
         session.settings.paths.make()
-    with open_control(session.settings, name="flowctl report", patience=PATIENCE) as control:
+    with open_control(
+        session.settings, name="flowctl report", connect_timeout=CONNECT_TIMEOUT
+    ) as control:
         now = control.clock.now()
         file = Path(out or f"flowctl-report-{now:%Y%m%d-%H%M%S}.zip")
         request = ReportRequest(
@@ -56,7 +58,7 @@ def report(
         )
         missing = incident_reports.write(control, file, request)
     for part in missing:
-        say(session.flags, f"missing: {part}")
+        print_message(session.flags, f"missing: {part}")
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
         emit(f"{file}\n")
     else:

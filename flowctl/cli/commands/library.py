@@ -9,7 +9,7 @@ import typer
 from flowctl.cli.commands.recipe import carry_out, confirm, show_plans
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done, show_sheet, show_table
+from flowctl.cli.frame.output import print_message, show_done, show_sheet, show_table
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.recipe.syntax.times import seconds
@@ -47,7 +47,7 @@ def search(
 
 def _list(session: Session, text: str) -> None:
     with session.control() as control:
-        found, older = library.listed(control, text), library.outdated(control)
+        found, older = library.list_entries(control, text), library.find_outdated(control)
         show_table(view.entries(found, older, control.clock.now()), session.flags)
 
 
@@ -141,12 +141,12 @@ def insert(
         if dry_run:
             show_plans(session, [planned])
             return
-        acting = control.commenting(f"inserted {name} from the library")
+        acting = control.with_comment(f"inserted {name} from the library")
         carry_out(session, acting, [planned], wait=wait, limit=seconds(timeout), action="add")
         names = [change.name for change in planned.changes.of("processor", "add")]
-        say(session.flags, f"inserted: {', '.join(names)}")
+        print_message(session.flags, f"inserted: {', '.join(names)}")
         for processor in library.selecting_plugs(planned):
-            say(
+            print_message(
                 session.flags,
                 f"the code of {processor} selects plugs by name: adapt it to the new names",
             )
@@ -182,5 +182,5 @@ def update(
             show_plans(session, [recipes.with_affected(control, item) for item in plans])
             return
         confirm(session, control, plans, "Update?", yes=yes)
-        acting = control.commenting(f"updated {processor} from the library")
+        acting = control.with_comment(f"updated {processor} from the library")
         carry_out(session, acting, plans, wait=wait, limit=seconds(timeout), action="update")

@@ -13,10 +13,10 @@ import typer
 
 from flowctl.cli.commands.agents import request_agents
 from flowctl.cli.commands.networks import request_networks
-from flowctl.cli.frame.batch import existing, for_each
+from flowctl.cli.frame.batch import existing_names, for_each
 from flowctl.cli.frame.completion import complete_processor, complete_worker
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Interrupt, Processors, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
@@ -38,7 +38,7 @@ def _state(_found: Processor, now: str) -> str:
     return now
 
 
-def _restarting(found: Processor, now: str) -> str:
+def _restart_message(found: Processor, now: str) -> str:
     commit = f" with commit {found.spec.source.commit[:12]}" if found.spec.source.commit else ""
     return f"{found.name} is restarting{commit}" if _serves(found) else now
 
@@ -101,7 +101,7 @@ restart_app = _verb(
     "flowctl restart price --wait --timeout 5m\nflowctl restart network shop",
     "Restart the workers of processors after their running calls.\n\n"
     "A processor with a git branch as its source also gets the latest commit, if you may change code.",
-    _restarting,
+    _restart_message,
 )
 scale_app = command_app()
 kill_app = command_app()
@@ -131,11 +131,11 @@ def scale(
     if len(targets) < len(amounts):
         raise InvalidInput("a processor is given twice", remedy="give each processor once")
 
-    def done(found: Processor, now: str) -> str:
-        said = f"{found.name} scaled to concurrency {found.spec.cpus}"
-        return said if _serves(found) else f"{said}; {now}"
+    def describe_result(found: Processor, now: str) -> str:
+        message = f"{found.name} scaled to concurrency {found.spec.concurrency}"
+        return message if _serves(found) else f"{message}; {now}"
 
-    _act(ctx, list(targets), "scale", done, wait=wait, timeout=timeout, amounts=targets)
+    _act(ctx, list(targets), "scale", describe_result, wait=wait, timeout=timeout, amounts=targets)
 
 
 @kill_app.command(name="kill", epilog="flowctl kill host1.shop.price.worker.1 --yes")
@@ -157,14 +157,14 @@ def kill(
     session, operation = session_of(ctx), operations.find("kill", "worker")
     names = [name.removeprefix("worker/") for name in names]
     with session.control() as control:
-        if found := existing(names, partial(fleet.worker, control)):
-            asked = f"Kill {', '.join(found)}? Their running calls start again on other workers."
-            session.confirm(asked, yes=yes)
+        if found := existing_names(names, partial(fleet.worker, control)):
+            question = f"Kill {', '.join(found)}? Their running calls start again on other workers."
+            session.confirm(question, yes=yes)
 
         def one(name: str) -> None:
             found: Worker = operation.run(control, name, "")
-            said = f"worker {name}: requested agent {found.agent} to kill process {found.pid}"
-            show_done(session.flags, "worker", name, said, builtin(found))
+            message = f"worker {name}: requested agent {found.agent} to kill process {found.pid}"
+            show_done(session.flags, "worker", name, message, builtin(found))
 
         for_each(names, one)
 
@@ -205,19 +205,19 @@ def _act(
         def one(name: str) -> None:
             run = partial(operation.run, control, _bare(name), amounts.get(name, ""))
             found: Processor = (
-                running_calls.interrupting(control, "processor", _bare(name), run)
+                running_calls.run_and_interrupt(control, "processor", _bare(name), run)
                 if force
                 else run()
             )
             changed.append(found)
-            now = health.reached(control, found.network, found.name).sentence
+            now = health.check_progress(control, found.network, found.name).sentence
             sentence = f"processor {done(found, now)}"
             (shown,) = locks.with_locks(control, [found])
             show_done(session.flags, "processor", found.name, sentence, builtin(shown))
-            if awaited := running_calls.awaited(
+            if awaited := running_calls.describe_awaited(
                 control, verb, "processor", _bare(name), force=force
             ):
-                say(session.flags, awaited)
+                print_message(session.flags, awaited)
 
         try:
             for_each(names, one)
@@ -229,14 +229,14 @@ def _act(
 def _wait(
     session: Session, control: Control, changed: list[Processor], since: health.Before, limit: float
 ) -> None:
-    said = health.await_processors(
+    outcome = health.await_processors(
         control,
         [(item.network, item.name) for item in changed],
         since=since,
         timeout=limit,
-        on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+        on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
     )
-    say(session.flags, said)
+    print_message(session.flags, outcome)
 
 
 def _agents(names: list[str]) -> list[str]:

@@ -9,7 +9,7 @@ import typer
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_address
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.render.basics.kinds import address
@@ -78,15 +78,15 @@ def unlock(
         def one(word: str) -> None:
             kind, name = _target(word, "unlock")
             had = locks.unlock(control, kind, name, force=force)
-            said = (
+            message = (
                 f"{kind} {name} unlocked, was {had.sentence}"
                 if had
                 else f"{kind} {name} is not locked"
             )
             if had:
-                show_done(session.flags, kind, name, said, builtin(had))
+                show_done(session.flags, kind, name, message, builtin(had))
             else:
-                say(session.flags, said)
+                print_message(session.flags, message)
 
         for_each(_words(what), one)
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, emit_csv, say, show_lines, show_object
+from flowctl.cli.frame.output import emit, emit_csv, print_message, show_lines, show_object
 from flowctl.cli.frame.parameters import Since, Until
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
@@ -28,7 +28,7 @@ from flowctl.services.object_names import refuse_unknown, scope
 from flowctl.text.formatting import clock_time, harmless, plural
 
 app = command_app()
-PATIENCE = 5.0
+REMOTE_TIMEOUT = 5.0
 """Seconds to wait for the logs of other hosts."""
 _KEYS = service.Line.__struct_fields__
 """Columns of CSV."""
@@ -75,7 +75,7 @@ def logs(
         raise InvalidInput("give --follow or --until, not both")
     with session.control() as control:
         refuse_unknown(control)
-        wanted = service.Filter(
+        log_filter = service.Filter(
             names=tuple(name.rpartition("/")[2] for name in names or []),
             since=moment(since, control.clock.now()),
             until=moment(until, control.clock.now(), is_end=True),
@@ -83,12 +83,12 @@ def logs(
             network=scope(control),
         )
         around = around or context
-        near = ContextFilter(service.matcher(wanted), around if grep else 0)
+        near = ContextFilter(service.matcher(log_filter), around if grep else 0)
         # Lines around a match are only known if the hosts send all lines.
-        told = replace(wanted, grep="") if around else wanted
-        hosts = remote_logs.ask(control, told)
+        read_filter = replace(log_filter, grep="") if around else log_filter
+        hosts = remote_logs.request_logs(control, read_filter)
         try:
-            _show(session.flags, control, told, hosts, near, limit=limit, follow=follow)
+            _show(session.flags, control, read_filter, hosts, near, limit=limit, follow=follow)
         finally:
             hosts.end()
 
@@ -96,39 +96,41 @@ def logs(
 def _show(
     flags: Flags,
     control: Control,
-    wanted: service.Filter,
-    hosts: remote_logs.Hosts,
+    log_filter: service.Filter,
+    hosts: remote_logs.HostLogs,
     near: ContextFilter[service.Line],
     *,
     limit: int,
     follow: bool,
 ) -> None:
-    others, silent = hosts.gather(control, PATIENCE)
+    others, silent = hosts.gather(control, REMOTE_TIMEOUT)
     for name in silent:
-        say(flags, f"agent {name} did not respond within {PATIENCE:g} s")
-    read = service.read(control, wanted, others=others)
-    if error := service.missing(control, wanted.names, read):
+        print_message(flags, f"agent {name} did not respond within {REMOTE_TIMEOUT:g} s")
+    read = service.read(control, log_filter, others=others)
+    if error := service.unknown_name_error(control, log_filter.names, read):
         raise error
     found = list(near.take(read))
     if flags.output is OutputFormat.CSV:
         emit_csv(tables.header(_KEYS) * flags.headers)
-    _tell(flags, found[-limit:] if limit else found, follow=follow)
+    _print_lines(flags, found[-limit:] if limit else found, follow=follow)
     if not found and not follow:
-        say(flags, "no matching lines")
+        print_message(flags, "no matching lines")
     if follow:
-        for batch in service.follow(control, wanted, partial(_others, control, hosts, flags)):
-            _tell(flags, list(near.take(batch)), follow=True)
+        for batch in service.follow(control, log_filter, partial(_others, control, hosts, flags)):
+            _print_lines(flags, list(near.take(batch)), follow=True)
 
 
-def _others(control: Control, hosts: remote_logs.Hosts, flags: Flags) -> tuple[service.Line, ...]:
+def _others(
+    control: Control, hosts: remote_logs.HostLogs, flags: Flags
+) -> tuple[service.Line, ...]:
     """Return new lines of other hosts; report how many they dropped."""
     piece = hosts.take(control)
     if piece.dropped:
-        say(flags, f"{plural(piece.dropped, 'line')} dropped: too many at once")
+        print_message(flags, f"{plural(piece.dropped, 'line')} dropped: too many at once")
     return piece.lines
 
 
-def _tell(flags: Flags, found: Sequence[service.Line | None], *, follow: bool) -> None:
+def _print_lines(flags: Flags, found: Sequence[service.Line | None], *, follow: bool) -> None:
     """Write lines; None marks a gap between two matches."""
     lines = [line for line in found if line is not None]
     if flags.output in (OutputFormat.JSON, OutputFormat.YAML) and not follow:

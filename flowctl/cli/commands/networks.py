@@ -8,7 +8,7 @@ from functools import partial
 import typer
 
 from flowctl.cli.frame.batch import for_each
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
@@ -30,7 +30,7 @@ def request_networks(
         def one(name: str) -> None:
             run = partial(operation.run, control, name, "")
             done: Requested = (
-                running_calls.interrupting(control, "network", name, run) if force else run()
+                running_calls.run_and_interrupt(control, "network", name, run) if force else run()
             )
             changed.append(name)
             document = {
@@ -38,8 +38,10 @@ def request_networks(
                 "unchanged": [item.name for item in done.left],
             }
             show_done(session.flags, "network", name, done.sentence(name, verb), document)
-            if awaited := running_calls.awaited(control, verb, "network", name, force=force):
-                say(session.flags, awaited)
+            if awaited := running_calls.describe_awaited(
+                control, verb, "network", name, force=force
+            ):
+                print_message(session.flags, awaited)
 
         try:
             for_each(names, one)
@@ -52,11 +54,11 @@ def await_network(
     session: Session, control: Control, name: str, since: health.Before, limit: float
 ) -> None:
     """Wait until a network is in its desired state, and report the progress."""
-    said = health.await_network(
+    outcome = health.await_network(
         control,
         name,
         since=since,
         timeout=limit,
-        on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+        on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
     )
-    say(session.flags, said)
+    print_message(session.flags, outcome)

@@ -11,7 +11,14 @@ from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_queue
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, is_whole, say, show_done, show_pages, show_table
+from flowctl.cli.frame.output import (
+    emit,
+    is_whole,
+    print_message,
+    show_done,
+    show_pages,
+    show_table,
+)
 from flowctl.cli.frame.parameters import NoPrompt, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
@@ -25,7 +32,7 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring import blocked_messages
 from flowctl.services.queues import queues
 from flowctl.services.queues import trash as bins
-from flowctl.services.queues.cancelled_runs import left_out
+from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.text.formatting import plural
 
 app = command_app(group=True)
@@ -88,7 +95,7 @@ def peek(
             return
         found = queues.peek(control, name, limit=limit, offset=offset)
         if found and (why := blocked_messages.reason(control, name)):
-            say(session.flags, f"{name} is waiting: {why}")
+            print_message(session.flags, f"{name} is waiting: {why}")
         if full and session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
             for message in found:
                 emit(f"{message.id}  {message.content_type}\n{pretty(message)}\n\n")
@@ -111,15 +118,15 @@ def purge(
     session = session_of(ctx)
     with session.control() as control:
         name = queues.find(control, queue, dead=dead)
-        waiting = sum(queues.waiting(control, [name]).values())
+        waiting = sum(queues.count_waiting(control, [name]).values())
         what = "Permanently delete" if for_good else "Move to the trash"
         session.confirm(f"{what} {plural(waiting, 'message')} of {name}?", yes=yes)
 
-        def told(moved: int, total: int) -> None:
-            say(session.flags, f"{moved:,} of {plural(total, 'message')}")
+        def show_progress(moved: int, total: int) -> None:
+            print_message(session.flags, f"{moved:,} of {plural(total, 'message')}")
 
-        count = queues.purge(control, name, for_good=for_good, told=told)
-        _told(session, name, "removed", count)
+        count = queues.purge(control, name, for_good=for_good, progress=show_progress)
+        _show_count(session, name, "removed", count)
 
 
 @app.command(name="rm", epilog="flowctl queue rm price.total 3f9a1c")
@@ -139,7 +146,7 @@ def rm(
     session = session_of(ctx)
     with session.control() as control:
         name = queues.find(control, queue, dead=dead)
-        _told(session, name, "removed", queues.remove(control, name, ids, for_good=for_good))
+        _show_count(session, name, "removed", queues.remove(control, name, ids, for_good=for_good))
 
 
 @app.command(name="trash", epilog=("flowctl queue trash\nflowctl queue trash --empty"))
@@ -153,13 +160,15 @@ def trash(
     """List purged messages that can still be restored."""
     session = session_of(ctx)
     with session.control() as control:
-        found = bins.listed(control)
+        found = bins.list_trash(control)
         if not empty:
             show_table(queue_table(found, control.clock.now()), session.flags)
             return
         waiting = sum(row.held for row in found)
         session.confirm(f"Permanently delete {plural(waiting, 'message')}?", yes=yes)
-        say(session.flags, f"{plural(bins.empty(control), 'queue')} deleted from the trash")
+        print_message(
+            session.flags, f"{plural(bins.empty(control), 'queue')} deleted from the trash"
+        )
 
 
 @app.command(name="retry", epilog="flowctl queue retry price.total --limit 100")
@@ -173,13 +182,15 @@ def retry(ctx: typer.Context, queue: Queue, ids: Ids = None, limit: Limit = 0) -
         name = queues.find(control, queue, dead=True)
         moved = queues.retry(control, name, ids or [], limit=limit)
         for home, count in moved.items():
-            say(session.flags, f"{plural(count, 'message')} moved back to {home}")
+            print_message(session.flags, f"{plural(count, 'message')} moved back to {home}")
         count = sum(moved.values())
         if not moved or session.flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE):
-            _told(session, name, "sent back", count)
-        if (not limit or count < limit) and (why := left_out(control, name, ids=ids or [])):
-            say(session.flags, why)
-        tell_unserved(session, control, moved)
+            _show_count(session, name, "sent back", count)
+        if (not limit or count < limit) and (
+            why := describe_left_out(control, name, ids=ids or [])
+        ):
+            print_message(session.flags, why)
+        report_unserved(session, control, moved)
 
 
 @app.command(name="move", epilog="flowctl queue move shop.unroutable price.total")
@@ -202,20 +213,22 @@ def move(
     with session.control() as control:
         origin, goal = queues.find(control, source), queues.find(control, target)
         count = queues.move(control, origin, goal, ids or [], limit=limit)
-        _told(session, origin, "moved", count)
-        if (not limit or count < limit) and (why := left_out(control, origin, goal, ids or [])):
-            say(session.flags, why)
+        _show_count(session, origin, "moved", count)
+        if (not limit or count < limit) and (
+            why := describe_left_out(control, origin, goal, ids or [])
+        ):
+            print_message(session.flags, why)
         if count and not goal.endswith(DEAD):
-            tell_unserved(session, control, [goal])
+            report_unserved(session, control, [goal])
 
 
-def tell_unserved(session: Session, control: Control, names: Iterable[str]) -> None:
+def report_unserved(session: Session, control: Control, names: Iterable[str]) -> None:
     """Report queues that received messages but have no running consumer."""
     for reason in dict.fromkeys(health.unserved_queue(control, name) for name in names):
         if reason:
-            say(session.flags, f"not processed yet: {reason}")
+            print_message(session.flags, f"not processed yet: {reason}")
 
 
-def _told(session: Session, queue: str, done: str, count: int) -> None:
+def _show_count(session: Session, queue: str, done: str, count: int) -> None:
     sentence = f"{queue}: {plural(count, 'message')} {done}"
     show_done(session.flags, "queue", queue, sentence, {"done": done, "count": count})

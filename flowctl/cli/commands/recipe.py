@@ -13,10 +13,10 @@ from flowctl import exit_codes
 from flowctl.cli.frame.completion import complete_network
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, save, say, show_document, show_object
+from flowctl.cli.frame.output import emit, print_message, save, show_document, show_object
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
-from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
@@ -67,7 +67,7 @@ def plan(
     show_plans(session, plans)
     if out:
         save(out, recipes.save(plans))
-        say(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}")
+        print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}")
     _leave(plans, exit_code=exit_code)
 
 
@@ -149,7 +149,7 @@ def apply(
     with session.control() as control:
         plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, found)
         confirm(session, control, plans, "Apply?", yes=yes)
-        carry_out(session, control.commenting(comment), plans, wait=wait, limit=limit)
+        carry_out(session, control.with_comment(comment), plans, wait=wait, limit=limit)
 
 
 def confirm(
@@ -158,8 +158,8 @@ def confirm(
     """Print warnings; on a terminal, show the changes and ask for confirmation unless `yes` is set."""
     warn(session, plans)
     changing = [item for item in plans if item.changes.changes or item.changes.new]
-    if changing and not yes and session.flags.asks and _is_terminal():
-        tell("".join(_text(recipes.with_affected(control, item)) for item in changing))
+    if changing and not yes and session.flags.is_interactive and _is_terminal():
+        write_stderr("".join(_text(recipes.with_affected(control, item)) for item in changing))
         session.confirm(question, yes=False)
 
 
@@ -175,7 +175,7 @@ def carry_out(
     """Apply plans and report the results; `action` is its name in the change log."""
     applying.carry_out(
         control, plans, action, wait=wait, timeout=limit,
-        on_applied=partial(_show_applied, session), on_progress=partial(say, session.flags),
+        on_applied=partial(_show_applied, session), on_progress=partial(print_message, session.flags),
     )  # fmt: skip
 
 
@@ -183,7 +183,7 @@ def warn(session: Session, plans: Sequence[Plan]) -> None:
     """Print the warnings of plans."""
     for item in plans:
         for warning in item.warnings:
-            say(session.flags, f"warning: {warning}")
+            print_message(session.flags, f"warning: {warning}")
 
 
 def _saved_plans(control: Control, file: str) -> list[Plan]:
@@ -197,9 +197,9 @@ def _saved_plans(control: Control, file: str) -> list[Plan]:
 def _show_applied(session: Session, applied: applying.Applied) -> None:
     item = applied.plan
     for note in applied.notes:
-        say(session.flags, note)
+        print_message(session.flags, note)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        say(session.flags, applied.sentence)
+        print_message(session.flags, applied.sentence)
     elif session.flags.output is OutputFormat.NAME:
         emit(f"network/{item.changes.network}\n")
     else:

@@ -10,7 +10,7 @@ from flowctl.cli.commands.networks import await_network
 from flowctl.cli.frame.completion import complete_network, complete_processor
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Timeout, Wait
 from flowctl.cli.frame.session import session_of
 from flowctl.recipe.syntax.times import seconds
@@ -45,8 +45,8 @@ def processor(
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
         network = renaming.rename_processor(control, name, new)
-        said = f"processor {name} renamed to {new}; use the new name in the recipe, too"
-        show_done(session.flags, "processor", new, said, {"network": network, "formerly": name})
+        message = f"processor {name} renamed to {new}; use the new name in the recipe, too"
+        show_done(session.flags, "processor", new, message, {"network": network, "formerly": name})
         if wait:
             await_network(session, control, network, since, limit)
 
@@ -73,11 +73,11 @@ def network(
     with session.control(timeout=limit) as control:
         since = health.before(control) if wait else health.NOTHING_BEFORE
         left = renaming.rename_network(control, name, new)
-        said = f"network {name} renamed to {new}; use the new name in the recipe, too"
-        show_done(session.flags, "network", new, said, {"formerly": name})
-        if limited := accounts.limited_to(control, new):
-            say(session.flags, f"now limited to {new}: {', '.join(limited)}")
+        message = f"network {name} renamed to {new}; use the new name in the recipe, too"
+        show_done(session.flags, "network", new, message, {"formerly": name})
+        if limited := accounts.accounts_limited_to(control, new):
+            print_message(session.flags, f"now limited to {new}: {', '.join(limited)}")
         if left:
-            say(session.flags, left)
+            print_message(session.flags, left)
         if wait:
             await_network(session, control, new, since, limit)

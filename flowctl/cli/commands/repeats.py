@@ -9,7 +9,7 @@ from typing import Annotated
 import typer
 from msgspec.structs import replace
 
-from flowctl.cli.commands.queues import tell_unserved
+from flowctl.cli.commands.queues import report_unserved
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_call, complete_processor
 from flowctl.cli.frame.flags import OutputFormat
@@ -19,7 +19,7 @@ from flowctl.cli.frame.output import (
     grid,
     is_for_programs,
     is_whole,
-    say,
+    print_message,
     show_deleted,
     show_items,
     show_sheet,
@@ -41,7 +41,7 @@ from flowctl.render.calls.call_tables import errors as errors_view
 from flowctl.services.calls import calls, replays
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
-from flowctl.services.editing.editor import edited as in_editor
+from flowctl.services.editing.editor import edit_text as in_editor
 from flowctl.text import texts
 from flowctl.text.formatting import harmless, plural
 
@@ -99,8 +99,8 @@ def ls(
     session = session_of(ctx)
     with session.control() as control:
         now = control.clock.now()
-        wanted = CallFilter(since=moment(since, now), limit=limit)
-        which = Choice(processor=processor, socket=socket, type=type_, filter=wanted)
+        call_filter = CallFilter(since=moment(since, now), limit=limit)
+        which = Choice(processor=processor, socket=socket, type=type_, filter=call_filter)
         if is_whole(ctx, session.flags, "limit"):
             parts = tables(
                 replays.failure_pages(control, which), lambda some: errors_view(some, now)
@@ -165,14 +165,18 @@ def retry(
         if not names:
             chosen, ended = replays.by_cancelled_run(control, chosen)
             if ended:
-                say(session.flags, f"{plural(len(ended), 'call')} of cancelled runs skipped")
+                print_message(
+                    session.flags, f"{plural(len(ended), 'call')} of cancelled runs skipped"
+                )
             chosen, gone = replays.by_removed_socket(control, chosen)
             if gone:
-                say(session.flags, f"{plural(len(gone), 'call')} of removed sockets skipped")
+                print_message(
+                    session.flags, f"{plural(len(gone), 'call')} of removed sockets skipped"
+                )
         if edit and len(chosen) != 1:
             raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
         given = _input(control, chosen[0], edit, input_, text=text) if chosen else None
-        _told(session, control, replays.retry(control, chosen, given), "sent again")
+        _show_repeats(session, control, replays.retry(control, chosen, given), "sent again")
 
 
 @app.command(name="rm", epilog="flowctl errors rm --before 7d")
@@ -194,7 +198,7 @@ def rm(
         chosen = replays.failures(control, replace(which, repeated=True))
         if not chosen:
             _refuse_unknown(control, processor, socket)
-            say(session.flags, "no matching failed calls")
+            print_message(session.flags, "no matching failed calls")
             return
         session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
         gone = replays.remove(control, chosen)
@@ -228,7 +232,7 @@ def replay(
             for_each(_bare(names), one)
         finally:
             if found:  # these run even if others failed
-                _told(session, control, found, "replayed")
+                _show_repeats(session, control, found, "replayed")
 
 
 def _bare(names: list[str]) -> tuple[str, ...]:
@@ -270,7 +274,7 @@ def _input(
             if text
             else calls.json_payload(content)
         )
-    return _edited(control, call) if edit else None
+    return _edit_input(control, call) if edit else None
 
 
 def _content(given: str) -> bytes:
@@ -285,8 +289,8 @@ def _content(given: str) -> bytes:
         raise InvalidInput(f"cannot read {file}: {error.strerror}") from error
 
 
-def _edited(control: Control, call: Call) -> Payload:
-    before = replays.given(control, call)
+def _edit_input(control: Control, call: Call) -> Payload:
+    before = replays.read_input(control, call)
     if before.content_type.startswith("text/"):
         after = in_editor(before.body.decode(), ".txt")
         return Payload(body=after.encode(), content_type=before.content_type)
@@ -300,12 +304,12 @@ def _edited(control: Control, call: Call) -> Payload:
     return calls.json_payload(after)
 
 
-def _told(session: Session, control: Control, found: list[Repeat], done: str) -> None:
+def _show_repeats(session: Session, control: Control, found: list[Repeat], done: str) -> None:
     items = [
         {"id": repeat.id, "run_id": repeat.run_id, "replays": repeat.old.id} for repeat in found
     ]
     show_items("repeats", items, session.flags)
     if not is_for_programs(session.flags) or session.flags.output is OutputFormat.NAME:
-        say(session.flags, f"{plural(len(found), 'call')} {done}")
+        print_message(session.flags, f"{plural(len(found), 'call')} {done}")
     names = {(repeat.old.network, *repeat.old.socket.split(".", 1)) for repeat in found}
-    tell_unserved(session, control, [socket_queue(*name) for name in sorted(names)])
+    report_unserved(session, control, [socket_queue(*name) for name in sorted(names)])

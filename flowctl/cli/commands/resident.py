@@ -18,9 +18,9 @@ app = command_app(group=True)
 
 
 @app.command(name="settle")
-def settle() -> None:
+def activate() -> None:
     """Start the daemons as configured in this installation."""
-    emit(json_line(host_daemons.settle(SystemClock())))
+    emit(json_line(host_daemons.activate(SystemClock())))
 
 
 @app.command(name="look")

@@ -9,13 +9,13 @@ import typer
 from msgspec.structs import replace
 
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_table
+from flowctl.cli.frame.output import print_message, show_table
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.cluster.retention import AGES, OF_NETWORKS, Age, Collected
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.cluster.retention import collected
+from flowctl.render.cluster.retention import collection_table
 from flowctl.services.control import Control
 from flowctl.services.maintenance import unused_images
 from flowctl.services.object_names import scope
@@ -68,25 +68,27 @@ def gc(
     A SQLite file shrinks. Postgres uses the space for new records; VACUUM FULL returns it to the disk.
     """
     session = session_of(ctx)
-    said = dict(_age(words) for words in keep or [])
+    overrides = dict(_age(words) for words in keep or [])
     with session.control() as control:
         if not dry_run:
-            for kind, age in said.items():
+            for kind, age in overrides.items():
                 _keep(session, control, kind, age)
-            if said and not (kinds or older_than):
+            if overrides and not (kinds or older_than):
                 return
         network = scope(control)
         has_images = _has_images(kinds or [], older_than, network)
-        wanted = _wanted(control, kinds or [], older_than, network, said)
+        ages = _ages_to_collect(control, kinds or [], older_than, network, overrides)
         if older_than and not dry_run:
-            _confirm(session, control, wanted, network, yes=yes)
+            _confirm(session, control, ages, network, yes=yes)
         if dry_run:
-            found = retention.survey(control, wanted, network)
+            found = retention.survey(control, ages, network)
         else:
-            found = retention.collect_now(control, wanted, network)
+            found = retention.collect_now(control, ages, network)
         if has_images:
-            found += _images(session, control, older_than, is_asked=bool(kinds), is_dry_run=dry_run)
-        show_table(collected(found, control.clock.now(), is_done=not dry_run), session.flags)
+            found += _images(
+                session, control, older_than, is_requested=bool(kinds), is_dry_run=dry_run
+            )
+        show_table(collection_table(found, control.clock.now(), is_done=not dry_run), session.flags)
         if not dry_run:
             _release_space(session, control)
 
@@ -95,18 +97,18 @@ def _release_space(session: Session, control: Control) -> None:
     try:
         released = retention.release_space(control)
     except Refused as error:
-        say(session.flags, f"{error.message}; {error.remedy}")
+        print_message(session.flags, f"{error.message}; {error.remedy}")
     else:
         if released >= _NOTABLE:
-            say(session.flags, f"{size(released)} returned to the disk")
+            print_message(session.flags, f"{size(released)} returned to the disk")
 
 
 def _confirm(
-    session: Session, control: Control, wanted: list[Age], network: str, *, yes: bool
+    session: Session, control: Control, ages: list[Age], network: str, *, yes: bool
 ) -> None:
     """Ask whether to delete these records; images can be pulled again."""
-    if wanted:
-        total = sum(part.count for part in retention.survey(control, wanted, network))
+    if ages:
+        total = sum(part.count for part in retention.survey(control, ages, network))
         session.confirm(f"Permanently delete {plural(total, 'record')}?", yes=yes)
 
 
@@ -122,20 +124,20 @@ def _has_images(kinds: list[str], older_than: str, network: str) -> bool:
 
 
 def _images(
-    session: Session, control: Control, older_than: str, *, is_asked: bool, is_dry_run: bool
+    session: Session, control: Control, older_than: str, *, is_requested: bool, is_dry_run: bool
 ) -> list[Collected]:
-    """Have the agents remove unused images; without `is_asked` only if there are any that can."""
-    if not is_asked and not unused_images.agents(control):
+    """Have the agents remove unused images; without `is_requested` only if there are any that can."""
+    if not is_requested and not unused_images.agents(control):
         return []
     age = max(seconds(older_than) if older_than else 0.0, unused_images.LEAST_AGE)
     try:
         unused = unused_images.collect(control, age, is_dry_run=is_dry_run)
     except Denied:
-        if is_asked:
+        if is_requested:
             raise
         return []  # the account is limited to networks, and hosts belong to none
     if unused.silent:
-        say(session.flags, f"{first_of(unused.silent)} did not report unused images")
+        print_message(session.flags, f"{first_of(unused.silent)} did not report unused images")
     kind, who = unused_images.KIND, control.who
     return [Collected(kind=kind, older_than=age, who=who, count=unused.count)]
 
@@ -154,13 +156,17 @@ def _age(words: str) -> tuple[str, float]:
 def _keep(session: Session, control: Control, kind: str, age: float) -> None:
     retention.keep(control, kind, age)
     how = f"for {duration(age)}" if age else "for the default time"
-    say(session.flags, f"{kind}: kept {how}")
+    print_message(session.flags, f"{kind}: kept {how}")
 
 
-def _wanted(
-    control: Control, kinds: list[str], older_than: str, network: str, said: Mapping[str, float]
+def _ages_to_collect(
+    control: Control,
+    kinds: list[str],
+    older_than: str,
+    network: str,
+    overrides: Mapping[str, float],
 ) -> list[Age]:
-    """Return the kinds of records to collect with their ages; `said` holds ages not yet stored."""
+    """Return the kinds of records to collect with their ages; `overrides` holds ages not yet stored."""
     records = [kind for kind in kinds if kind != unused_images.KIND]
     if kinds and not records:
         return []
@@ -168,8 +174,12 @@ def _wanted(
     unnamed = RECORDS if older_than else OF_NETWORKS if network else AGES
     who = control.who
     found = [
-        replace(age, seconds=said[age.kind] or AGES[age.kind], who=who if said[age.kind] else "")
-        if age.kind in said
+        replace(
+            age,
+            seconds=overrides[age.kind] or AGES[age.kind],
+            who=who if overrides[age.kind] else "",
+        )
+        if age.kind in overrides
         else age
         for age in retention.ages(control)
         if age.kind in (records or unnamed)

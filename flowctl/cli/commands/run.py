@@ -14,7 +14,14 @@ from flowctl import exit_codes
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, emit_json, json_line, say, show_object, show_rows
+from flowctl.cli.frame.output import (
+    emit,
+    emit_json,
+    json_line,
+    print_message,
+    show_object,
+    show_rows,
+)
 from flowctl.cli.frame.parameters import Timeout
 from flowctl.cli.frame.progress import Progressing
 from flowctl.cli.frame.session import Session, read_stdin, session_of
@@ -67,7 +74,7 @@ def run(
     ctx: typer.Context,
     recipe: RecipePlace,
     inputs: Inputs = None,
-    cpus: Annotated[
+    slots: Annotated[
         int,
         typer.Option(
             *option("slots"),
@@ -96,7 +103,7 @@ def run(
     """Run a recipe in a temporary instance, send it the given input, print the results and stop."""
     session = session_of(ctx)
     limit = seconds(timeout)
-    _refuse_mix(local=local, here=here, cpus=cpus, post_mortem=post_mortem)
+    _refuse_mix(local=local, here=here, slots=slots, post_mortem=post_mortem)
     found, given = embedded_recipes.whole(
         one_recipe(recipe), given_inputs(session, inputs, recorded), session.control
     )
@@ -105,19 +112,19 @@ def run(
     with _control(session, here=here, keep=keep) as control:
         if local:
             with within(limit or None):
-                harvest, ending = local_run.execute(
+                results, ending = local_run.execute(
                     control, found, given, timeout=limit, post_mortem=post_mortem
                 )
         else:
-            harvest, ending = _run(session, control, found, given, cpus, limit), None
-        _show(session, harvest)
-        _tell_local(session, ending)
-    if harvest.count.failed:
+            results, ending = _run(session, control, found, given, slots, limit), None
+        _show(session, results)
+        _report_local_run(session, ending)
+    if results.count.failed:
         raise typer.Exit(exit_codes.FAILED)
 
 
-def _refuse_mix(*, local: bool, here: bool, cpus: int, post_mortem: bool) -> None:
-    if local and (here or cpus):
+def _refuse_mix(*, local: bool, here: bool, slots: int, post_mortem: bool) -> None:
+    if local and (here or slots):
         raise InvalidInput("--local cannot be combined with --here or --slots")
     if post_mortem and not local:
         raise InvalidInput("--pdb needs --local", remedy="add --local")
@@ -128,12 +135,12 @@ def _run(
     control: Control,
     found: recipes.Recipe,
     given: list[SocketInputs],
-    cpus: int,
+    slots: int,
     limit: float,
 ) -> run_recipe.RunResults:
     with (
         run_recipe.running_daemons(
-            control.settings, control, cpus=cpus or run_recipe.needed_slots(found.spec)
+            control.settings, control, slots=slots or run_recipe.needed_slots(found.spec)
         ),
         Progressing(session.flags, control.clock) as progress,
         within(limit or None),  # innermost: the daemons are stopped however late it is
@@ -171,15 +178,15 @@ def _control(session: Session, *, here: bool, keep: bool) -> Iterator[Control]:
         return
     with run_recipe.private_home(keep=keep) as settings:
         if keep:
-            say(session.flags, f"home: {settings.paths.config.parent}")
+            print_message(session.flags, f"home: {settings.paths.config.parent}")
         with run_recipe.private_control(settings, "flowctl run") as control:
             yield control
 
 
-def _show(session: Session, harvest: run_recipe.RunResults) -> None:
+def _show(session: Session, results: run_recipe.RunResults) -> None:
     values = {
         socket: [body_value(result) for result in found]
-        for socket, found in harvest.results.items()
+        for socket, found in results.results.items()
     }
     rows = [{"socket": name, "result": value} for name in values for value in values[name]]
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
@@ -189,19 +196,19 @@ def _show(session: Session, harvest: run_recipe.RunResults) -> None:
     elif session.flags.output is OutputFormat.CSV:
         show_rows(rows, session.flags)
     elif session.flags.output is OutputFormat.NAME:
-        emit(f"run/{harvest.run_id}\n")
+        emit(f"run/{results.run_id}\n")
     else:
-        show_object("run", _document(harvest, values), session.flags)
-    _tell_end(session, harvest)
+        show_object("run", _document(results, values), session.flags)
+    _report_end(session, results)
 
 
-def _tell_local(session: Session, ending: Ending | None) -> None:
+def _report_local_run(session: Session, ending: Ending | None) -> None:
     if ending is None:
         return
     if ending.dead:
-        say(session.flags, f"{plural(ending.dead, 'message')} moved to dead letters")
+        print_message(session.flags, f"{plural(ending.dead, 'message')} moved to dead letters")
     if ending.waited:
-        say(session.flags, f"{duration(ending.waited)} of delays skipped")
+        print_message(session.flags, f"{duration(ending.waited)} of delays skipped")
     sys.stderr.flush()
 
 
@@ -211,25 +218,27 @@ def _text(values: dict[str, list[Any]]) -> str:
     return "\n".join(f"{socket}\n{result_text(found)}" for socket, found in values.items())
 
 
-def _document(harvest: run_recipe.RunResults, values: dict[str, list[Any]]) -> dict[str, Any]:
+def _document(results: run_recipe.RunResults, values: dict[str, list[Any]]) -> dict[str, Any]:
     return {
-        "id": harvest.run_id,
-        "seconds": round(harvest.seconds, 3),
-        "count": builtin(harvest.count),
+        "id": results.run_id,
+        "seconds": round(results.seconds, 3),
+        "count": builtin(results.count),
         "results": values,
-        "failures": builtin(harvest.failures),
+        "failures": builtin(results.failures),
     }
 
 
-def _tell_end(session: Session, harvest: run_recipe.RunResults) -> None:
-    count = harvest.count
+def _report_end(session: Session, results: run_recipe.RunResults) -> None:
+    count = results.count
     failed = f", {count.failed:,} failed" if count.failed else ""
-    say(session.flags, f"{plural(count.calls, 'call')}{failed} in {duration(harvest.seconds)}")
+    print_message(
+        session.flags, f"{plural(count.calls, 'call')}{failed} in {duration(results.seconds)}"
+    )
     if count.waiting:
-        say(session.flags, f"{plural(count.waiting, 'value')} still waiting in joins")
-    for call in harvest.failures[:10]:
-        said = printable(one_line(failure_text(call), 120))
-        say(session.flags, f"failed: {call.socket}: {said}")
+        print_message(session.flags, f"{plural(count.waiting, 'value')} still waiting in joins")
+    for call in results.failures[:10]:
+        reason = printable(one_line(failure_text(call), 120))
+        print_message(session.flags, f"failed: {call.socket}: {reason}")
     if count.failed > 10:
-        say(session.flags, f"... and {count.failed - 10:,} more")
+        print_message(session.flags, f"... and {count.failed - 10:,} more")
     sys.stderr.flush()

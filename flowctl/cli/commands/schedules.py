@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.commands.queues import tell_unserved
+from flowctl.cli.commands.queues import report_unserved
 from flowctl.cli.commands.show import list_kind
 from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.flags import Flags
@@ -122,7 +122,7 @@ def fire(ctx: typer.Context, socket: Name) -> None:
     with session.control() as control:
         call = schedules.fire(control, socket)
         _report(session.flags, socket, f"{socket} called: {call}")
-        tell_unserved(session, control, [sockets.find(control, socket).queue])
+        report_unserved(session, control, [sockets.find(control, socket).queue])
 
 
 @app.command(
@@ -150,7 +150,7 @@ def backfill(
         document = {"due": [due.isoformat() for due in done.due], "covered": done.covered}
         show_done(session.flags, "schedule", done.socket.name, done.sentence, document)
         if done.due:
-            tell_unserved(session, control, [done.socket.queue])
+            report_unserved(session, control, [done.socket.queue])
 
 
 def _report(flags: Flags, name: str, sentence: str) -> None:

@@ -9,7 +9,7 @@ import typer
 
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done, show_table
+from flowctl.cli.frame.output import print_message, show_done, show_table
 from flowctl.cli.frame.parameters import NoPrompt, Wait
 from flowctl.cli.frame.session import Session, read_text, session_of
 from flowctl.errors import InvalidInput
@@ -47,13 +47,13 @@ def set_(
         show_done(session.flags, "secret", secret, sentence, document)
         if wait and users:
             network = secret.partition("/")[0]
-            said = health.await_processors(
+            outcome = health.await_processors(
                 control,
                 [(network, user) for user in users],
                 since=since,
-                on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+                on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
-            say(session.flags, said)
+            print_message(session.flags, outcome)
 
 
 @app.command(name="ls", epilog="flowctl secret ls")
@@ -61,7 +61,7 @@ def ls(ctx: typer.Context) -> None:
     """List the names of secrets and the processors that use them; values are never shown."""
     session = session_of(ctx)
     with session.control() as control:
-        show_table(secrets(secret_values.listed(control), control.clock.now()), session.flags)
+        show_table(secrets(secret_values.list_secrets(control), control.clock.now()), session.flags)
 
 
 @app.command(name="rm", epilog="flowctl secret rm shop/stripe-key")
@@ -114,8 +114,8 @@ def reencrypt(ctx: typer.Context) -> None:
     session = session_of(ctx)
     with session.control() as control:
         key, changed = secret_values.reencrypt(control)
-    said = f"{plural(len(changed), 'secret')} encrypted with key {key}"
-    sentence = said if changed else f"all secrets are already encrypted with key {key}"
+    message = f"{plural(len(changed), 'secret')} encrypted with key {key}"
+    sentence = message if changed else f"all secrets are already encrypted with key {key}"
     show_done(session.flags, "secret-key", key, sentence, {"secrets": changed})
 
 
@@ -128,7 +128,7 @@ def _read_value(session: Session, name: str) -> str:
     if not sys.stdin.isatty():
         value = read_text("-")
         return value.removesuffix("\r\n" if value.endswith("\r\n") else "\n")
-    if not session.flags.asks:
+    if not session.flags.is_interactive:
         raise InvalidInput("no value given", remedy=f"flowctl secret set {name} < FILE")
     import getpass
 

@@ -9,7 +9,7 @@ import typer
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, is_unencrypted
-from flowctl.cli.frame.output import say
+from flowctl.cli.frame.output import print_message
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, Misconfigured
 from flowctl.process import log
@@ -60,7 +60,7 @@ def serve(
     """
     session, body = session_of(ctx), _body_size(max_body)
     try:
-        from flowctl.api.server import Limits, Options
+        from flowctl.api.server import Limits, ServerOptions
         from flowctl.api.server import serve as run
     except ModuleNotFoundError as error:
         raise Misconfigured(
@@ -68,7 +68,7 @@ def serve(
             remedy="install flowctl with the extra `api`",
         ) from error
     if is_unencrypted(host, certificate, key, behind_proxy=behind_proxy):
-        say(
+        print_message(
             session.flags,
             "warning: tokens are sent unencrypted; add --certificate, or --behind-proxy if a proxy adds TLS",
         )
@@ -76,5 +76,9 @@ def serve(
         accounts.check_logins_possible(control)
     log.set_up(session.settings.log_level, session.settings.log_format)
     limits = Limits(body=body, wait=seconds(max_wait), requests=max_requests)
-    options = Options(host, port, certificate, key, limits)
-    run(session.settings, options, lambda address: say(session.flags, f"serving {address}"))
+    options = ServerOptions(host, port, certificate, key, limits)
+    run(
+        session.settings,
+        options,
+        lambda address: print_message(session.flags, f"serving {address}"),
+    )

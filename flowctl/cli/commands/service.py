@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, say, show_table
+from flowctl.cli.frame.output import emit, print_message, show_table
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import session_of
 from flowctl.clock import SystemClock
@@ -48,22 +48,22 @@ def install(
 ) -> None:
     """Install, enable and start the systemd units of the daemons."""
     session = session_of(ctx)
-    wanted = programs or list(systemd_units.PROGRAMS)
+    selected = programs or list(systemd_units.PROGRAMS)
     if show:
-        texts = [text for program in wanted for text in _printed(program)]
+        texts = [text for program in selected for text in _unit_texts(program)]
         emit("\n".join(texts))
         return
-    names = ", ".join(systemd_units.unit_name(program) for program in wanted)
+    names = ", ".join(systemd_units.unit_name(program) for program in selected)
     if root == Path("/"):
         session.confirm(f"Install {names} on this machine?", yes=yes)
-    for file in systemd_units.install(wanted, root=root, enable=enable):
-        say(session.flags, f"wrote {file}")
-    if systemd_units.PODMAN in wanted and root == Path("/"):
+    for file in systemd_units.install(selected, root=root, enable=enable):
+        print_message(session.flags, f"wrote {file}")
+    if systemd_units.PODMAN in selected and root == Path("/"):
         for line in subordinate_ids.describe(systemd_units.USER):
-            say(session.flags, line)
+            print_message(session.flags, line)
 
 
-def _printed(program: str) -> list[str]:
+def _unit_texts(program: str) -> list[str]:
     """Return the files of a service; each begins with its path if there are several."""
     texts = systemd_units.texts_of(program)
     if len(texts) == 1:
@@ -77,14 +77,14 @@ def uninstall(
 ) -> None:
     """Stop and disable the daemons, and remove their systemd units."""
     session = session_of(ctx)
-    wanted = programs or list(systemd_units.SERVICES)
+    selected = programs or list(systemd_units.SERVICES)
     if root == Path("/"):
-        session.confirm(f"Remove the units of {', '.join(wanted)}?", yes=yes)
-    removed = systemd_units.uninstall(wanted, root=root)
+        session.confirm(f"Remove the units of {', '.join(selected)}?", yes=yes)
+    removed = systemd_units.uninstall(selected, root=root)
     for file in removed:
-        say(session.flags, f"removed {file}")
+        print_message(session.flags, f"removed {file}")
     if not removed:
-        say(session.flags, "no units installed")
+        print_message(session.flags, "no units installed")
 
 
 @app.command(name="status", epilog="flowctl service status")

@@ -31,7 +31,7 @@ from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
-from flowctl.render.basics.columns import ordered, picked
+from flowctl.render.basics.columns import pick_columns, sort_table
 from flowctl.render.basics.kinds import address, plural_of
 from flowctl.render.basics.layouts import FILE as LAYOUTS
 from flowctl.render.basics.layouts import Layouts, layouts_of
@@ -106,7 +106,7 @@ def ls(
     for kind in {kind for kind, name in targets if not name}:
         _check_options(ctx, kind)
     with session.control() as control:
-        wanted = CallFilter(
+        call_filter = CallFilter(
             status=_statuses(status or [], unfinished=unfinished),
             run_id=run,
             socket=socket,
@@ -115,7 +115,12 @@ def ls(
             ascending=ascending,
         )
         selection = Selection(
-            processor=processor, agent=agent, trash=everything, calls=wanted, page=page, rows=rows
+            processor=processor,
+            agent=agent,
+            trash=everything,
+            calls=call_filter,
+            page=page,
+            rows=rows,
         )
         is_page = not is_whole(ctx, session.flags, "page", "rows")
 
@@ -190,11 +195,13 @@ def _list_whole(session: Session, control: Control, kind: str, which: Selection)
     look = looks.of(listing)
     sort = flags.sort or ("" if flags.columns else look.sort)
     if kind == "call":  # the database sorts them
-        which, sort = _sorted(which, flags.sort or look.sort), ""
+        which, sort = _with_sort(which, flags.sort or look.sort), ""
     tables = kinds.whole(control, kind, which)
     if not flags.columns:
         tables = (
-            picked(table, look.columns) if looks.checked(listing, table).columns else table
+            pick_columns(table, look.columns)
+            if looks.check_layout(listing, table).columns
+            else table
             for table in tables
         )
     flags = replace(flags, sort=sort)
@@ -208,18 +215,18 @@ def _listing(
     looks, listing = _layouts(session), f"ls.{plural_of(kind)}"
     flags, which = session.flags, which or Selection()
     if kind == "call":  # calls are paged: sort all of them, not one page
-        which = _sorted(which, flags.sort or looks.of(listing).sort)
+        which = _with_sort(which, flags.sort or looks.of(listing).sort)
     results = is_for_programs(flags) or "result" in flags.columns.split(",")
     table = kinds.page(control, kind, replace(which, results=results))
     if flags.output is OutputFormat.WIDE or flags.columns:
         return table
-    look = looks.checked(listing, table)
+    look = looks.check_layout(listing, table)
     if look.sort and not flags.sort:
-        table = ordered(table, look.sort)
-    return picked(table, look.columns) if look.columns else table
+        table = sort_table(table, look.sort)
+    return pick_columns(table, look.columns) if look.columns else table
 
 
-def _sorted(which: Selection, sort: str) -> Selection:
+def _with_sort(which: Selection, sort: str) -> Selection:
     return replace(which, calls=replace(which.calls, sort=sort))
 
 

@@ -13,7 +13,7 @@ from flowctl.cli.frame.session import read_code, session_of
 from flowctl.clock import SystemClock
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.render.networks.functions import functions as view
-from flowctl.services.editing.editor import edited, kept
+from flowctl.services.editing.editor import edit_text, save_rejected
 from flowctl.services.networks import tasks
 
 app = command_app(group=True)
@@ -47,7 +47,7 @@ def functions(
         show_table(view(tasks.in_file(place), SystemClock().now()), session.flags)
         return
     with session.control() as control:
-        show_table(view(tasks.listed(control, place), control.clock.now()), session.flags)
+        show_table(view(tasks.list_functions(control, place), control.clock.now()), session.flags)
 
 
 @app.command(
@@ -79,8 +79,8 @@ def code(
                 emit(source)
             return
         found = tasks.override(control, name, text)
-    said = "restored to its original code" if reset else "overridden"
-    show_done(session.flags, "task", found.name, f"task {found.name} {said}", {})
+    outcome = "restored to its original code" if reset else "overridden"
+    show_done(session.flags, "task", found.name, f"task {found.name} {outcome}", {})
 
 
 @app.command(name="edit", epilog="flowctl task edit price.total")
@@ -88,11 +88,11 @@ def edit(ctx: typer.Context, name: Name) -> None:
     """Override the code of a task in $EDITOR; the source file is not changed."""
     session = session_of(ctx)
     with session.control() as control:
-        text = edited(tasks.code(control, name), ".py")
+        text = edit_text(tasks.code(control, name), ".py")
         try:
             found = tasks.override(control, name, text)
         except FlowError as error:
-            place = kept(text, ".py")
+            place = save_rejected(text, ".py")
             error.remedy = f"correct your code and run: flowctl task code {name} --set {place}"
             raise
     show_done(session.flags, "task", found.name, f"task {found.name} overridden", {})

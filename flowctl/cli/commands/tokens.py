@@ -10,7 +10,7 @@ import typer
 from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, say, show_document, show_done, show_table
+from flowctl.cli.frame.output import emit, print_message, show_document, show_done, show_table
 from flowctl.cli.frame.parameters import NoPrompt
 from flowctl.cli.frame.session import session_of
 from flowctl.model.cluster.access import Role
@@ -61,7 +61,7 @@ def add(
     with session.control() as control:
         token, secret = tokens.add(control, name, Role(role), networks, seconds(expires))
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
-        say(session.flags, f"{role} token {name}; it is not shown again:")
+        print_message(session.flags, f"{role} token {name}; it is not shown again:")
         emit(f"{secret}\n")
     else:
         document = {"version": VERSION, "kind": "token", **builtin(token), "token": secret}
@@ -76,7 +76,7 @@ def ls(ctx: typer.Context) -> None:
     """List the tokens."""
     session = session_of(ctx)
     with session.control() as control:
-        show_table(tokens_view(tokens.listed(control), control.clock.now()), session.flags)
+        show_table(tokens_view(tokens.list_tokens(control), control.clock.now()), session.flags)
 
 
 @app.command(

@@ -11,13 +11,13 @@ import typer
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, show_lines, show_object, show_rows, show_table
-from flowctl.cli.frame.output_filters import shaped
+from flowctl.cli.frame.output_filters import shape_table
 from flowctl.cli.frame.parameters import Watch
 from flowctl.cli.frame.session import session_of
 from flowctl.cli.frame.watch import text, watch_all
 from flowctl.errors import InvalidInput
 from flowctl.model.summaries import QueueRates
-from flowctl.render.basics.columns import ordered
+from flowctl.render.basics.columns import sort_table
 from flowctl.render.basics.table import Table
 from flowctl.render.cluster.hosts import hosts as hosts_view
 from flowctl.render.cluster.queue_rates import levels
@@ -57,23 +57,23 @@ def top(
         elif what:
             show_table(look()[0], flags)
         else:
-            _show([shaped(table, flags) for table in look()], flags)
+            _show([shape_table(table, flags) for table in look()], flags)
 
 
-def _tables(control: Control, wanted: Iterable[str]) -> list[Table]:
+def _tables(control: Control, names: Iterable[str]) -> list[Table]:
     """Return the selected tables, the busiest objects first; shared data is read once."""
-    rates = queue_rates.listed(control)
-    return [_table(control, name, rates) for name in wanted]
+    rates = queue_rates.list_rates(control)
+    return [_table(control, name, rates) for name in names]
 
 
 def _table(control: Control, name: str, rates: Sequence[QueueRates]) -> Table:
     now = control.clock.now()
     if name == "hosts":
-        return ordered(hosts_view(hosts.listed(control), now), "-cpu_percent")
+        return sort_table(hosts_view(hosts.list_hosts(control), now), "-cpu_percent")
     if name == "processors":
         return loads(resource_usage.loads(control, rates), now)
     held = [queue for queue in rates if queue.held or queue.in_rate]
-    return ordered(levels(held, now), "-ready")
+    return sort_table(levels(held, now), "-ready")
 
 
 def _show(tables: Sequence[Table], flags: Flags) -> None:

@@ -52,8 +52,8 @@ def tree(
 
     def look(control: Control) -> Table:
         if not name:
-            return table(trees.grown(control), levels)
-        read = trees.leading if users else trees.of
+            return table(trees.network_tree(control), levels)
+        read = trees.upstream_tree if users else trees.of
         try:
             return table(read(control, kind, name), levels)
         except NotFound as error:

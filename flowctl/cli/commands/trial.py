@@ -12,7 +12,14 @@ from flowctl import exit_codes
 from flowctl.cli.commands.run import Inputs, RecipePlace, Recorded, given_inputs, one_recipe
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, emit_json, json_line, say, show_object, show_rows
+from flowctl.cli.frame.output import (
+    emit,
+    emit_json,
+    json_line,
+    print_message,
+    show_object,
+    show_rows,
+)
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import FlowError, TimedOut
 from flowctl.model.local_run import Trial
@@ -81,7 +88,7 @@ def _show(session: Session, trial: Trial) -> None:
         show_object("trial", {"calls": documents, "stopped": trial.stopped}, session.flags)
     failed = len(failures(trial.calls))
     more = f", {failed} failed" if failed else ""
-    say(
+    print_message(
         session.flags,
         f"{plural(len(trial.calls), 'call')}{more}; nothing was applied or sent to a cluster",
     )

@@ -18,7 +18,7 @@ import typer
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
-from flowctl.cli.frame.output import emit, say
+from flowctl.cli.frame.output import emit, print_message
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.access import Token
@@ -132,7 +132,7 @@ def ui(
     with session.control() as control:
         token = _remote_token(control) if remote else None
         if token:
-            session.settings = control.limited(token).settings
+            session.settings = control.limit_to(token).settings
     _open(session, options | {"token": token}, mouse=mouse)
 
 
@@ -152,9 +152,9 @@ def _remote_token(control: Control) -> Token | None:
 def _open_report(session: Session, file: Path, options: dict[str, Any], *, mouse: bool) -> None:
     from flowctl.services.maintenance import opened_reports
 
-    with opened_reports.opened(session.settings, file) as report:
+    with opened_reports.open_report(session.settings, file) as report:
         for part in report.about.missing:
-            say(session.flags, f"missing in the report: {part}")
+            print_message(session.flags, f"missing in the report: {part}")
         # A closed terminal would end the program at once and leave the copy of the report.
         signal.signal(signal.SIGHUP, lambda *_: _discard(report.folder))
         session.settings = report.settings
@@ -228,7 +228,9 @@ def _serve(session: Session, words: list[str], port: int) -> None:
 
     def on_ready(link: str) -> None:
         emit(f"{link}\n")
-        say(session.flags, "The link works for one browser on this machine. Press Ctrl-C to stop.")
+        print_message(
+            session.flags, "The link works for one browser on this machine. Press Ctrl-C to stop."
+        )
 
     with _port_in_use(port):
         serve(shlex.join(_command(words)), _environment(session), port, on_ready)
@@ -243,7 +245,9 @@ def _serve_all(session: Session, words: list[str], place: tuple[str, int, str, s
 
     def on_ready(address: str) -> None:
         emit(f"{address}\n")
-        say(session.flags, "Users log in with a token or an account. Press Ctrl-C to stop.")
+        print_message(
+            session.flags, "Users log in with a token or an account. Press Ctrl-C to stop."
+        )
 
     with session.control() as control, _port_in_use(place[1]):
         accounts.check_logins_possible(control)

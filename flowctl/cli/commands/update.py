@@ -24,7 +24,7 @@ from flowctl.cli.frame.options import (
     schemas_of,
     with_given,
 )
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Wait
 from flowctl.cli.frame.session import Session, read_code, session_of
 from flowctl.errors import InvalidInput
@@ -58,7 +58,7 @@ Processor = Annotated[
 )
 @field_options(
     ProcessorSpec,
-    "requirements cpus retry_max retry_backoff retry_on steps final size errors timeout env host"
+    "requirements concurrency retry_max retry_backoff retry_on steps final size errors timeout env host"
     " description wait",
     CanvasKeys,
 )
@@ -84,19 +84,19 @@ def processor(
         found = processors.find(control, name)
         spec = _with_source(found.spec, module=module, git=git, ref=ref, code=text)
         canvas = canvas_of(spec, given)
-        wanted = replace(with_given(spec, given), canvas=canvas)
-        change = network_edits.with_processor_changed(found.spec, wanted)
+        desired = replace(with_given(spec, given), canvas=canvas)
+        change = network_edits.with_processor_changed(found.spec, desired)
         planned = network_edits.edit(control, found.network, change)
         since = health.before(control, found.network)
         _carry_out(session, control, planned, "processor", found.name)
         if wait:
-            said = health.await_processors(
+            outcome = health.await_processors(
                 control,
                 [(found.network, found.name)],
                 since=since,
-                on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+                on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
-            say(session.flags, said)
+            print_message(session.flags, outcome)
 
 
 def _with_source(
@@ -147,12 +147,12 @@ def socket(
         schedule = None if unscheduled else found.spec.schedule
         if times := schedule_of(cron, interval):
             schedule = replace(schedule or times, cron=times.cron, every=times.every, at="")
-        wanted = replace(
+        desired = replace(
             with_given(found.spec, given),
             schedule=schedule,
             schemas=found.spec.schemas | schemas_of(schema or []),
         )
-        change = network_edits.with_socket(found.processor, wanted, was=found.spec)
+        change = network_edits.with_socket(found.processor, desired, was=found.spec)
         planned = network_edits.edit(control, found.network, change)
         _carry_out(session, control, planned, "socket", found.name)
 
@@ -194,8 +194,8 @@ def task(
     code = "" if reset else read_code("-")
     with session.control() as control:
         found = tasks.override(control, name, code)
-    said = "restored to its original code" if reset else "overridden"
-    show_done(session.flags, "task", found.name, f"task {found.name} {said}", {})
+    outcome = "restored to its original code" if reset else "overridden"
+    show_done(session.flags, "task", found.name, f"task {found.name} {outcome}", {})
 
 
 def _carry_out(
@@ -204,8 +204,8 @@ def _carry_out(
     network_edits.carry_out(control, planned, force=force)
     warn(session, [planned])
     document = plan_document(planned.changes, planned.waiting, planned.revision)
-    said = (
+    message = (
         "nothing to change" if planned.changes.is_empty else summary(planned.changes, applied=True)
     )
-    sentence = f"{kind} {name}: {said}"
+    sentence = f"{kind} {name}: {message}"
     show_done(session.flags, kind, name, sentence, document)

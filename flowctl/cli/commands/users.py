@@ -15,7 +15,14 @@ from flowctl.cli.frame.completion import complete_account
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.management import Management, management_address
-from flowctl.cli.frame.output import emit, say, show_document, show_done, show_sheet, show_table
+from flowctl.cli.frame.output import (
+    emit,
+    print_message,
+    show_document,
+    show_done,
+    show_sheet,
+    show_table,
+)
 from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.config.contexts import Context
@@ -107,7 +114,7 @@ def ls(ctx: typer.Context) -> None:
     """List the accounts."""
     session = session_of(ctx)
     with session.control() as control:
-        found = accounts.listed(control)
+        found = accounts.list_accounts(control)
         show_table(views.accounts(found, control.clock.now()), session.flags)
 
 
@@ -164,7 +171,9 @@ def update(
         _warn_if_shared(session, control, account, management)
     show_done(session.flags, "account", name, f"account {name} changed", {})
     if not has_valid_context:
-        say(session.flags, f"it cannot send until it has a new context: flowctl user passwd {name}")
+        print_message(
+            session.flags, f"it cannot send until it has a new context: flowctl user passwd {name}"
+        )
 
 
 @app.command(name="passwd", epilog="flowctl user passwd ana")
@@ -229,12 +238,12 @@ def _warn_if_shared(session: Session, control: Control, account: Account, manage
     try:
         found = shared_broker.exposure(control, [account], management)
     except Unavailable as error:
-        say(
+        print_message(
             session.flags, f"warning: cannot look for queues of other applications: {error.message}"
         )
         return
     if found:
-        say(session.flags, f"warning: {found}\n{shared_broker.REMEDY}")
+        print_message(session.flags, f"warning: {found}\n{shared_broker.REMEDY}")
 
 
 def _hand_over(
@@ -251,7 +260,7 @@ def _hand_over(
             document["contexts"] = {context.name: contexts.values(context)}
         show_document(document, flags)
         return
-    text = contexts.written(context)
+    text = contexts.to_toml(context)
     if is_daemon:
         variables = contexts.environment(context).items()
         text = "".join(f"{key}={shlex.quote(value)}\n" for key, value in variables)
@@ -259,8 +268,8 @@ def _hand_over(
         contexts.write_private(place, text)
     else:
         emit(text)
-    say(flags, f"{account.role} account {name}: its password is not shown again")
+    print_message(flags, f"{account.role} account {name}: its password is not shown again")
     if is_daemon:
-        say(flags, "set both variables for the daemons of the host; see docs/accounts.md")
+        print_message(flags, "set both variables for the daemons of the host; see docs/accounts.md")
     else:
-        say(flags, f"the other person runs: flowctl context {command} {place}".rstrip())
+        print_message(flags, f"the other person runs: flowctl context {command} {place}".rstrip())

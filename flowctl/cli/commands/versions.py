@@ -57,7 +57,7 @@ def versions(
     session = session_of(ctx)
     with session.control() as control:
         place, now = service.address(control, name), control.clock.now()
-        found = service.listed(control, place.network, place.processor, limit)
+        found = service.list_versions(control, place.network, place.processor, limit)
         if not found:
             refuse_unknown(control, place.network)
         if is_whole(ctx, session.flags, "limit"):
@@ -118,7 +118,7 @@ def restore(
             show_plans(session, [recipes.with_affected(control, item) for item in plans])
             return
         confirm(session, control, plans, f"Restore {version}?", yes=yes)
-        acting = service.commenting(control, version, comment)
+        acting = service.with_restore_comment(control, version, comment)
         carry_out(session, acting, plans, wait=wait, limit=limit, action="restore")
 
 

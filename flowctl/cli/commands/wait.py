@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import say, show_done
+from flowctl.cli.frame.output import print_message, show_done
 from flowctl.cli.frame.parameters import Targets, Timeout
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput, NotFound
@@ -68,13 +68,13 @@ def wait(
                 look = partial(_once_recorded, control, RunProgress(control, name).check, name)
             elif kind == "call" and condition in ("ready", "done"):
                 look = partial(_unless_stalled, StallWatch(control), look, name)
-            said = waiting.until(
+            outcome = waiting.until(
                 look,
                 control.clock,
                 timeout=limit,
-                on_change=lambda sentence: say(session.flags, f"waiting: {sentence}"),
+                on_change=lambda sentence: print_message(session.flags, f"waiting: {sentence}"),
             )
-            show_done(session.flags, kind, name, said, {})
+            show_done(session.flags, kind, name, outcome, {})
 
 
 Probe = Callable[[Control, str, str], waiting.ConditionState]
@@ -86,10 +86,10 @@ def _probe(condition: str) -> Probe:
         return lambda control, _kind, name: _depth(control, name, most)
     known: dict[str, Probe] = {
         "ready": _ready,
-        "exists": lambda control, kind, name: _exists(control, kind, name, wanted=True),
-        "deleted": lambda control, kind, name: _exists(control, kind, name, wanted=False),
+        "exists": lambda control, kind, name: _exists(control, kind, name, should_exist=True),
+        "deleted": lambda control, kind, name: _exists(control, kind, name, should_exist=False),
         "empty": lambda control, _kind, name: _depth(control, name, 0),
-        "done": _done,
+        "done": _check_done,
     }
     if condition not in known:
         raise InvalidInput(
@@ -102,33 +102,35 @@ def _ready(control: Control, kind: str, name: str) -> waiting.ConditionState:
     if kind == "processor":
         found = processors.find(control, name)
         state = health.check_processors(control, [(found.network, found.name)])
-        return health.reached(control, found.network, found.name) if state.done else state
+        return health.check_progress(control, found.network, found.name) if state.done else state
     if kind == "network":
         networks.find(control, name)
         state = health.check_network(control, name)
         return waiting.ConditionState(True, f"network {name} is ready") if state.done else state
     if kind == "call":
-        return _done(control, kind, name)
+        return _check_done(control, kind, name)
     document = kinds.sheet(control, kind, name).document
     status = str(document.get("status", "running"))
     state = waiting.ConditionState(status == "running", f"{kind} {name} is {status}")
     # An agent that is lost or stopped may be about to start, which is what one waits for.
     is_failed = status in ("error", "failed", "lost") and kind != "agent"
     if is_failed or status == "paused" or document.get("requested_status", "running") != "running":
-        reason = f": {health.gist(why)}" if (why := str(document.get("reason", ""))) else ""
+        reason = f": {health.first_line(why)}" if (why := str(document.get("reason", ""))) else ""
         remedy = f"flowctl show {kind} {name}"
         return waiting.ConditionState(state.done, state.sentence + reason, remedy, waiting.GRACE)
     return state
 
 
-def _exists(control: Control, kind: str, name: str, *, wanted: bool) -> waiting.ConditionState:
+def _exists(
+    control: Control, kind: str, name: str, *, should_exist: bool
+) -> waiting.ConditionState:
     try:
         kinds.sheet(control, kind, name)
     except NotFound as error:
         return waiting.ConditionState(
-            not wanted, error.message if wanted else f"{kind} {name} does not exist"
+            not should_exist, error.message if should_exist else f"{kind} {name} does not exist"
         )
-    return waiting.ConditionState(wanted, f"{kind} {name} exists")
+    return waiting.ConditionState(should_exist, f"{kind} {name} exists")
 
 
 def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
@@ -140,7 +142,7 @@ def _depth(control: Control, name: str, most: int) -> waiting.ConditionState:
     return health.with_consumer(control, full, state) if needs_consumer else state
 
 
-def _done(control: Control, kind: str, name: str) -> waiting.ConditionState:
+def _check_done(control: Control, kind: str, name: str) -> waiting.ConditionState:
     if kind != "call":
         raise InvalidInput(
             f"condition done does not apply to a {kind}", remedy="give a call or a run"
@@ -168,5 +170,5 @@ def _once_recorded(
     try:
         return look()
     except NotFound as error:
-        unrecorded = calls.UNHEARD if is_id(name) else error.message
+        unrecorded = calls.NO_RECORD if is_id(name) else error.message
         return waiting.ConditionState(False, queued.delay_of(control, name) or unrecorded)

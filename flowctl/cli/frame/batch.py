@@ -8,11 +8,11 @@ from contextlib import suppress
 import typer
 
 from flowctl import exit_codes
-from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import FlowError, NotFound, Unavailable
 
 
-def existing(names: Sequence[str], find: Callable[[str], object]) -> list[str]:
+def existing_names(names: Sequence[str], find: Callable[[str], object]) -> list[str]:
     """Return the names that exist, so that prompts mention only those."""
     found = []
     for name in names:
@@ -38,7 +38,7 @@ def for_each(names: Sequence[str], act: Callable[[str], None]) -> None:
         except FlowError as error:
             failures.append(error)
             if len(names) > 1:
-                tell(f"error: {error.message}\n")
+                write_stderr(f"error: {error.message}\n")
     if failures and len(failures) == len(names):
         raise failures[0] if len(names) == 1 else typer.Exit(exit_codes.code_of(failures[0]))
     if failures:

@@ -79,13 +79,13 @@ def complete_context(incomplete: str) -> list[str]:
 def complete_host(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of a host with a flowctl installation, or of a group of hosts."""
     from flowctl.config.settings import load
-    from flowctl.services.hosts.addresses import known
-    from flowctl.services.hosts.host_groups import declared
+    from flowctl.services.hosts.addresses import known_addresses
+    from flowctl.services.hosts.host_groups import read_groups
 
     try:
         settings = load(overrides=_selection(ctx))
-        names = [address.name for address in known(settings)]
-        names += [f"@{group}" for group in declared(settings)]
+        names = [address.name for address in known_addresses(settings)]
+        names += [f"@{group}" for group in read_groups(settings)]
     except FlowError:
         return []
     return [name for name in names if name.startswith(incomplete)]
@@ -95,7 +95,9 @@ def complete_account(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the name of an account."""
     from flowctl.services.access import accounts
 
-    found = _read(ctx, lambda control: [account.name for account in accounts.listed(control)])
+    found = _read(
+        ctx, lambda control: [account.name for account in accounts.list_accounts(control)]
+    )
     return [name for name in found if name.startswith(incomplete)]
 
 
@@ -110,7 +112,7 @@ def _read(ctx: typer.Context, names: Callable[[Control], list[str]]) -> list[str
     from flowctl.services.control import open_control
 
     try:
-        with open_control(load(overrides=_selection(ctx)), patience=1.0) as control:
+        with open_control(load(overrides=_selection(ctx)), connect_timeout=1.0) as control:
             return names(control)
     except FlowError:
         return []

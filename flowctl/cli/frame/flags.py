@@ -41,7 +41,7 @@ class Flags(Struct, frozen=True):
     network: str = ""
     quiet: bool = False
     debug: bool = False
-    asks: bool = True
+    is_interactive: bool = True
     """Whether to prompt for confirmation; false without a terminal."""
     color: Color = Color.AUTO
     headers: bool = True
@@ -135,16 +135,16 @@ def _verb(line: Sequence[str]) -> str:
     return ""
 
 
-def asked_for_help(line: Sequence[str]) -> list[str]:
+def rewrite_help_command(line: Sequence[str]) -> list[str]:
     """Return a command line with `help VERB` written as `VERB --help`.
 
-    >>> asked_for_help(["help", "queue", "peek"])
+    >>> rewrite_help_command(["help", "queue", "peek"])
     ['queue', 'peek', '--help']
     """
     return [*line[1:], "--help"] if line[:1] == ["help"] else list(line)
 
 
-def wants_json(line: Sequence[str]) -> bool:
+def requests_json(line: Sequence[str]) -> bool:
     """Return whether a command line requests JSON, for errors that occur before it is parsed."""
     words = hoist(line)
     pairs = zip(words, [*words[1:], ""], strict=True)

@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterable
 
 from flowctl.cli.frame.flags import Flags
-from flowctl.cli.frame.output import say
+from flowctl.cli.frame.output import print_message
 from flowctl.text.formatting import first_of
 
 _CLEAR = "\r\x1b[K"
@@ -33,11 +33,11 @@ class HostProgress:
             self._write(_CLEAR)
             self._has_line = False
 
-    def tell(self, name: str, line: str) -> None:
+    def report(self, name: str, line: str) -> None:
         """Write a message about a host; may be called from any thread."""
         with self._lock:
             self._write(_CLEAR)
-            say(self._flags, f"{name}: {line}")
+            print_message(self._flags, f"{name}: {line}")
         self._draw()
 
     def end(self, name: str) -> None:

@@ -13,7 +13,7 @@ import typer
 from typer.core import TyperCommand, TyperGroup
 
 from flowctl import exit_codes
-from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import type_label
 
 _NUMBERS = frozenset({"<int>", "<int range>"})
@@ -57,7 +57,7 @@ class LazyGroup(TyperGroup):
         super().__init__(**attributes)
         for name, place in self.places.items():
             self.commands[name] = TyperCommand(name, help=place.help, hidden=place.hidden)
-        worded(self)
+        format_help(self)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Import the command that the command line names."""
@@ -83,10 +83,10 @@ def load(place: CommandPlace, name: str) -> Any:
     app = getattr(import_module(module_name), attribute or "app")
     command = typer.main.get_command(app)
     command.name, command.help = name, command.help or place.help
-    return worded(command)
+    return format_help(command)
 
 
-def worded(command: Any) -> Any:
+def format_help(command: Any) -> Any:
     """Lay out the help of a command and its subcommands: placeholders, summaries and examples."""
     ctx = typer.Context(command)
     for parameter in command.params:
@@ -102,7 +102,7 @@ def worded(command: Any) -> Any:
         subcommand.short_help = subcommand.short_help or " ".join(
             (subcommand.help or "").partition("\n\n")[0].split()
         )
-        worded(subcommand)
+        format_help(subcommand)
     if not command.epilog:  # a group shows the first example of its first subcommands
         first = [
             subcommand.epilog.partition("\n")[0] for subcommand in subcommands if subcommand.epilog
@@ -147,7 +147,7 @@ class HelpGroup(TyperGroup):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
         """Parse the words after the name of the group."""
         if not args and not ctx.resilient_parsing:
-            tell(f"{ctx.get_help()}\n")
+            write_stderr(f"{ctx.get_help()}\n")
             raise typer.Exit(exit_codes.USAGE)
         return super().parse_args(ctx, args)
 

@@ -17,7 +17,7 @@ from flowctl.model.declarations import DeclaredField, declared_fields
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.synonyms import option
-from flowctl.recipe.load.canvases import changed
+from flowctl.recipe.load.canvases import replace_keys
 from flowctl.recipe.syntax.times import seconds
 from flowctl.recipe.syntax.units import parse_size
 from flowctl.services.calls import calls
@@ -156,7 +156,7 @@ def canvas_of(spec: ProcessorSpec, given: Mapping[str, Any]) -> str:
     changes = {key: given[key] for key in ("steps", "final", "size") if given.get(key)}
     if (keep := given.get("errors")) is not None:
         changes["errors"] = "keep" if keep else "stop"
-    return changed(spec, changes)
+    return replace_keys(spec, changes)
 
 
 def pairs(texts: list[str], option: str) -> dict[str, str]:

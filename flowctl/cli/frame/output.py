@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Any
 from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags, OutputFormat, colorful
-from flowctl.cli.frame.output_filters import queried, shaped
-from flowctl.cli.frame.streams import is_utf8, tell
+from flowctl.cli.frame.output_filters import run_jq, shape_table
+from flowctl.cli.frame.streams import is_utf8, write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.regex import lazy_compile
-from flowctl.render.basics.columns import known
-from flowctl.render.basics.escapes import escaped
+from flowctl.render.basics.columns import column_keys
+from flowctl.render.basics.escapes import escape_controls
 from flowctl.render.basics.table import VERSION, Document, Sheet, Table, builtin, listing, single
 from flowctl.render.basics.tones import STATUS_TONES, Tone
 from flowctl.text.formatting import harmless, plural, printable
@@ -50,7 +50,7 @@ def emit_json(text: str) -> None:
     other = (
         _OTHER.sub(lambda one: json.dumps(one[0])[1:-1], text) if not is_utf8(sys.stdout) else text
     )
-    emit(escaped(other))
+    emit(escape_controls(other))
 
 
 def emit_yaml(text: str) -> None:
@@ -65,11 +65,11 @@ def emit_csv(text: str) -> None:
     emit(harmless(text.replace("\r\n", "\n")) if sys.stdout.isatty() else text)
 
 
-def say(flags: Flags, text: str) -> None:
+def print_message(flags: Flags, text: str) -> None:
     """Write a message to stderr, unless `--quiet` is given."""
     if not flags.quiet:
         sys.stdout.flush()
-        tell(text + "\n")
+        write_stderr(text + "\n")
 
 
 def save(place: str, data: bytes) -> None:
@@ -89,12 +89,12 @@ def show_table(table: Table, flags: Flags) -> None:
     if is_for_programs(flags):
         show_pages([table], flags)
         return
-    table = shaped(table, flags)
+    table = shape_table(table, flags)
     emit(grid(table, flags))
     if table.footer:
-        say(flags, table.footer)
+        print_message(flags, table.footer)
     elif not table.rows:
-        say(flags, f"no {table.kind}")
+        print_message(flags, f"no {table.kind}")
 
 
 def is_for_programs(flags: Flags) -> bool:
@@ -128,8 +128,8 @@ def show_pages(tables: Iterable[Table], flags: Flags) -> None:
     """
     is_queried_whole = bool(flags.jq) and flags.output is not OutputFormat.JSONL
     if flags.sort or is_queried_whole:
-        tables = [_joined(tables)]
-    pages = (shaped(table, flags) for table in tables)
+        tables = [_join_pages(tables)]
+    pages = (shape_table(table, flags) for table in tables)
     if is_queried_whole:
         show_document(listing(next(pages)), flags)
         return
@@ -138,7 +138,7 @@ def show_pages(tables: Iterable[Table], flags: Flags) -> None:
         sys.stdout.flush()
 
 
-def _joined(tables: Iterable[Table]) -> Table:
+def _join_pages(tables: Iterable[Table]) -> Table:
     """Return the pages of a listing as one table."""
     first, *rest = tables
     return replace(
@@ -199,7 +199,7 @@ def _write_csv(pages: Iterable[Table], flags: Flags) -> Iterator[None]:
     keys: list[str] = []
     for page in pages:
         if not keys:
-            keys = tables.keys_of(page.items) or known(page)
+            keys = tables.keys_of(page.items) or column_keys(page)
             emit_csv(tables.header(keys) * flags.headers)
         emit_csv(tables.rows(builtin(page.items), keys))
         yield
@@ -312,7 +312,7 @@ def show_lines(values: Iterable[Any], flags: Flags) -> None:
     if not flags.jq:
         emit_json("".join(json_line(value) for value in values))
         return
-    found = [result for value in values for result in queried(builtin(value), flags.jq)]
+    found = [result for value in values for result in run_jq(builtin(value), flags.jq)]
     for result in found:
         emit_text(f"{result}\n") if isinstance(result, str) else emit_json(json_line(result))
 
@@ -320,7 +320,7 @@ def show_lines(values: Iterable[Any], flags: Flags) -> None:
 def show_done(flags: Flags, kind: str, name: str, sentence: str, document: Document) -> None:
     """Write the result of a change: a sentence, or a document."""
     if flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        say(flags, sentence)
+        print_message(flags, sentence)
     elif flags.output is OutputFormat.NAME:
         emit(f"{kind}/{name}\n")
     else:
@@ -329,7 +329,7 @@ def show_done(flags: Flags, kind: str, name: str, sentence: str, document: Docum
 
 def show_deleted(flags: Flags, noun: str, count: int) -> None:
     """Write the number of deleted calls: a sentence, or a document."""
-    say(flags, f"{plural(count, noun)} deleted")
+    print_message(flags, f"{plural(count, noun)} deleted")
     if is_for_programs(flags):
         show_object("deleted", {"count": count}, flags)
 
@@ -365,7 +365,7 @@ def grid(table: Table, flags: Flags) -> str:
     )
     lines = [line.rstrip() for line in text.splitlines()]
     return (
-        "\n".join(tinted(line) for line in lines) + "\n"
+        "\n".join(colorize_status(line) for line in lines) + "\n"
         if colorful(flags.color)
         else "\n".join(lines) + "\n"
     )
@@ -396,7 +396,7 @@ def _cell(text: str, width: int) -> str:
 _STATUS = lazy_compile(rf"(?<![\w./-])({'|'.join(STATUS_TONES)})(?![\w./-])")
 
 
-def tinted(line: str) -> str:
+def colorize_status(line: str) -> str:
     """Return a line with the first status word in it coloured."""
     return _STATUS.sub(
         lambda found: f"\x1b[{_COLORS[STATUS_TONES[found[1]]]}m{found[1]}\x1b[0m", line, count=1
@@ -410,10 +410,10 @@ def sheet_text(sheet: Sheet, flags: Flags) -> str:
     parts = ["".join(f"{key + ':':<{width}}  {value}\n" for key, value in properties)]
     for title, table in sheet.tables:
         if table.rows:
-            parts.append(f"{title}\n{_indented(grid(table, flags))}")
-    parts += [f"{title}\n{_indented(harmless(text))}" for title, text in sheet.texts]
+            parts.append(f"{title}\n{_indent(grid(table, flags))}")
+    parts += [f"{title}\n{_indent(harmless(text))}" for title, text in sheet.texts]
     return "\n".join(parts)
 
 
-def _indented(text: str) -> str:
+def _indent(text: str) -> str:
     return "".join(f"  {line}\n" for line in text.splitlines())

@@ -9,35 +9,37 @@ from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.columns import Pick, known, only, ordered, picked
+from flowctl.render.basics.columns import Pick, column_keys, only, pick_columns, sort_table
 from flowctl.render.basics.filters import parse
 from flowctl.render.basics.table import Table
 
 
-def shaped(table: Table, flags: Flags) -> Table:
+def shape_table(table: Table, flags: Flags) -> Table:
     """Filter and sort a listing and select its columns.
 
     Raises:
         InvalidInput: it has no such column.
     """
     if flags.filter:
-        table = _filtered(table, flags.filter)
+        table = _filter_rows(table, flags.filter)
     if flags.sort:
-        table = ordered(table, flags.sort)
+        table = sort_table(table, flags.sort)
     if flags.columns:
         picks = [Pick(key.strip()) for key in flags.columns.split(",") if key.strip()]
-        table = only(picked(table, picks), picks)
+        table = only(pick_columns(table, picks), picks)
     return table
 
 
-def _filtered(table: Table, text: str) -> Table:
-    wanted = parse(text, known(table))
-    if wanted.note:
-        raise InvalidInput(f"--filter: {wanted.note}", remedy="text !not ~fuzzy key=value ready>10")
+def _filter_rows(table: Table, text: str) -> Table:
+    row_filter = parse(text, column_keys(table))
+    if row_filter.note:
+        raise InvalidInput(
+            f"--filter: {row_filter.note}", remedy="text !not ~fuzzy key=value ready>10"
+        )
     kept = [
         place
         for place, (row, item) in enumerate(zip(table.rows, table.items, strict=True))
-        if wanted.matches("\n".join(row), item)
+        if row_filter.matches("\n".join(row), item)
     ]
     return replace(
         table,
@@ -47,7 +49,7 @@ def _filtered(table: Table, text: str) -> Table:
     )
 
 
-def queried(value: Any, program: str) -> Iterable[Any]:
+def run_jq(value: Any, program: str) -> Iterable[Any]:
     """Return the results of a jq program for a value.
 
     Raises:

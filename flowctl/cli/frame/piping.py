@@ -10,7 +10,7 @@ from typing import Any, BinaryIO, Self
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.line_input import open_input
-from flowctl.cli.frame.output import emit_json, say, show_rows
+from flowctl.cli.frame.output import emit_json, print_message, show_rows
 from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
@@ -47,7 +47,7 @@ def payloads_of(stream: BinaryIO, form: Callable[[bytes], Payload]) -> Iterator[
         InvalidInput: a line cannot be read, or is too large; the message says which.
     """
 
-    def checked(line: bytes) -> Payload:
+    def parse_line(line: bytes) -> Payload:
         payload = form(line)
         if len(payload.body) > MAX_SENT:
             raise InvalidInput(
@@ -60,16 +60,16 @@ def payloads_of(stream: BinaryIO, form: Callable[[bytes], Payload]) -> Iterator[
         lines = (line.rstrip(b"\r\n") for line in stream)
     else:
         lines = (line.encode() for line in lines_of(stream))
-    return calls.line_payloads(lines, checked)
+    return calls.line_payloads(lines, parse_line)
 
 
-def target_of(control: Control, word: str) -> balancing.Target:
+def target_of(control: Control, word: str) -> balancing.SendTarget:
     """Return the socket with a name, or all sockets that run `function/MODULE.TASK`."""
     kind, slash, rest = word.partition("/")
     if slash and kind in ("function", "functions"):
         return balancing.target_of(control, rest)
     socket = sockets.find(control, rest if slash and kind in ("socket", "sockets", "so") else word)
-    return balancing.Target(sockets=[socket], scope=socket.queue)
+    return balancing.SendTarget(sockets=[socket], scope=socket.queue)
 
 
 def ids_of(lines: Iterable[str]) -> Iterator[str]:
@@ -130,7 +130,7 @@ def late(error: TimedOut, pending: PendingCall) -> TimedOut:
 def call_each(
     results: Results,
     control: Control,
-    target: balancing.Target,
+    target: balancing.SendTarget,
     data: str | None,
     options: SendOptions,
     *,
@@ -149,7 +149,7 @@ def call_each(
     )
     try:
         for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):
-            chosen = chosen or deque(balancing.balanced(control, target.sockets, AHEAD))
+            chosen = chosen or deque(balancing.balance(control, target.sockets, AHEAD))
             ids = target.ids(options.key, [position])
             with within(limit or None):
                 flight.add(requester.send(chosen.popleft(), [payload], options, ids=ids))
@@ -181,7 +181,7 @@ class Results:
         try:
             calls.refuse_failed(answer)
         except CallFailed as error:
-            say(self._flags, f"failed: {error.message}")
+            print_message(self._flags, f"failed: {error.message}")
             return True
         result = answer.result or NULL
         if self._flags.output is OutputFormat.CSV:

@@ -11,8 +11,8 @@ from typing import Any
 from typer import TyperException
 
 from flowctl import exit_codes
-from flowctl.cli.frame.flags import wants_json
-from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.flags import requests_json
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.cli.frame.typer_internals import failed_command
 from flowctl.config.paths import find_paths
 from flowctl.errors import FlowError, Misconfigured, NotFound, Problem, RecipeError
@@ -23,7 +23,7 @@ def report_error(error: FlowError, words: Sequence[str]) -> int:
     """Print an expected error; return the exit code."""
     code = exit_codes.code_of(error)
     if "--debug" in words:
-        tell("".join(traceback.format_exception(error)))
+        write_stderr("".join(traceback.format_exception(error)))
     details: dict[str, Any] = {}
     lines: list[str] = []
     if isinstance(error, NotFound):
@@ -32,7 +32,7 @@ def report_error(error: FlowError, words: Sequence[str]) -> int:
         details = {"problems": [_problem(problem) for problem in error.problems]}
         lines = [_line(error.source, problem) for problem in error.problems]
     remedy = error.remedy or _listing_of(error)
-    _tell(type(error).__name__, code, error.message, remedy, words, details, lines)
+    _print_error(type(error).__name__, code, error.message, remedy, words, details, lines)
     return code
 
 
@@ -50,7 +50,7 @@ def report_usage(error: TyperException, words: Sequence[str]) -> int:
     message = message.replace("is not a valid int range", "is not a number")
     if message.startswith("Missing argument 'KIND"):
         message, remedy = "which kind?", f"{path} KIND, one of {', '.join(KINDS)}"
-    _tell("Usage", exit_codes.USAGE, message, remedy, words, {}, [])
+    _print_error("Usage", exit_codes.USAGE, message, remedy, words, {}, [])
     return exit_codes.USAGE
 
 
@@ -58,17 +58,17 @@ def report_crash(error: Exception, words: Sequence[str]) -> int:
     """Print an internal error; its traceback goes to the log unless --debug is given."""
     text = "".join(traceback.format_exception(error))
     if "--debug" in words:
-        tell(text)
+        write_stderr(text)
         remedy = ""
     else:
         file = _keep(text)
         remedy = f"see the traceback in {file}" if file else "add --debug for the traceback"
     sentence = f"internal error: {type(error).__name__}: {error}"
-    _tell("Internal", exit_codes.FAILED, sentence, remedy, words, {}, [])
+    _print_error("Internal", exit_codes.FAILED, sentence, remedy, words, {}, [])
     return exit_codes.FAILED
 
 
-def _tell(
+def _print_error(
     kind: str,
     code: int,
     message: str,
@@ -77,12 +77,12 @@ def _tell(
     details: dict[str, Any],
     lines: list[str],
 ) -> None:
-    if wants_json(words):
+    if requests_json(words):
         body = {"code": code, "kind": kind, "message": message, "hint": remedy, **details}
         text = json.dumps({"error": body}, ensure_ascii=False)
     else:
         text = "\n".join([f"error: {message}", *lines, *([f"try: {remedy}"] if remedy else [])])
-    tell(text + "\n")
+    write_stderr(text + "\n")
 
 
 def _line(source: str, problem: Problem) -> str:

@@ -70,7 +70,7 @@ class Sender:
         self.show([{"id": call_id, "socket": socket.name} for call_id, socket in sent])
 
 
-class _Batch:
+class _PayloadBatch:
     """Payloads that are read and not sent yet."""
 
     def __init__(self, sender: Sender, clock: Clock) -> None:
@@ -104,7 +104,7 @@ def send_lines(sender: Sender, data: str | None, form: Form) -> None:
     Raises:
         InvalidInput: a line is invalid. Of a file nothing was sent; of a pipe nothing, or all lines before it.
     """
-    batch = _Batch(sender, sender.control.clock)
+    batch = _PayloadBatch(sender, sender.control.clock)
     if (stream := open_input(data, batch.on_idle)).seekable():
         start = stream.tell()
         for _ in piping.payloads_of(stream, form):

@@ -20,7 +20,7 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.services.control import Control, open_control
 from flowctl.text import texts
 
-PATIENCE = 4.0
+CONNECT_TIMEOUT = 4.0
 """Seconds to wait for the broker before reporting it as unreachable."""
 
 
@@ -50,13 +50,13 @@ class Session:
             self.settings.paths.make()
         with (
             within(timeout or None),
-            open_control(self.settings, name="flowctl", patience=PATIENCE) as control,
+            open_control(self.settings, name="flowctl", connect_timeout=CONNECT_TIMEOUT) as control,
         ):
             if migrate:
                 database.migrate(control)
             database.make_ready(control, allow_newer=allow_newer)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
-            yield control.acting("cli", typed.decode(errors="replace"))
+            yield control.for_user("cli", typed.decode(errors="replace"))
 
     def confirm(self, question: str, *, yes: bool) -> None:
         """Ask for confirmation unless `yes` is set.
@@ -75,14 +75,14 @@ class Session:
                 f"--confirm {self.flags.confirm} does not match context {name}: nothing was changed"
             )
         given = f"--confirm {name}" if name else "-y"
-        if not self.flags.asks or not sys.stdin.isatty():
+        if not self.flags.is_interactive or not sys.stdin.isatty():
             raise InvalidInput(
                 f"confirmation required: {question}", remedy=f"add {given} to confirm"
             )
         sys.stderr.write(f"{question} [type {name}] " if name else f"{question} [y/N] ")
         sys.stderr.flush()
-        said = sys.stdin.readline().strip()
-        if said != name if name else said.lower() not in ("y", "yes"):
+        answer = sys.stdin.readline().strip()
+        if answer != name if name else answer.lower() not in ("y", "yes"):
             raise Refused("nothing was changed")
 
 

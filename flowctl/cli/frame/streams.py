@@ -29,7 +29,7 @@ def open_all() -> None:
         sys.stdout.reconfigure(errors="backslashreplace")
 
 
-def tell(text: str) -> None:
+def write_stderr(text: str) -> None:
     """Write a message to stderr immediately; ignore a closed stderr."""
     try:
         sys.stderr.write(harmless(text))

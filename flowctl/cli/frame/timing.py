@@ -8,7 +8,7 @@ from typing import Annotated
 
 import typer
 
-from flowctl.cli.frame.streams import tell
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.clock import boot_id
 from flowctl.model.calls.timing import CallTimes
 from flowctl.render.calls.call_times import times_text
@@ -27,7 +27,7 @@ def begin(control: Control) -> CallTimes:
 
 
 @contextmanager
-def shown(control: Control, times: CallTimes | None) -> Iterator[None]:
+def show_times(control: Control, times: CallTimes | None) -> Iterator[None]:
     """End a call, and show its times after the block, which prints the result or raises its failure."""
     if times is not None:
         times.ended = control.clock.monotonic()
@@ -35,4 +35,4 @@ def shown(control: Control, times: CallTimes | None) -> Iterator[None]:
         yield
     finally:
         if times is not None:
-            tell(times_text(times.steps()))
+            write_stderr(times_text(times.steps()))

@@ -9,7 +9,7 @@ from typing import Any
 
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.output import emit, grid, show_lines, show_names
-from flowctl.cli.frame.output_filters import shaped
+from flowctl.cli.frame.output_filters import shape_table
 from flowctl.render.basics.table import Table
 from flowctl.services.control import Control
 from flowctl.system.polling import poll
@@ -26,13 +26,13 @@ def watch(control: Control, look: Callable[[], Table], flags: Flags) -> None:
 def watch_all(control: Control, look: Callable[[], Sequence[Table]], flags: Flags) -> None:
     """Show listings until Ctrl-C; in a pipe, print their changes."""
 
-    def shown() -> list[Table]:
-        return [shaped(table, flags) for table in look()]
+    def read_tables() -> list[Table]:
+        return [shape_table(table, flags) for table in look()]
 
     if _is_screen(flags):
-        _in_place(control, lambda: text(shown(), flags))
+        _in_place(control, lambda: text(read_tables(), flags))
     else:
-        _as_lines(shown, flags)
+        _as_lines(read_tables, flags)
 
 
 def text(tables: Sequence[Table], flags: Flags) -> str:
@@ -70,17 +70,17 @@ def _as_lines(look: Callable[[], Sequence[Table]], flags: Flags) -> None:
                     name for name in present | before if before.get(name) != present.get(name)
                 )
             else:
-                show_lines(changed(before, present), flags)
+                show_lines(diff_listing(before, present), flags)
             known[table.kind] = present
         sys.stdout.flush()
 
 
-def changed(known: dict[str, Any], present: dict[str, Any]) -> list[dict[str, Any]]:
+def diff_listing(known: dict[str, Any], present: dict[str, Any]) -> list[dict[str, Any]]:
     """Return the added, changed and deleted objects of a listing."""
-    told = [
+    changes = [
         {"change": "changed" if name in known else "added", **item}
         for name, item in present.items()
         if known.get(name) != item
     ]
     gone = [{"change": "deleted", **item} for name, item in known.items() if name not in present]
-    return told + gone
+    return changes + gone

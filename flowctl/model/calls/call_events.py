@@ -71,7 +71,7 @@ class Attempt(Struct, frozen=True, array_like=True):
     outputs: int
     size: int
     error: str
-    is_told: bool
+    is_reported: bool
     """Whether the start was reported before."""
     traceparent: str = ""
     """The trace that the run belongs to, as in the W3C header of this name; empty if none was sent."""
@@ -82,17 +82,17 @@ class Attempts(Struct, frozen=True, array_like=True):
 
     worker: str
     agent: str
-    lives: list[Attempt]
+    attempts: list[Attempt]
 
 
 _decode = decoding.json_decoder(Attempts).decode
 
 
-def unpacked(note: str) -> Attempts:
+def unpack(note: str) -> Attempts:
     """Return the data of an event of kind `batch`."""
     return _decode(note)
 
 
-def packed(worker: str, agent: str, lives: Sequence[Attempt]) -> Attempts:
+def pack(worker: str, agent: str, attempts: Sequence[Attempt]) -> Attempts:
     """Return the documents in an event of kind `batch`."""
-    return Attempts(worker, agent, list(lives))
+    return Attempts(worker, agent, list(attempts))

@@ -24,7 +24,7 @@ class Finished(Struct, kw_only=True):
     events: tuple[Event, ...] = ()
     given: StoredInput = StoredInput()
     """The input of the call."""
-    is_told: bool = False
+    is_reported: bool = False
     """Whether the start of this attempt was reported as an event."""
     traceparent: str = ""
     """That of the message."""

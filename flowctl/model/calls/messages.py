@@ -220,7 +220,7 @@ class Outgoing(Struct, frozen=True, kw_only=True):
     message: Message
     delay: float = 0.0
 
-    def repeated(self) -> Outgoing:
+    def as_repeat(self) -> Outgoing:
         """Return it flagged as a repeat: its receiver first checks whether the call was done."""
         return structs.replace(self, message=structs.replace(self.message, again=True))
 

@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
 from typing import Any
 
-from flowctl.model.calls.call_events import BATCH, Attempt, Attempts, Mark, unpacked
+from flowctl.model.calls.call_events import BATCH, Attempt, Attempts, Mark, unpack
 from flowctl.model.calls.calls import Event
 from flowctl.model.states import CallStatus
 
@@ -23,7 +23,7 @@ CHANNELS = ("task", "log", "data", "state")
 """The suffixes of channels: events of calls, output of user code, and state changes."""
 EMITTED = ("log", "data")
 """The channels that user code may emit to."""
-_TOLD_BY_POSTRUN = frozenset({"failed", "retried", "cancelled"})
+_COVERED_BY_POSTRUN = frozenset({"failed", "retried", "cancelled"})
 _OPEN = (CallStatus.RUNNING, CallStatus.WAITING)
 """States of calls that have not ended: a canvas waits for its steps."""
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -31,57 +31,57 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 def documents(mark: Mark, event: Event) -> Iterator[tuple[Mark, EventDocument]]:
     """Yield the documents of one event in order, each with its position for resuming."""
-    found = [*_told(event)]
-    for number, told in enumerate(found, 1):
+    found = [*_documents_of(event)]
+    for number, document in enumerate(found, 1):
         place = mark._replace(nth=number)
-        yield place, {"version": VERSION, "id": str(place), **told}
+        yield place, {"version": VERSION, "id": str(place), **document}
 
 
-def _told(event: Event) -> Iterator[EventDocument]:
+def _documents_of(event: Event) -> Iterator[EventDocument]:
     if event.kind == BATCH:
-        batch = unpacked(event.note)
-        for life in batch.lives:
-            yield from _of_life(event, batch, life)
+        batch = unpack(event.note)
+        for attempt in batch.attempts:
+            yield from _of_attempt(event, batch, attempt)
     elif event.kind == "call" and event.action in EMITTED:
-        yield _emitted(event)
-    elif event.kind != "call" or event.action not in _TOLD_BY_POSTRUN:
+        yield _emitted_document(event)
+    elif event.kind != "call" or event.action not in _COVERED_BY_POSTRUN:
         yield _state(event)
 
 
-def _of_life(event: Event, batch: Attempts, life: Attempt) -> Iterator[EventDocument]:
+def _of_attempt(event: Event, batch: Attempts, attempt: Attempt) -> Iterator[EventDocument]:
     base = {
         "channel": f"{event.object}.task",
         "kind": "call",
-        "name": life.call,
+        "name": attempt.call,
         "network": event.network,
         "processor": event.object,
-        "socket": life.socket,
-        "run": life.run,
-        "parent": life.parent,
-        "plug": life.plug,
-        "replays": life.replays,
-        "attempt": life.attempt,
+        "socket": attempt.socket,
+        "run": attempt.run,
+        "parent": attempt.parent,
+        "plug": attempt.plug,
+        "replays": attempt.replays,
+        "attempt": attempt.attempt,
         "worker": batch.worker,
         "agent": batch.agent,
     }
-    if not life.is_told:
-        yield {"at": _iso(life.received), "action": "received", **base}
-        yield {"at": _iso(life.started), "action": "prerun", **base}
-    if life.status not in _OPEN:
+    if not attempt.is_reported:
+        yield {"at": _iso(attempt.received), "action": "received", **base}
+        yield {"at": _iso(attempt.started), "action": "prerun", **base}
+    if attempt.status not in _OPEN:
         ended = {
-            "status": life.status,
-            "duration": life.duration,
-            "outputs": life.outputs,
-            "size": life.size,
-            "error": life.error,
-            "traceparent": life.traceparent,
+            "status": attempt.status,
+            "duration": attempt.duration,
+            "outputs": attempt.outputs,
+            "size": attempt.size,
+            "error": attempt.error,
+            "traceparent": attempt.traceparent,
         }
-        yield {"at": _iso(life.finished), "action": "postrun", **base, **ended}
+        yield {"at": _iso(attempt.finished), "action": "postrun", **base, **ended}
 
 
-def _emitted(event: Event) -> EventDocument:
-    said = json.loads(event.note)
-    processor = str(said["socket"]).partition(".")[0]
+def _emitted_document(event: Event) -> EventDocument:
+    data = json.loads(event.note)
+    processor = str(data["socket"]).partition(".")[0]
     return {
         "at": _iso_of(event.at),
         "action": event.action,
@@ -90,11 +90,11 @@ def _emitted(event: Event) -> EventDocument:
         "name": event.object,
         "network": event.network,
         "processor": processor,
-        "socket": said["socket"],
+        "socket": data["socket"],
         "run": event.run_id,
-        "attempt": said["attempt"],
-        "data": said["data"],
-        **({"dropped": said["dropped"]} if "dropped" in said else {}),
+        "attempt": data["attempt"],
+        "data": data["data"],
+        **({"dropped": data["dropped"]} if "dropped" in data else {}),
     }
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
+import msgspec
 from msgspec import Struct
 
 from flowctl.model.networks.flow import Record
@@ -14,7 +15,7 @@ from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerS
 class Resources(Struct, frozen=True, kw_only=True):
     """Resources of a host and their usage at one time."""
 
-    cpus: int = 0
+    cores: int = msgspec.field(default=0, name="cpus")
     cpu_percent: float = 0.0
     """Percentage over all cores, 0 to 100."""
     load: float = 0.0
@@ -50,7 +51,7 @@ class Agent(Record, frozen=True, kw_only=True):
     """The daemon on a host. Deployments refer to it by `name`."""
 
     node: str
-    cpus: int
+    slots: int = msgspec.field(name="cpus")
     """Slots offered; at most one per core of the node, unless the agent was started with another number."""
     labels: dict[str, str]
     resources: Resources
@@ -72,7 +73,7 @@ class Deployment(Record, frozen=True, kw_only=True):
     processor: str
     """The name of the processor."""
     agent: str
-    cpus: int
+    concurrency: int = msgspec.field(name="cpus")
     requested_status: Desired
     status: DeploymentStatus
     reason: str = ""

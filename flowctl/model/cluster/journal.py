@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
+import msgspec
 from msgspec import Struct, structs
 
 from flowctl.model.networks.flow import NetworkSpec, Task
@@ -18,7 +19,7 @@ class Author(Struct, frozen=True, kw_only=True):
 
     who: str
     """`user@host`."""
-    face: str
+    interface: str
     """`cli`, `tui` or `python`."""
     command: str = ""
     """The exact command; if empty, the service adds it."""
@@ -84,7 +85,7 @@ class Entry(Struct, frozen=True, kw_only=True):
     id: int = 0
     at: datetime
     who: str
-    face: str
+    interface: str = msgspec.field(name="face")
     command: str
     batch: str = ""
     action: str

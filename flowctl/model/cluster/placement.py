@@ -61,13 +61,13 @@ class PlacementStep(Struct, frozen=True, kw_only=True, tag_field="step"):
 class Create(PlacementStep, frozen=True, kw_only=True, tag="create"):
     """Reserve slots of an agent for a processor."""
 
-    cpus: int
+    concurrency: int
 
 
 class Resize(PlacementStep, frozen=True, kw_only=True, tag="resize"):
     """Change the number of reserved slots, and of executors."""
 
-    cpus: int
+    concurrency: int
 
 
 class Retire(PlacementStep, frozen=True, kw_only=True, tag="retire"):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
+import msgspec
 from msgspec import Struct
 
 from flowctl.model.cluster.fleet import Resources
@@ -19,7 +20,7 @@ class AgentBeat(Struct, frozen=True, kw_only=True):
     boot_id: str
     pid: int
     version: str
-    cpus: int
+    slots: int = msgspec.field(name="cpus")
     labels: dict[str, str]
     port: int
     sentence: str

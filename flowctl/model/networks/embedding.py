@@ -42,7 +42,7 @@ def owner(socket: str) -> str:
     return socket.partition(".")[0]
 
 
-def declared(spec: NetworkSpec) -> NetworkSpec:
+def declared_spec(spec: NetworkSpec) -> NetworkSpec:
     """Return a network as its recipe declares it, without copies of other networks."""
     copies = {processor.name for processor in spec.processors if processor.original}
     if not any(processor.network for processor in spec.processors):
@@ -99,9 +99,9 @@ def _total(user: Processor, copies: Sequence[Processor]) -> Processor:
     errors = (f"{copy.name}: {copy.error}" for copy in copies if copy.error)
     return structs.replace(
         user,
-        spec=structs.replace(user.spec, cpus=sum(copy.spec.cpus for copy in copies)),
+        spec=structs.replace(user.spec, concurrency=sum(copy.spec.concurrency for copy in copies)),
         status=status,
         error=next(errors, ""),
-        deployed_cpus=sum(copy.deployed_cpus for copy in copies),
-        running_cpus=sum(copy.running_cpus for copy in copies),
+        deployed_concurrency=sum(copy.deployed_concurrency for copy in copies),
+        running_concurrency=sum(copy.running_concurrency for copy in copies),
     )

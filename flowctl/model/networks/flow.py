@@ -10,6 +10,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Annotated
 
+import msgspec
 from msgspec import Struct, structs
 
 from flowctl.model.declarations import CommandOption, RecipeKey
@@ -34,7 +35,7 @@ class Original(Struct, frozen=True, kw_only=True):
     name: str
     user: str
     """The processor of the same network as the copy that stands for `network`."""
-    cpus: int
+    concurrency: int = msgspec.field(name="cpus")
     """The concurrency that was copied; that of the copy is kept until this changes."""
 
 
@@ -186,7 +187,7 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
             "Package that the code needs (repeatable); replaces the list.", "--requirement"
         ),
     ] = ()
-    cpus: Annotated[
+    concurrency: Annotated[
         int,
         RecipeKey(
             "Concurrent calls over all hosts; auto: one per core of this machine.",
@@ -194,7 +195,7 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
             name="concurrency",
         ),
         CommandOption("Concurrency: maximum number of calls at the same time."),
-    ] = 1
+    ] = msgspec.field(default=1, name="cpus")
     """With `scale` the initial concurrency."""
     scale: Annotated[Scale | None, RecipeKey("Adapt the concurrency to the load.")] = None
     idle_after: Annotated[
@@ -255,14 +256,14 @@ class AgentSpec(Struct, frozen=True, kw_only=True):
 
     name: str
     hostname: Annotated[str, RecipeKey("Host of the agent.", "host", "its name")] = ""
-    cpus: Annotated[
+    slots: Annotated[
         int,
         RecipeKey(
             "Maximum number of concurrent calls on the agent.",
             default="one per core",
             name="slots",
         ),
-    ] = 0
+    ] = msgspec.field(default=0, name="cpus")
     labels: Annotated[dict[str, str], RecipeKey("Labels of the agent.", "some_text")] = {}
     ssh_user: Annotated[str, RecipeKey("User to log in as.", "host", name="user")] = ""
     ssh_key: Annotated[str, RecipeKey("Private key file.", "some_text", name="key")] = ""
@@ -276,7 +277,9 @@ class DeploymentSpec(Struct, frozen=True, kw_only=True):
     name: str
     processor: Annotated[str, RecipeKey("Processor to run.", "named")]
     agent: Annotated[str, RecipeKey("Agent to run on.", "host")] = ""
-    cpus: Annotated[int, RecipeKey("Concurrency on this agent.", least=1, name="concurrency")] = 1
+    concurrency: Annotated[
+        int, RecipeKey("Concurrency on this agent.", least=1, name="concurrency")
+    ] = msgspec.field(default=1, name="cpus")
 
 
 class NetworkSpec(Struct, frozen=True, kw_only=True):
@@ -332,9 +335,9 @@ class Processor(Record, frozen=True, kw_only=True):
     requested_status: Desired
     status: ProcessorStatus
     error: str = ""
-    deployed_cpus: int = 0
+    deployed_concurrency: int = msgspec.field(default=0, name="deployed_cpus")
     """Sum of the concurrency of its deployments."""
-    running_cpus: int = 0
+    running_concurrency: int = msgspec.field(default=0, name="running_cpus")
     """Number of executors that are ready."""
     closed: bool = False
     """gate: closed by a user; messages wait in its queues."""

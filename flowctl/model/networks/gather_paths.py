@@ -8,10 +8,10 @@ from flowctl.model.networks.flow import PlugKind, PlugSpec
 from flowctl.model.networks.naming import plug_name
 
 
-def gathering(plugs: Sequence[PlugSpec]) -> frozenset[str]:
+def gathering_plugs(plugs: Sequence[PlugSpec]) -> frozenset[str]:
     """Return the names of the result plugs that gather or lead to a gather.
 
-    >>> sorted(gathering([
+    >>> sorted(gathering_plugs([
     ...     PlugSpec(source="a.x", target="b.x"),
     ...     PlugSpec(source="b.x", target="c.x", gather="a.x"),
     ...     PlugSpec(source="b.x", target="log.x"),
@@ -28,10 +28,10 @@ def gathering(plugs: Sequence[PlugSpec]) -> frozenset[str]:
     return frozenset(found)
 
 
-def enclosing(plugs: Sequence[PlugSpec], socket: str) -> tuple[str, ...]:
+def enclosing_scatters(plugs: Sequence[PlugSpec], socket: str) -> tuple[str, ...]:
     """Return the scatters around a socket that no gather has ended yet, outermost first.
 
-    >>> enclosing([
+    >>> enclosing_scatters([
     ...     PlugSpec(source="a.many", target="b.many"),
     ...     PlugSpec(source="b.many", target="c.one"),
     ...     PlugSpec(source="c.one", target="d.list", gather="b.many"),

@@ -19,12 +19,12 @@ SIGNS = {"add": "+", "update": "~", "remove": "-"}
 _FIRST = 3
 
 
-def described(changed: Sequence[Difference]) -> str:
+def describe_change(changed: Sequence[Difference]) -> str:
     """Return a short description of a change.
 
-    >>> described([Difference(kind="requested", name="parse", before="running", after="paused")])
+    >>> describe_change([Difference(kind="requested", name="parse", before="running", after="paused")])
     'processor parse running > paused'
-    >>> described([Difference(kind="plug", name="a.b-c.d", after={})])
+    >>> describe_change([Difference(kind="plug", name="a.b-c.d", after={})])
     'plug a.b-c.d added'
     """
     shown = [text for change in changed if (text := difference_text(change))]
@@ -63,11 +63,11 @@ def _fields(kind: str, before: Any, after: Any) -> str:
         return f"{before} > {after}"
     return ", ".join(
         _field(current_of(kind, name), before.get(name), after.get(name))
-        for name in _differing(before, after)
+        for name in _differing_keys(before, after)
     )
 
 
-def _differing(before: dict[str, Any], after: dict[str, Any]) -> list[str]:
+def _differing_keys(before: dict[str, Any], after: dict[str, Any]) -> list[str]:
     return [name for name in {**before, **after} if before.get(name) != after.get(name)]
 
 
@@ -83,7 +83,7 @@ def _field(name: str, before: Any, after: Any) -> str:
     if name == "env":  # values may be secret
         before, after = (sorted(value or {}) for value in (before, after))
     if isinstance(before, dict) and isinstance(after, dict):
-        parts = _differing(before, after)
+        parts = _differing_keys(before, after)
         return ", ".join(
             _field(f"{name}.{part}", before.get(part), after.get(part)) for part in parts
         )

@@ -68,7 +68,7 @@ class Change(Struct, frozen=True, kw_only=True):
     after: Spec | None = None
     """None for `remove`."""
     fields: tuple[str, ...] = ()
-    """The fields that differ; empty for `add` and `remove`."""
+    """The stored names of the fields that differ; empty for `add` and `remove`."""
     restarts: bool = False
     """Whether running executors must be replaced."""
     edited: tuple[str, ...] = ()
@@ -259,7 +259,7 @@ def _settings(state: DesiredState | None) -> dict[_Key, Any]:
 def without_load(spec: Any) -> Any:
     """Return a processor without the concurrency that follows the load, which no user decided on."""
     is_scaled = isinstance(spec, ProcessorSpec) and spec.scale is not None
-    return structs.replace(spec, cpus=0) if is_scaled else spec
+    return structs.replace(spec, concurrency=0) if is_scaled else spec
 
 
 def _with_load_of(spec: Any, present: Any, former: Any) -> Any:
@@ -270,8 +270,12 @@ def _with_load_of(spec: Any, present: Any, former: Any) -> Any:
     if not isinstance(spec, ProcessorSpec) or not isinstance(present, ProcessorSpec):
         return spec
     is_same = spec.scale is not None and spec.scale == present.scale
-    is_chosen = former is not None and former.cpus != spec.cpus
-    return structs.replace(spec, cpus=present.cpus) if is_same and not is_chosen else spec
+    is_chosen = former is not None and former.concurrency != spec.concurrency
+    return (
+        structs.replace(spec, concurrency=present.concurrency)
+        if is_same and not is_chosen
+        else spec
+    )
 
 
 def _alone(value: Any) -> Any:
@@ -293,16 +297,15 @@ def _change(key: _Key, before: _Objects, after: _Objects) -> Change:
         name=key[1],
         before=old,
         after=new,
-        fields=_differing(old, new) if is_update else (),
+        fields=_differing_fields(old, new) if is_update else (),
         restarts=_restarts(key, before, after),
     )
 
 
-def _differing(old: Any, new: Any) -> tuple[str, ...]:
-    names = (
-        new.__struct_fields__
-    )  # `structs.fields` also evaluates all annotations, which takes milliseconds
-    return tuple(name for name in names if getattr(old, name) != getattr(new, name))
+def _differing_fields(old: Any, new: Any) -> tuple[str, ...]:
+    # `structs.fields` also evaluates all annotations, which takes milliseconds
+    names = zip(new.__struct_encode_fields__, new.__struct_fields__, strict=True)
+    return tuple(stored for stored, name in names if getattr(old, name) != getattr(new, name))
 
 
 def _restarts(key: _Key, before: _Objects, after: _Objects) -> bool:
@@ -314,7 +317,7 @@ def _restarts(key: _Key, before: _Objects, after: _Objects) -> bool:
     if key == owner:
         old, new = before[owner], after[owner]
         other_gpus = old.resources.gpu != new.resources.gpu
-        return bool(tasks or other_gpus or _RESTARTING.intersection(_differing(old, new)))
+        return bool(tasks or other_gpus or _RESTARTING.intersection(_differing_fields(old, new)))
     sockets = [objects[key] for objects in (before, after) if key in objects]
     return any(tasks.intersection(socket.functions()) for socket in sockets)
 

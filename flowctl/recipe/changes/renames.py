@@ -26,7 +26,7 @@ def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
     }
     return {
         plug_name(old): plug_name(new)
-        for old, new in _replaced(changes)
+        for old, new in _replaced_plugs(changes)
         if not old.gather and old.target not in meeting and not leaves_network(old)
     }
 
@@ -40,7 +40,7 @@ def with_new_argument(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
     ]
     return [
         (old, new)
-        for old, new in (*_replaced(changes), *updated)
+        for old, new in (*_replaced_plugs(changes), *updated)
         if old.target == new.target
         and old.argument
         and new.argument
@@ -48,11 +48,11 @@ def with_new_argument(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
     ]
 
 
-def _replaced(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
+def _replaced_plugs(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
     """Return each removed plug with an added one that differs only in its name, or else also in its argument."""
     removed, added = _specs(changes, "remove"), _specs(changes, "add")
     pairs = []
-    for nature in (_unnamed, _without_argument):
+    for nature in (_without_name, _without_argument):
         free = defaultdict[PlugSpec, list[PlugSpec]](list)
         for new in added:
             free[nature(new)].append(new)
@@ -64,7 +64,7 @@ def _replaced(changes: Changes) -> list[tuple[PlugSpec, PlugSpec]]:
     return pairs
 
 
-def _unnamed(plug: PlugSpec) -> PlugSpec:
+def _without_name(plug: PlugSpec) -> PlugSpec:
     return structs.replace(plug, name="")
 
 

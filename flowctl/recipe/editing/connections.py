@@ -18,12 +18,12 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.nodes import CANVASES, UNMATCHED, ProcessorType
 from flowctl.recipe.editing.plug_ends import PlugEnd, PlugEnds
-from flowctl.recipe.load.arguments import function_of, joined
-from flowctl.recipe.load.canvases import leaving
+from flowctl.recipe.load.arguments import function_of, join_arguments
+from flowctl.recipe.load.canvases import from_completion
 from flowctl.recipe.load.tasks import Read
 
 
-class _Target(NamedTuple):
+class _PlugTarget(NamedTuple):
     """A socket that plugs can lead to."""
 
     name: str
@@ -50,7 +50,7 @@ def possible_plugs(
     required = {target.name: target.required for target in targets}
     filled = {(plug.target, plug.argument) for plug in spec.plugs}
     carriers = {
-        leaving(spec.processors, plug): wires
+        from_completion(spec.processors, plug): wires
         for plug in _candidates(ends.sockets[source], source, targets)
         if (wires := ends.carriers(plug))
     }
@@ -115,7 +115,7 @@ def _upstream(socket: str, plugs: Sequence[PlugSpec]) -> set[str]:
     return found
 
 
-def connected(spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
+def add_plug(spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
     """Return the network with a plug.
 
     If it is the first that fills an argument of its target, the target combines only values of the same
@@ -165,7 +165,7 @@ def _nature(plug: PlugSpec) -> tuple[str, ...]:
     return plug.source, plug.target, plug.argument, plug.kind, plug.route
 
 
-def _candidates(source: PlugEnd, name: str, targets: Sequence[_Target]) -> Iterator[PlugSpec]:
+def _candidates(source: PlugEnd, name: str, targets: Sequence[_PlugTarget]) -> Iterator[PlugSpec]:
     """Yield a plug for each outcome of the source and each argument of the targets."""
     outcomes = list(_outcomes(source))
     for target in targets:
@@ -176,17 +176,17 @@ def _candidates(source: PlugEnd, name: str, targets: Sequence[_Target]) -> Itera
                 )
 
 
-def _targets(ends: PlugEnds, read: Read | None) -> Iterator[_Target]:
+def _targets(ends: PlugEnds, read: Read | None) -> Iterator[_PlugTarget]:
     """Yield all sockets except the results of canvases."""
     for name, (processor, socket) in ends.sockets.items():
         if processor.type in CANVASES and socket.name == COMPLETE:
             continue
         function = function_of(processor, socket, read)
         names = function.names() if function else ()
-        yield _Target(
+        yield _PlugTarget(
             name,
             arguments=names if len(names) > 1 else (),
-            required=joined(socket, function),
+            required=join_arguments(socket, function),
         )
 
 

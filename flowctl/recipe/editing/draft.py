@@ -1,7 +1,7 @@
 """A draft of a network: edits that are not applied yet, each with a way back. Pure.
 
 A draft remembers the network that it is based on. If other users change that network in the meantime,
-`rebased` merges both, setting by setting.
+`rebase` merges both, setting by setting.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from flowctl.errors import Conflict
 from flowctl.model.cluster.journal import DesiredState, Difference
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_name
-from flowctl.recipe.changes.change_text import described
+from flowctl.recipe.changes.change_text import describe_change
 from flowctl.recipe.changes.diff import (
     TYPES,
     Action,
@@ -94,13 +94,13 @@ def begin(base: NetworkSpec, revision: int = 0) -> Draft:
     return Draft(base=base, revision=revision, spec=base)
 
 
-def edited(draft: Draft, spec: NetworkSpec, words: str) -> Draft:
+def record_edit(draft: Draft, spec: NetworkSpec, words: str) -> Draft:
     """Return the draft after an edit, which made `spec` of its network."""
     step = DraftEdit(words=words, differences=differences(diff(draft.spec, spec)))
     return structs.replace(draft, spec=spec, steps=(*draft.steps, step))
 
 
-def renamed(draft: Draft, old: str, new: str, words: str) -> Draft:
+def rename_processor(draft: Draft, old: str, new: str, words: str) -> Draft:
     """Return the draft with another name for a processor that the network has.
 
     Raises:
@@ -134,7 +134,7 @@ def _check_names(present: NetworkSpec, names: Mapping[str, str]) -> None:
         used = used - {old} | {new}
 
 
-def stepped_back(draft: Draft) -> Draft:
+def undo_edit(draft: Draft) -> Draft:
     """Return the draft without its last edit."""
     if len(draft.steps) == 1:
         return begin(draft.base, draft.revision)
@@ -145,11 +145,11 @@ def stepped_back(draft: Draft) -> Draft:
         structs.replace(change, before=change.after, after=change.before)
         for change in draft.steps[-1].differences
     ]
-    spec = _merged(draft.spec, undone, is_undo=True)
+    spec = _merge(draft.spec, undone, is_undo=True)
     return structs.replace(draft, spec=spec, steps=draft.steps[:-1])
 
 
-def rebased(draft: Draft, present: NetworkSpec, revision: int) -> Draft:
+def rebase(draft: Draft, present: NetworkSpec, revision: int) -> Draft:
     """Return the draft based on the present network, with the changes of other users.
 
     Raises:
@@ -159,7 +159,7 @@ def rebased(draft: Draft, present: NetworkSpec, revision: int) -> Draft:
     _check_names(present, draft.names)
     # The names are new already in both networks.
     edits = differences(diff(draft.start, draft.spec))
-    spec = _merged(with_new_names(present, draft.names), edits)
+    spec = _merge(with_new_names(present, draft.names), edits)
     steps = _open_steps(draft, present)
     return structs.replace(draft, base=present, revision=revision, spec=spec, steps=steps)
 
@@ -181,7 +181,7 @@ def _open_steps(draft: Draft, present: NetworkSpec) -> tuple[DraftEdit, ...]:
     return (DraftEdit(words="all edits since the draft was begun", differences=()), *left)
 
 
-def _merged(
+def _merge(
     spec: NetworkSpec, changes: Sequence[Difference], *, is_undo: bool = False
 ) -> NetworkSpec:
     """Return a network with changes, of which each setting is applied on its own.
@@ -227,7 +227,7 @@ def _merged(
         edits.append(structs.replace(change, before=present, after=after))
     if clashes and not is_undo:
         raise Conflict(
-            f"another user changed what the draft changes too: {described(clashes)}",
+            f"another user changed what the draft changes too: {describe_change(clashes)}",
             remedy="step back with u, or save the draft as a recipe with W",
         )
     state = revert(DesiredState(spec=spec, requested={}), edits, again=True)
@@ -258,7 +258,7 @@ def _with_changed_fields(present: Any, was: Any, became: Any) -> Any:
         return became
     fields = _changed_fields(was, became)
     if "scale" in fields:  # the present concurrency may be outside of the new limits
-        fields["cpus"] = became.cpus
+        fields["concurrency"] = became.concurrency
     return present and structs.replace(present, **fields)
 
 
@@ -270,20 +270,20 @@ def _changed_fields(was: Any, became: Any) -> dict[str, Any]:
     }
 
 
-def counted(changes: Changes) -> str:
+def summarize_counts(changes: Changes) -> str:
     """Return the number of objects that are added, changed and removed.
 
     >>> from flowctl.model.networks.flow import PlugSpec
     >>> plug = PlugSpec(source="a.b", target="c.d")
-    >>> counted(diff(NetworkSpec(name="shop"), NetworkSpec(name="shop", plugs=(plug,))))
+    >>> summarize_counts(diff(NetworkSpec(name="shop"), NetworkSpec(name="shop", plugs=(plug,))))
     '1 plug added'
     """
     changed = changes.summary()["update"]
-    parts = [_counted(changes, "add", "added"), f"{changed} changed" if changed else ""]
-    return ", ".join(filter(None, [*parts, _counted(changes, "remove", "removed")]))
+    parts = [_count_by_kind(changes, "add", "added"), f"{changed} changed" if changed else ""]
+    return ", ".join(filter(None, [*parts, _count_by_kind(changes, "remove", "removed")]))
 
 
-def _counted(changes: Changes, action: Action, word: str) -> str:
+def _count_by_kind(changes: Changes, action: Action, word: str) -> str:
     """Return the number of objects by kind; the sockets of a counted processor belong to it."""
     whole = {change.name for change in changes.of("processor", action)}
     counts = Counter[str](

@@ -14,12 +14,12 @@ from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, So
 from flowctl.model.networks.naming import kept_name, plug_name
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.load.build import in_order
-from flowctl.recipe.load.copied_plugs import waiting_for_all
+from flowctl.recipe.load.copied_plugs import wait_all_sockets
 from flowctl.recipe.load.new_names import renamed_network, renamed_plug
-from flowctl.recipe.syntax.functions import Function, functions, imported
+from flowctl.recipe.syntax.functions import Function, functions, imported_names
 
 
-def offered(code: str, cls: str = "") -> list[Function]:
+def callable_functions(code: str, cls: str = "") -> list[Function]:
     """Return the functions of a module, or the methods of one of its classes, that sockets can call.
 
     Names that begin with an underscore are left out. Imported functions are only returned if the module
@@ -30,7 +30,7 @@ def offered(code: str, cls: str = "") -> list[Function]:
     """
     found = {function.name: function for function in functions(code, cls).functions}
     own = [function for name, function in found.items() if not name.startswith("_")]
-    others = () if own or cls else imported(code)
+    others = () if own or cls else imported_names(code)
     return own or [
         Function(name=name, arguments=(), source="", line=0, doc="imported") for name in others
     ]
@@ -100,7 +100,7 @@ def renamed_live(
 
     `kept` limits this to the plugs of these names: functions cannot send to others yet.
     """
-    joins = waiting_for_all(spec.processors)
+    joins = wait_all_sockets(spec.processors)
     users = {processor.name for processor in spec.processors if processor.network}
 
     def plug(present: PlugSpec) -> PlugSpec:

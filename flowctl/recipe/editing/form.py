@@ -18,21 +18,21 @@ from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.editing.form_document import (
     Path,
     Values,
-    closed,
+    from_form_document,
     kind_of,
-    opened,
     part,
-    replaced,
+    replace_at,
+    to_form_document,
     users_of_code,
     with_shared_user,
 )
-from flowctl.recipe.editing.form_text import expected, shown, typed
+from flowctl.recipe.editing.form_text import describe_kind, format_value, parse_value
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.build import KEYS_OF_EMBEDDED
 from flowctl.recipe.load.nodes import INLINE
 from flowctl.recipe.load.validate import from_values
 from flowctl.recipe.syntax import scalars
-from flowctl.recipe.syntax.kinds import Forms, Key, Kind, MapOf, Plain, Record, Variants
+from flowctl.recipe.syntax.kinds import Forms, Key, Kind, MapOf, Plain, RecordKind, Variants
 from flowctl.recipe.syntax.schema import PLUG, PROCESSOR
 
 _ONLY_FOR = {
@@ -98,7 +98,7 @@ def fields(spec: NetworkSpec, path: Path, settings: Sequence[Setting] = ()) -> t
     keys, values = found
     if isinstance(keys, MapOf):
         return (*(_entry(keys, name, value) for name, value in values.items()), _new_entry(keys))
-    left_out = _left_out(document, path) - values.keys()
+    left_out = _excluded_keys(document, path) - values.keys()
     defaults = {key.name: key.default or "required" * key.required for key in keys.keys}
     defaults |= {"run_as": users} if users else {}
     return tuple(
@@ -133,33 +133,33 @@ def set_text(
         if name in values:
             raise InvalidInput(f"{name} exists", remedy="choose another name")
         return Setting((*path, name), value)
-    value = typed(kind_of(keys, field.name), text) if text.strip() else UNSET
+    value = parse_value(kind_of(keys, field.name), text) if text.strip() else UNSET
     return Setting((*path, field.name), value)
 
 
 def with_settings(
-    spec: NetworkSpec, settings: Sequence[Setting], *, folder: str = "", auto_cpus: int = 1
+    spec: NetworkSpec, settings: Sequence[Setting], *, folder: str = "", auto_concurrency: int = 1
 ) -> NetworkSpec:
     """Return a network after settings of forms.
 
-    Relative folders are resolved from `folder`, and `concurrency: auto` means `auto_cpus`.
+    Relative folders are resolved from `folder`, and `concurrency: auto` means `auto_concurrency`.
 
     Raises:
         RecipeError: the network is invalid.
     """
-    values, source = closed(_document(spec, settings)), f"network {spec.name}"
-    found = from_values(values, source=source, folder=folder, auto_cpus=auto_cpus)
+    values, source = from_form_document(_document(spec, settings)), f"network {spec.name}"
+    found = from_values(values, source=source, folder=folder, auto_concurrency=auto_concurrency)
     paths = {setting.path for setting in settings}
     present = {
-        own.name: own.cpus
+        own.name: own.concurrency
         for own in spec.processors
         if ("processors", own.name, "concurrency") not in paths
     }
-    processors = tuple(_with_cpus(own, present.get(own.name, 0)) for own in found.processors)
+    processors = tuple(_with_concurrency(own, present.get(own.name, 0)) for own in found.processors)
     return structs.replace(found, processors=processors, comments=spec.comments)
 
 
-def _with_cpus(spec: ProcessorSpec, present: int) -> ProcessorSpec:
+def _with_concurrency(spec: ProcessorSpec, present: int) -> ProcessorSpec:
     """Return a processor with its present concurrency, unless its new settings need another one.
 
     A recipe leaves out the default concurrency, which depends on the deployments and on `scale`.
@@ -167,13 +167,13 @@ def _with_cpus(spec: ProcessorSpec, present: int) -> ProcessorSpec:
     if spec.network:
         return spec
     most = spec.scale.max if spec.scale else present
-    return structs.replace(spec, cpus=max(spec.cpus, min(present, most)))
+    return structs.replace(spec, concurrency=max(spec.concurrency, min(present, most)))
 
 
 def _document(spec: NetworkSpec, settings: Sequence[Setting]) -> Values:
-    document = opened(spec)
+    document = to_form_document(spec)
     for setting in settings:
-        document = replaced(document, setting.path, setting.value)
+        document = replace_at(document, setting.path, setting.value)
     return document
 
 
@@ -213,7 +213,7 @@ def object_at(path: Path) -> tuple[str, str, Path]:
     return (path[0][:-1], path[1], path[2:]) if path[1:] else ("network", "", path)
 
 
-def followed(path: Path, before: NetworkSpec, after: NetworkSpec) -> Path:
+def follow_path(path: Path, before: NetworkSpec, after: NetworkSpec) -> Path:
     """Return a path after a change, which may have given a plug another name."""
     names = [plug_name(plug) for plug in after.plugs]
     if path[:1] != ("plugs",) or not path[1:] or path[1] in names:
@@ -224,12 +224,12 @@ def followed(path: Path, before: NetworkSpec, after: NetworkSpec) -> Path:
 
 
 def _field(kind: Kind, name: str, value: Any) -> Field:
-    is_typed = not isinstance(kind, Record | MapOf | Variants)
-    has_keys = isinstance(kind, Forms) and isinstance(kind.long, Record)
+    is_typed = not isinstance(kind, RecordKind | MapOf | Variants)
+    has_keys = isinstance(kind, Forms) and isinstance(kind.long, RecordKind)
     return Field(
         name=name,
         text="" if value is UNSET else _summary(kind, value),
-        expects=expected(kind),
+        expects=describe_kind(kind),
         is_typed=is_typed,
         is_text=isinstance(kind, Plain | Forms),
         is_long=name in _LONG or (isinstance(value, str) and "\n" in value),
@@ -255,17 +255,17 @@ def _choices(spec: NetworkSpec, key: Key) -> tuple[str, ...]:
 def _summary(kind: Kind, value: Any) -> str:
     """Return a value as text; of objects only the names."""
     has_objects = isinstance(kind, MapOf) and (kind.value is PLUG or _may_be_empty(kind.value))
-    return ", ".join(value) if has_objects else shown(kind, value)
+    return ", ".join(value) if has_objects else format_value(kind, value)
 
 
 def _entry(keys: MapOf, name: str, value: Any) -> Field:
     kind = keys.value.long if isinstance(keys.value, Forms) else keys.value
-    words = kind.title.capitalize() + "." if isinstance(kind, Record) else ""
+    words = kind.title.capitalize() + "." if isinstance(kind, RecordKind) else ""
     return structs.replace(_field(keys.value, name, value), help=words, is_entry=True)
 
 
 def _new_entry(keys: MapOf) -> Field:
-    words = f"NAME: VALUE. The value is {expected(keys.value)}"
+    words = f"NAME: VALUE. The value is {describe_kind(keys.value)}"
     if keys.value is PLUG:
         words = PLUG.short.expects
     elif _may_be_empty(keys.value):
@@ -279,24 +279,24 @@ def _new_entry(keys: MapOf) -> Field:
 def _may_be_empty(kind: Kind) -> bool:
     """Return whether an entry may be added by its name, because its settings have a form or a default."""
     if isinstance(kind, Forms):
-        return isinstance(kind.long, Record) and not any(key.required for key in kind.long.keys)
-    return isinstance(kind, Record)
+        return isinstance(kind.long, RecordKind) and not any(key.required for key in kind.long.keys)
+    return isinstance(kind, RecordKind)
 
 
 def _named_value(keys: MapOf, text: str) -> tuple[str, Any]:
     """Return the name and the value of a new entry."""
     if keys.value is PLUG:
-        return text, typed(PLUG, text)
+        return text, parse_value(PLUG, text)
     name, colon, value = text.partition(":")
-    name = str(typed(keys.key, name))
+    name = str(parse_value(keys.key, name))
     if not colon and _may_be_empty(keys.value):
         return name, {}
     if not value.strip():
         raise InvalidInput(f'"{text}" has no value', remedy="write NAME: VALUE")
-    return name, typed(keys.value, value)
+    return name, parse_value(keys.value, value)
 
 
-def _left_out(document: Values, path: Path) -> set[str]:
+def _excluded_keys(document: Values, path: Path) -> set[str]:
     """Return the keys that the type of a processor does not accept."""
     if path[:1] != ("processors",) or not path[1:]:
         return set()

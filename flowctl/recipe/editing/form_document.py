@@ -15,7 +15,16 @@ from flowctl.recipe.editing.form_text import NOWHERE
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.document import Scalar
-from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, MapOf, Plain, Record, Variants
+from flowctl.recipe.syntax.kinds import (
+    Anything,
+    Forms,
+    Key,
+    Kind,
+    MapOf,
+    Plain,
+    RecordKind,
+    Variants,
+)
 from flowctl.recipe.syntax.schema import PLUG, RECIPE
 
 Path = tuple[str, ...]
@@ -24,7 +33,7 @@ Values = Mapping[str, Any]
 
 _FIXED = frozenset({"version", "network", "nodes"})
 """Keys without a field: two belong to a file, and the last one is a synonym of `agents`."""
-_NETWORK = Record(
+_NETWORK = RecordKind(
     RECIPE.title,
     tuple(
         replace(key, kind=MapOf(scalars.PLUG_NAME, PLUG)) if key.name == "plugs" else key
@@ -34,7 +43,7 @@ _NETWORK = Record(
 )
 
 
-def opened(spec: NetworkSpec) -> Values:
+def to_form_document(spec: NetworkSpec) -> Values:
     """Return the recipe of a network with its plugs by name."""
     values = recipe_values(spec)
     plugs = zip(spec.plugs, values.get("plugs", ()), strict=True)
@@ -45,12 +54,12 @@ def opened(spec: NetworkSpec) -> Values:
     return {**values, "plugs": {plug_name(plug): value for plug, value in plugs}}
 
 
-def closed(document: Values) -> Values:
-    """Return a recipe as files contain it; the inverse of `opened`."""
+def from_form_document(document: Values) -> Values:
+    """Return a recipe as files contain it; the inverse of `to_form_document`."""
     return {**document, "plugs": [*document.get("plugs", {}).values()]}
 
 
-def part(document: Values, path: Path) -> tuple[Record | MapOf, Values] | None:
+def part(document: Values, path: Path) -> tuple[RecordKind | MapOf, Values] | None:
     """Return the keys and the values of a part of a recipe; None if there is no such part."""
     keys, values = _inside(_NETWORK, document)
     for name in path:
@@ -60,11 +69,11 @@ def part(document: Values, path: Path) -> tuple[Record | MapOf, Values] | None:
     return keys, values
 
 
-def replaced(document: Values, path: Path, value: Any) -> Values:
+def replace_at(document: Values, path: Path, value: Any) -> Values:
     """Return a recipe with another value at a path; `UNSET` removes it."""
     if path == ("run_as",):
         document = with_shared_user(document)
-    changed: Values = _replaced(_NETWORK, document, path, value)
+    changed: Values = _replace_at(_NETWORK, document, path, value)
     return changed
 
 
@@ -89,7 +98,7 @@ def users_of_code(document: Values) -> dict[str, str]:
     }
 
 
-def kind_of(keys: Record | MapOf, name: str) -> Kind:
+def kind_of(keys: RecordKind | MapOf, name: str) -> Kind:
     """Return the kind of the value of a key or of an entry."""
     if isinstance(keys, MapOf):
         return keys.value
@@ -97,15 +106,15 @@ def kind_of(keys: Record | MapOf, name: str) -> Kind:
     return key.kind if key else Anything()
 
 
-def _inside(kind: Kind, value: Any) -> tuple[Record | MapOf, Values]:
+def _inside(kind: Kind, value: Any) -> tuple[RecordKind | MapOf, Values]:
     """Return the keys of a value, and the value in its long form."""
     if isinstance(kind, Forms):
-        assert isinstance(kind.long, Record), "lists have no form"
+        assert isinstance(kind.long, RecordKind), "lists have no form"
         return kind.long, value if isinstance(value, Mapping) else _long(kind, value)
     values = {} if value is UNSET else value
     if isinstance(kind, Variants):
-        return Record(kind.title, tuple(_keys_of_variants(kind, values))), values
-    assert isinstance(kind, Record | MapOf), "only mappings have a form"
+        return RecordKind(kind.title, tuple(_keys_of_variants(kind, values))), values
+    assert isinstance(kind, RecordKind | MapOf), "only mappings have a form"
     return kind, values
 
 
@@ -114,7 +123,7 @@ def _long(kind: Forms, value: Any) -> Values:
     if value is UNSET:
         return {}
     found = kind.short.convert(Scalar(NOWHERE, str(value), value))
-    if not isinstance(found, Mapping) or not isinstance(kind.long, Record):
+    if not isinstance(found, Mapping) or not isinstance(kind.long, RecordKind):
         return {}
     kinds = {key.name: key.kind for key in kind.long.keys}
     return {name: _text(kinds[name], item) for name, item in found.items()}
@@ -134,15 +143,15 @@ def _keys_of_variants(kind: Variants, values: Values) -> Iterator[Key]:
             yield replace(first, required=False)
 
 
-def _replaced(kind: Kind, value: Any, path: Path, new: Any) -> Any:
+def _replace_at(kind: Kind, value: Any, path: Path, new: Any) -> Any:
     if not path:
         return new
     keys, values = _inside(kind, value)
     name = path[0]
     inner_kind = kind_of(keys, name)
-    inner = _replaced(inner_kind, values.get(name, UNSET), path[1:], new)
+    inner = _replace_at(inner_kind, values.get(name, UNSET), path[1:], new)
     # An empty object is a value in JSON, such as a payload; elsewhere it contains no settings.
-    is_empty = inner == {} and isinstance(keys, Record) and not isinstance(inner_kind, Anything)
+    is_empty = inner == {} and isinstance(keys, RecordKind) and not isinstance(inner_kind, Anything)
     if inner is UNSET or is_empty:
         return {key: present for key, present in values.items() if key != name}
     changed = {**values, name: inner}

@@ -21,7 +21,7 @@ from flowctl.recipe.syntax.kinds import (
     ListOf,
     MapOf,
     Plain,
-    Record,
+    RecordKind,
     Variants,
 )
 
@@ -34,52 +34,52 @@ _CONTROL = re.compile("[\x7f-\x9f]")
 _FIRST_KEY = re.compile(r"\{?\s*([\w-]+):(?:\s|$)")
 
 
-def expected(kind: Kind) -> str:
+def describe_kind(kind: Kind) -> str:
     """Return what a value may be, in a few words."""
     match kind:
         case Plain():
             return kind.expects
         case ListOf():
-            return f"{expected(kind.item)}, ..."
+            return f"{describe_kind(kind.item)}, ..."
         case MapOf():
             return "NAME: VALUE, ..."
-        case Record() | Variants():
+        case RecordKind() | Variants():
             records = (
-                (kind,) if isinstance(kind, Record) else [record for _, record in kind.records]
+                (kind,) if isinstance(kind, RecordKind) else [record for _, record in kind.records]
             )
             return ", or ".join(
                 ", ".join(f"{key.name}: ..." for key in record.keys) for record in records
             )
         case Forms():
-            return f"{expected(kind.short)}; or {expected(kind.long)}"
+            return f"{describe_kind(kind.short)}; or {describe_kind(kind.long)}"
         case _:
             return "JSON"
 
 
-def shown(kind: Kind, value: Any) -> str:
+def format_value(kind: Kind, value: Any) -> str:
     """Return a value as the text of a field.
 
     >>> from flowctl.recipe.syntax import scalars
-    >>> shown(MapOf(scalars.NAMED, scalars.TEXT), {"min": 1, "max": "1"})
+    >>> format_value(MapOf(scalars.NAMED, scalars.TEXT), {"min": 1, "max": "1"})
     'min: 1, max: "1"'
-    >>> shown(ListOf(scalars.TEXT), ["httpx>=0.27", "a, b"]), shown(scalars.BOOLEAN, True)
+    >>> format_value(ListOf(scalars.TEXT), ["httpx>=0.27", "a, b"]), format_value(scalars.BOOLEAN, True)
     ('httpx>=0.27, "a, b"', 'true')
     """
     if isinstance(value, str) and isinstance(kind, Plain | Forms):
         seems_long = isinstance(kind, Forms) and _is_long(kind.long, value)
-        return _json(value) if seems_long else quoted(value)
+        return _json(value) if seems_long else quote(value)
     is_list_form = isinstance(kind, Forms) and isinstance(value, list)  # brackets tell them apart
     if isinstance(kind, Anything) or is_list_form or not isinstance(value, Mapping | list):
-        return _nested(value)
-    return _nested(value)[1:-1]
+        return _format_nested(value)
+    return _format_nested(value)[1:-1]
 
 
-def _nested(value: Any) -> str:
+def _format_nested(value: Any) -> str:
     """Return a value as it is written within a list or mapping in one line."""
     if isinstance(value, Mapping):
-        return f"{{{', '.join(f'{_nested(str(key))}: {_nested(item)}' for key, item in value.items())}}}"
+        return f"{{{', '.join(f'{_format_nested(str(key))}: {_format_nested(item)}' for key, item in value.items())}}}"
     if isinstance(value, list):
-        return f"[{', '.join(map(_nested, value))}]"
+        return f"[{', '.join(map(_format_nested, value))}]"
     if isinstance(value, str) and _WORD.fullmatch(value) and isinstance(resolve(value), str):
         return str(value)
     return _json(value)
@@ -91,25 +91,25 @@ def _json(value: Any) -> str:
     return _CONTROL.sub(lambda found: f"\\u{ord(found[0]):04x}", text)
 
 
-def quoted(text: str) -> str:
+def quote(text: str) -> str:
     """Return a text as a field shows it: an empty one, or one of several lines, as a string of JSON.
 
-    >>> quoted("a: b"), quoted(""), quoted("a\\nb")
+    >>> quote("a: b"), quote(""), quote("a\\nb")
     ('a: b', '""', '"a\\\\nb"')
     """
-    is_plain = text and text == text.strip() and "\n" not in text and unquoted(text) == text
+    is_plain = text and text == text.strip() and "\n" not in text and unquote(text) == text
     return text if is_plain else _json(text)
 
 
-def unquoted(text: str) -> str:
-    """Return the text that `quoted` was called with."""
+def unquote(text: str) -> str:
+    """Return the text that `quote` was called with."""
     if _QUOTED.fullmatch(text):
         with suppress(ValueError):
             return str(json.loads(text))
     return text
 
 
-def typed(kind: Kind, text: str) -> Any:
+def parse_value(kind: Kind, text: str) -> Any:
     """Return the value that a text means, as a recipe contains it.
 
     Raises:
@@ -138,11 +138,11 @@ def _tree(kind: Kind, text: str) -> Node:
     if isinstance(kind, Forms):
         kind = kind.long if _is_long(kind.long, text) else kind.short
     if isinstance(kind, Plain):
-        text = unquoted(text)
+        text = unquote(text)
         return Scalar(NOWHERE, text, text)
     if isinstance(kind, ListOf) and text[:1] != "[":
         text = f"[{text}]"
-    if isinstance(kind, MapOf | Record | Variants) and text[:1] != "{":
+    if isinstance(kind, MapOf | RecordKind | Variants) and text[:1] != "{":
         text = f"{{{text}}}"
     notes = Notes()
     found = read_tree(f"value: {text}", notes)
@@ -151,7 +151,7 @@ def _tree(kind: Kind, text: str) -> Node:
     return found.entries[0].value
 
 
-def _is_long(long: Record | ListOf, text: str) -> bool:
+def _is_long(long: RecordKind | ListOf, text: str) -> bool:
     """Return whether a text is the long form of a value: a list, or keys that exist."""
     if isinstance(long, ListOf):
         return text.startswith("[")
@@ -165,7 +165,7 @@ def _value(kind: Kind, node: Node) -> Any:
         return _value(kind.short if isinstance(node, Scalar) else kind.long, node)
     if isinstance(kind, ListOf) and isinstance(node, Listing):
         return [_value(kind.item, item) for item in node.items]
-    if isinstance(kind, MapOf | Record) and isinstance(node, MappingNode):
+    if isinstance(kind, MapOf | RecordKind) and isinstance(node, MappingNode):
         return {e.key: _value(_kind_of(kind, e.key), e.value) for e in node.entries}
     if isinstance(kind, Plain) and isinstance(node, Scalar) and node.text:
         return node.text if _is_text(kind, node.text) else resolve(node.text)
@@ -176,7 +176,7 @@ def _value(kind: Kind, node: Node) -> Any:
     return plain_value(node)
 
 
-def _kind_of(kind: MapOf | Record, name: str) -> Kind:
+def _kind_of(kind: MapOf | RecordKind, name: str) -> Kind:
     if isinstance(kind, MapOf):
         return kind.value
     key = kind.find(name)

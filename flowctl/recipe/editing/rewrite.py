@@ -29,7 +29,9 @@ _LINE_END = re.compile("(\r\n|[\n\r\x85\u2028\u2029])")
 """The line ends of YAML."""
 
 
-def rewritten(text: str, target: NetworkSpec, *, folder: str, auto_cpus: int = 1) -> str | None:
+def rewrite_recipe(
+    text: str, target: NetworkSpec, *, folder: str, auto_concurrency: int = 1
+) -> str | None:
     """Return a valid recipe changed to describe `target`, or None if it cannot be changed line by line.
 
     That is the case if a changed value is shared by several keys with YAML aliases.
@@ -41,7 +43,7 @@ def rewritten(text: str, target: NetworkSpec, *, folder: str, auto_cpus: int = 1
     values = read(RECIPE, root, "", notes)
     if notes.problems:
         return None
-    built = build(values, folder, notes, auto_cpus=auto_cpus)
+    built = build(values, folder, notes, auto_concurrency=auto_concurrency)
     plugs = dict(zip(built.plug_paths, built.spec.plugs, strict=True))
     changed = _Lines(text, plugs, target)
     changed.edit(
@@ -50,8 +52,8 @@ def rewritten(text: str, target: NetworkSpec, *, folder: str, auto_cpus: int = 1
     found = changed.text
     try:
         # The comments of the text are kept as text.
-        wanted = in_order(replace(target, comments=()))
-        is_right = parse(found, folder=folder, auto_cpus=auto_cpus) == wanted
+        desired = in_order(replace(target, comments=()))
+        is_right = parse(found, folder=folder, auto_concurrency=auto_concurrency) == desired
     except RecipeError:
         return None
     return found if is_right else None
@@ -105,28 +107,28 @@ class _Lines:
             ):
                 self.edit(entry.value, old[name], new[name], last)
             else:
-                lines = _indented(text_of({entry.key: new[name]}), column)
-                self._change(first, last, self._commented(lines, entry, first, last))
+                lines = _indent(text_of({entry.key: new[name]}), column)
+                self._change(first, last, self._keep_comment(lines, entry, first, last))
         for name in new:
             if name not in known and new[name] != old.get(name):
                 gap = [""] if column == 0 or self._is_spaced(entries) else []
-                self._change(last, last, gap + _indented(text_of({name: new[name]}), column))
+                self._change(last, last, gap + _indent(text_of({name: new[name]}), column))
 
     def _edit_plugs(self, listing: Listing, end: int) -> None:
         """Change the plugs that differ."""
         column = len(self.lines[listing.items[0].place.line - 1].partition("-")[0])
         texts = zip(self._target.plugs, recipe_values(self._target).get("plugs", ()), strict=True)
-        wanted = {plug_name(plug): (plug, text) for plug, text in texts}
+        desired = {plug_name(plug): (plug, text) for plug, text in texts}
         last = end
         for number, (first, last) in enumerate(self._ranges(listing.items, end)):
             present = self._plugs[f"plugs[{number}]"]
-            plug, text = wanted.pop(plug_name(present), (None, ""))
+            plug, text = desired.pop(plug_name(present), (None, ""))
             if plug is None:
                 self._change(self._with_comments(first, column), last, [])
             elif plug != present:
-                self._change(first, last, _indented(text_of([text]), column))
-        for _, text in wanted.values():
-            self._change(last, last, _indented(text_of([text]), column))
+                self._change(first, last, _indent(text_of([text]), column))
+        for _, text in desired.values():
+            self._change(last, last, _indent(text_of([text]), column))
 
     def _change(self, first: int, end: int, lines: Sequence[str]) -> None:
         self._changes.append((first, end, list(lines)))
@@ -154,7 +156,7 @@ class _Lines:
             first -= 1
         return first
 
-    def _commented(self, lines: list[str], entry: KeyValue, first: int, last: int) -> list[str]:
+    def _keep_comment(self, lines: list[str], entry: KeyValue, first: int, last: int) -> list[str]:
         """Return the new line of a key with the comment that the old one ends with."""
         if len(lines) > 1 or last - first > 1 or entry.value.place.line != entry.place.line:
             return lines
@@ -195,5 +197,5 @@ def _reads_as(text: str, entry: KeyValue) -> bool:
     return root is not None and plain_value(root) == {"value": plain_value(entry.value)}
 
 
-def _indented(text: str, column: int) -> list[str]:
+def _indent(text: str, column: int) -> list[str]:
     return [f"{' ' * column}{line}".rstrip() for line in text.removesuffix("\n").split("\n")]

@@ -20,7 +20,7 @@ def function_of(processor: ProcessorSpec, socket: SocketSpec, read: Read | None)
     return module.find(socket.task)
 
 
-def joined(socket: SocketSpec, function: Function | None) -> tuple[str, ...]:
+def join_arguments(socket: SocketSpec, function: Function | None) -> tuple[str, ...]:
     """Return the arguments that a call needs if there are several: one value is not enough for it."""
     if function is None or function.is_decorated or socket.wait_all:
         return ()
@@ -28,7 +28,7 @@ def joined(socket: SocketSpec, function: Function | None) -> tuple[str, ...]:
     return needed if len(needed) > 1 else ()
 
 
-def unfed(spec: NetworkSpec, read: Read | None = None) -> dict[str, tuple[str, ...]]:
+def unfed_arguments(spec: NetworkSpec, read: Read | None = None) -> dict[str, tuple[str, ...]]:
     """Return the arguments without a plug, by socket, of sockets that other plugs lead to.
 
     Calls of such a socket wait forever, or fail, unless somebody sends the missing values.
@@ -42,7 +42,7 @@ def unfed(spec: NetworkSpec, read: Read | None = None) -> dict[str, tuple[str, .
             name = f"{processor.name}.{socket.name}"
             if name not in filled:
                 continue
-            needed = joined(socket, function_of(processor, socket, read))
+            needed = join_arguments(socket, function_of(processor, socket, read))
             # A plug without an argument fills the first one.
             known = filled[name] | ({needed[0]} if needed and "" in filled[name] else set())
             if missing := tuple(argument for argument in needed if argument not in known):

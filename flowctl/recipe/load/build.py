@@ -48,20 +48,24 @@ class Built:
     """One for each plug of `spec`."""
 
 
-def build(recipe: Values, folder: str, notes: Notes, *, auto_cpus: int = 1) -> Built:
+def build(recipe: Values, folder: str, notes: Notes, *, auto_concurrency: int = 1) -> Built:
     """Return the network of a recipe.
 
-    Relative folders are resolved from `folder`, and `concurrency: auto` means `auto_cpus`.
+    Relative folders are resolved from `folder`, and `concurrency: auto` means `auto_concurrency`.
     """
     agents = _agents(recipe, notes)
     deployments = _deployments(recipe.get("deployments", {}), agents, notes)
     pinned = Counter[str]()
     for deployment in deployments:
-        pinned[deployment.processor] += deployment.cpus
+        pinned[deployment.processor] += deployment.concurrency
     plugs = [(i, plug) for i, plug in enumerate(recipe.get("plugs", ())) if _is_whole(plug)]
     processors = tuple(
         _processor(
-            name, _with_user(values, recipe), _cpus(values, pinned[name], auto_cpus), folder, notes
+            name,
+            _with_user(values, recipe),
+            _concurrency(values, pinned[name], auto_concurrency),
+            folder,
+            notes,
         )
         for name, values in recipe.get("processors", {}).items()
     )
@@ -71,7 +75,7 @@ def build(recipe: Values, folder: str, notes: Notes, *, auto_cpus: int = 1) -> B
         description=recipe.get("description", ""),
         processors=processors,
         plugs=tuple(
-            canvases.leaving(processors, plug_within(recipe.get("network", ""), plug))
+            canvases.from_completion(processors, plug_within(recipe.get("network", ""), plug))
             for _, plug in plugs
         ),
         agents=agents,
@@ -101,10 +105,10 @@ def default_task(socket: str) -> str:
     return socket.replace("-", "_")
 
 
-def default_cpus(scale: Scale | None, pinned: int = 0) -> int:
+def default_concurrency(scale: Scale | None, pinned: int = 0) -> int:
     """Return the concurrency of a processor that does not declare it."""
-    wanted = max(1, pinned)
-    return min(max(wanted, scale.min), scale.max) if scale else wanted
+    concurrency = max(1, pinned)
+    return min(max(concurrency, scale.min), scale.max) if scale else concurrency
 
 
 def _by_name(spec: ProcessorSpec | SocketSpec | AgentSpec | DeploymentSpec) -> str:
@@ -127,16 +131,22 @@ def _is_whole(plug: Values | None) -> bool:
     return plug is not None and {"from", "to"} <= plug.keys()
 
 
-def _cpus(values: Values, pinned: int, auto_cpus: int) -> int:
+def _concurrency(values: Values, pinned: int, auto_concurrency: int) -> int:
     """Return the concurrency of a processor; `auto` stays within the bounds of `scale`."""
     scale = Scale(**values["scale"]) if "scale" in values else None
-    cpus = values.get("concurrency", default_cpus(scale, pinned))
-    return default_cpus(scale, max(auto_cpus, pinned)) if cpus == AUTO else int(cpus)
+    concurrency = values.get("concurrency", default_concurrency(scale, pinned))
+    return (
+        default_concurrency(scale, max(auto_concurrency, pinned))
+        if concurrency == AUTO
+        else int(concurrency)
+    )
 
 
-def _processor(name: str, values: Values, cpus: int, folder: str, notes: Notes) -> ProcessorSpec:
+def _processor(
+    name: str, values: Values, concurrency: int, folder: str, notes: Notes
+) -> ProcessorSpec:
     if "network" in values or "open_sockets" in values:
-        return _embedded(name, values, notes)
+        return _embedded_processor(name, values, notes)
     type_ = ProcessorType(values.get("type", "task"))
     bare = ProcessorSpec(name=name, source=_source(name, type_, values, folder, notes), type=type_)
     sockets = [
@@ -150,15 +160,15 @@ def _processor(name: str, values: Values, cpus: int, folder: str, notes: Notes) 
         ProcessorSpec,
         values,
         name=name,
-        requirements=tuple(requirements.starting_in(start, line) for line in lines),
+        requirements=tuple(requirements.resolve_relative(start, line) for line in lines),
         source=bare.source,
-        cpus=cpus,
+        concurrency=concurrency,
         canvas=canvases.expression_of(name, type_, values, notes),
         sockets=tuple(sorted(sockets, key=_by_name)),
     )
 
 
-def _embedded(name: str, values: Values, notes: Notes) -> ProcessorSpec:
+def _embedded_processor(name: str, values: Values, notes: Notes) -> ProcessorSpec:
     """Return a processor that stands for a network, which has its own settings."""
     path, allowed = f"processors.{name}", KEYS_OF_EMBEDDED
     if "network" not in values and not notes.has(f"{path}.network"):
@@ -167,7 +177,7 @@ def _embedded(name: str, values: Values, notes: Notes) -> ProcessorSpec:
         message = f'"{key}" cannot be combined with "network"'
         notes.add(f"{path}.{key}", message, "write it in the recipe of that network")
     given = {key: value for key, value in values.items() if key in allowed}
-    return construct(ProcessorSpec, given, name=name, source=no_source(name), cpus=0)
+    return construct(ProcessorSpec, given, name=name, source=no_source(name), concurrency=0)
 
 
 KEYS_OF_EMBEDDED = frozenset({"network", "open_sockets", "enabled", "description", "group"})

@@ -61,14 +61,14 @@ def expression_of(processor: str, type_: ProcessorType, values: Values, notes: N
     return write(_tree(path, type_, values, notes))
 
 
-def changed(spec: ProcessorSpec, given: Values) -> str:
+def replace_keys(spec: ProcessorSpec, given: Values) -> str:
     """Return the canvas of a processor with some keys replaced, given as in a recipe.
 
     Raises:
         RecipeError: its type does not accept a key, or a required one is missing.
         InvalidInput: a step is malformed.
     """
-    texts, notes = {**written(spec), **given}, Notes()
+    texts, notes = {**to_recipe_keys(spec), **given}, Notes()
     values: dict[str, Any] = {**texts, "steps": [read(step) for step in texts.get("steps", ())]}
     if "steps" not in texts:
         del values["steps"]
@@ -76,7 +76,7 @@ def changed(spec: ProcessorSpec, given: Values) -> str:
         values["final"] = read(texts["final"])
     found = expression_of(spec.name, spec.type, values, notes)
     if notes.problems:
-        raise RecipeError(notes.sorted(), source=f"processor {spec.name}")
+        raise RecipeError(notes.in_order(), source=f"processor {spec.name}")
     return found
 
 
@@ -88,14 +88,14 @@ def _tree(path: str, type_: ProcessorType, values: Values, notes: Notes) -> Node
     if type_ is ProcessorType.PARALLEL:
         return Parallel(branches=steps, keep=keep)
     if type_ is ProcessorType.FUNNEL:
-        final = _needed(path, "final", values, notes)
+        final = _require_key(path, "final", values, notes)
         return Funnel(branches=steps, final=final or Pipeline(steps=()), keep=keep)
-    size = _needed(path, "size", values, notes)
+    size = _require_key(path, "size", values, notes)
     step = steps[0] if len(steps) == 1 else Pipeline(steps=steps)
     return Segment(step=step, size=size or 1, keep=keep)
 
 
-def _needed(path: str, key: str, values: Values, notes: Notes) -> Any:
+def _require_key(path: str, key: str, values: Values, notes: Notes) -> Any:
     if key not in values and not notes.has(f"{path}.{key}"):
         notes.add(
             path,
@@ -112,7 +112,7 @@ def _step(found: Any) -> Node:
     return found  # type: ignore[no-any-return]
 
 
-def leaving(processors: Sequence[ProcessorSpec], plug: PlugSpec) -> PlugSpec:
+def from_completion(processors: Sequence[ProcessorSpec], plug: PlugSpec) -> PlugSpec:
     """Return a plug; one from the `start` of a canvas becomes one from its `complete`."""
     owner, _, socket = plug.source.partition(".")
     if socket != START or not any(p.name == owner and p.type in CANVASES for p in processors):
@@ -120,7 +120,7 @@ def leaving(processors: Sequence[ProcessorSpec], plug: PlugSpec) -> PlugSpec:
     return structs.replace(plug, source=f"{owner}.{COMPLETE}")
 
 
-def written(spec: ProcessorSpec) -> dict[str, Any]:
+def to_recipe_keys(spec: ProcessorSpec) -> dict[str, Any]:
     """Return the recipe keys of a canvas."""
     if not spec.canvas:
         return {}
@@ -139,13 +139,13 @@ def own(spec: ProcessorSpec) -> list[SocketSpec]:
     return [socket for socket in spec.sockets if spec.type not in CANVASES or socket not in brought]
 
 
-def called(processors: Iterable[ProcessorSpec]) -> set[str]:
+def called_sockets(processors: Iterable[ProcessorSpec]) -> set[str]:
     """Return the sockets that canvases call, and `complete` of each canvas that is called."""
     names = {
         name
         for processor in processors
         if processor.canvas
-        for name in _called(read(processor.canvas))
+        for name in _step_sockets(read(processor.canvas))
     }
     ends = {
         f"{processor.name}.{COMPLETE}"
@@ -171,12 +171,12 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
         if processor.type in CANVASES:
             _check_sockets(processor, notes)
     inner = {
-        name: {socket.partition(".")[0] for socket in _called(tree)} & trees.keys()
+        name: {socket.partition(".")[0] for socket in _step_sockets(tree)} & trees.keys()
         for name, tree in trees.items()
     }
     for name, tree in trees.items():
         _check_tree(name, tree, sockets, notes)
-        if name in _reached(name, inner):
+        if name in _reachable_canvases(name, inner):
             notes.add(f"processors.{name}.steps", f"{name} would call itself endlessly")
     for path, plug in placed:
         owner, _, socket = plug.target.partition(".")
@@ -188,7 +188,7 @@ def check_canvases(processors: Sequence[ProcessorSpec], placed: Placed, notes: N
 
 def _check_tree(name: str, tree: Node, sockets: Sequence[str], notes: Notes) -> None:
     path = f"processors.{name}.steps"
-    for socket in sorted(called for called in _called(tree) if "/" not in called):
+    for socket in sorted(called for called in _step_sockets(tree) if "/" not in called):
         if socket not in sockets:
             notes.add(path, f'there is no socket "{socket}"', notes.hint(socket, sockets))
     if max(depth for depth, _ in nodes(tree)) > DEEPEST:
@@ -202,11 +202,11 @@ def _check_sockets(processor: ProcessorSpec, notes: Notes) -> None:
             notes.add(f"processors.{processor.name}.sockets.{socket.name}", message)
 
 
-def _called(tree: Node) -> set[str]:
+def _step_sockets(tree: Node) -> set[str]:
     return {node.socket for _, node in nodes(tree) if isinstance(node, Step)}
 
 
-def _reached(name: str, inner: Mapping[str, set[str]]) -> set[str]:
+def _reachable_canvases(name: str, inner: Mapping[str, set[str]]) -> set[str]:
     """Return the canvases that a canvas calls, directly or indirectly; `inner` has the direct ones of each."""
     seen: set[str] = set()
     waiting = [name]
@@ -217,19 +217,22 @@ def _reached(name: str, inner: Mapping[str, set[str]]) -> set[str]:
     return seen
 
 
-def renamed(program: Node, names_: dict[str, str]) -> Node:
+def rename_sockets(program: Node, names_: dict[str, str]) -> Node:
     """Return the same tree with other names for its sockets."""
     if isinstance(program, Step):
         return structs.replace(program, socket=names_.get(program.socket, program.socket))
     if isinstance(program, Pipeline):
-        return structs.replace(program, steps=_renamed(program.steps, names_))
+        return structs.replace(program, steps=_rename_all(program.steps, names_))
     if isinstance(program, Parallel):
-        return structs.replace(program, branches=_renamed(program.branches, names_))
+        return structs.replace(program, branches=_rename_all(program.branches, names_))
     if isinstance(program, Funnel):
-        branches, final = _renamed(program.branches, names_), renamed(program.final, names_)
+        branches, final = (
+            _rename_all(program.branches, names_),
+            rename_sockets(program.final, names_),
+        )
         return structs.replace(program, branches=branches, final=final)
-    return structs.replace(program, step=renamed(program.step, names_))
+    return structs.replace(program, step=rename_sockets(program.step, names_))
 
 
-def _renamed(nodes_: tuple[Node, ...], names_: dict[str, str]) -> tuple[Node, ...]:
-    return tuple(renamed(node, names_) for node in nodes_)
+def _rename_all(nodes_: tuple[Node, ...], names_: dict[str, str]) -> tuple[Node, ...]:
+    return tuple(rename_sockets(node, names_) for node in nodes_)

@@ -58,13 +58,13 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
 
 
 def _check_scale(path: str, processor: ProcessorSpec, notes: Notes) -> None:
-    scale, cpus = processor.scale, processor.cpus
+    scale, concurrency = processor.scale, processor.concurrency
     if not scale or notes.has(f"{path}.scale"):
         return
     if scale.min > scale.max:
         notes.add(f"{path}.scale", f"min {scale.min} is above max {scale.max}")
-    elif not scale.min <= cpus <= scale.max:
-        message = f"{cpus} is outside the range of `scale`, {scale.min} to {scale.max}"
+    elif not scale.min <= concurrency <= scale.max:
+        message = f"{concurrency} is outside the range of `scale`, {scale.min} to {scale.max}"
         notes.add(f"{path}.concurrency", message)
 
 
@@ -91,18 +91,18 @@ def _check_deployments(spec: NetworkSpec, notes: Notes) -> None:
     pinned = Counter[str]()
     for deployment in spec.deployments:
         path = f"deployments.{deployment.name}"
-        pinned[deployment.processor] += deployment.cpus
+        pinned[deployment.processor] += deployment.concurrency
         processor = known.get(deployment.processor)
         if not processor:
             message = f'there is no processor "{deployment.processor}"'
             notes.add(f"{path}.processor", message, notes.hint(deployment.processor, known))
         elif processor.host and processor.host != deployment.agent:
             notes.add(f"{path}.agent", f"{processor.name} may run on {processor.host} only")
-    for name, cpus in pinned.items():
-        if name in known and cpus > _most_cpus(known[name]):
-            message = f"is {_most_cpus(known[name])}, but its deployments need {cpus}"
+    for name, concurrency in pinned.items():
+        if name in known and concurrency > _max_concurrency(known[name]):
+            message = f"is {_max_concurrency(known[name])}, but its deployments need {concurrency}"
             notes.add(f"processors.{name}.concurrency", message)
 
 
-def _most_cpus(processor: ProcessorSpec) -> int:
-    return max(processor.cpus, processor.scale.max if processor.scale else 0)
+def _max_concurrency(processor: ProcessorSpec) -> int:
+    return max(processor.concurrency, processor.scale.max if processor.scale else 0)

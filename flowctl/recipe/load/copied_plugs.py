@@ -20,7 +20,7 @@ from flowctl.model.networks.naming import plug_name
 _Ends = tuple[str, ...]
 
 
-def waiting_for_all(processors: Iterable[ProcessorSpec]) -> set[str]:
+def wait_all_sockets(processors: Iterable[ProcessorSpec]) -> set[str]:
     """Return the sockets with `wait: all`."""
     return {
         f"{processor.name}.{socket.name}"
@@ -53,7 +53,7 @@ class KeptNames:
         If a renamed processor has kept such a name, the one that took its place gets a number, as in `vat-2-`.
         """
         groups = [
-            (user, group, self._kept(user, group))
+            (user, group, self._kept_names(user, group))
             for user, copied in plugs.items()
             for group in self._groups(copied)
         ]
@@ -71,12 +71,12 @@ class KeptNames:
             groups[plug.target if plug.target in self._waiting else index].append(plug)
         return list(groups.values())
 
-    def _kept(self, user: str, group: Sequence[PlugSpec]) -> list[str]:
+    def _kept_names(self, user: str, group: Sequence[PlugSpec]) -> list[str]:
         """Return the names that a group of plugs keeps; none if it gets the derived ones."""
         first = group[0]
         if first.target in self._waiting:
             prefix = self._prefix(user, group)
-            return _prefixed(prefix, user, group) if prefix else []
+            return _prefix_names(prefix, user, group) if prefix else []
         rest = re.escape(first.name.partition(".")[2])
         name = self._find(first, rf".+\.{rest}") if first.gather else ""
         return [name] if name else []
@@ -104,11 +104,13 @@ def _ends(plug: PlugSpec) -> _Ends:
     return plug.source, plug.target, plug.kind, plug.route, plug.argument, plug.gather
 
 
-def _prefixed(prefix: str, user: str, group: Sequence[PlugSpec]) -> list[str]:
+def _prefix_names(prefix: str, user: str, group: Sequence[PlugSpec]) -> list[str]:
     return [prefix + plug.name.removeprefix(user) for plug in group]
 
 
 def _free(user: str, group: Sequence[PlugSpec], taken: set[str]) -> list[str]:
     """Return the derived names of plugs, with a number if one of them is taken."""
     prefixes = (f"{user}-{number}" if number > 1 else user for number in count(1))
-    return next(filter(taken.isdisjoint, (_prefixed(prefix, user, group) for prefix in prefixes)))
+    return next(
+        filter(taken.isdisjoint, (_prefix_names(prefix, user, group) for prefix in prefixes))
+    )

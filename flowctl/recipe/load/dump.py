@@ -31,7 +31,7 @@ from flowctl.model.networks.limits import Rate, RateScope, Retry, Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import Inline, InlineKind
 from flowctl.recipe.load import canvases
-from flowctl.recipe.load.build import default_cpus, default_module
+from flowctl.recipe.load.build import default_concurrency, default_module
 from flowctl.recipe.load.comments import Comments
 from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.load.parse import compose
@@ -40,7 +40,7 @@ from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import FLOAT, INTEGER
 from flowctl.recipe.syntax.kinds import Key
 from flowctl.recipe.syntax.schema import AGENT, PROCESSOR, SOCKET_KEYS
-from flowctl.recipe.syntax.struct_keys import written
+from flowctl.recipe.syntax.struct_keys import to_recipe_keys
 from flowctl.recipe.syntax.units import rate_text
 from flowctl.recipe.syntax.yaml_errors import blank_after_colon, blank_in_key
 
@@ -64,16 +64,18 @@ def recipe_values(spec: NetworkSpec) -> dict[str, Any]:
     """Return the recipe of a network as plain values."""
     pinned = Counter[str]()
     for deployment in spec.deployments:
-        pinned[deployment.processor] += deployment.cpus
+        pinned[deployment.processor] += deployment.concurrency
     return {
         "version": 1,
         "network": spec.name,
         **_unless({"strategy": spec.strategy.lower()}, {"strategy": "balanced"}),
-        **_filled("description", spec.description),
-        **_filled("processors", {p.name: _processor(p, pinned[p.name]) for p in spec.processors}),
-        **_filled("plugs", [_plug(plug) for plug in spec.plugs]),
-        **_filled("agents", {agent.name: _agent(agent) for agent in spec.agents}),
-        **_filled("deployments", {d.name: _record(d) for d in spec.deployments}),
+        **_unless_empty("description", spec.description),
+        **_unless_empty(
+            "processors", {p.name: _processor(p, pinned[p.name]) for p in spec.processors}
+        ),
+        **_unless_empty("plugs", [_plug(plug) for plug in spec.plugs]),
+        **_unless_empty("agents", {agent.name: _agent(agent) for agent in spec.agents}),
+        **_unless_empty("deployments", {d.name: _record(d) for d in spec.deployments}),
     }
 
 
@@ -154,13 +156,13 @@ def _unless(values: Mapping[str, Any], defaults: Mapping[str, Any]) -> dict[str,
     return {key: value for key, value in values.items() if value != defaults.get(key)}
 
 
-def _filled(key: str, value: Any) -> dict[str, Any]:
+def _unless_empty(key: str, value: Any) -> dict[str, Any]:
     return {key: value} if value else {}
 
 
 def _keys(struct: Struct, **defaults: Any) -> dict[str, Any]:
     """Return the keys of a struct that differ from their defaults, each in one line."""
-    values = written(struct, **defaults).items()
+    values = to_recipe_keys(struct, **defaults).items()
     return {_On(key) if key == "on" else key: _in_line(value) for key, value in values}
 
 
@@ -204,12 +206,12 @@ def _in_order(keys: Iterable[Key], values: Mapping[str, Any]) -> dict[str, Any]:
 def _processor(spec: ProcessorSpec, pinned: int) -> dict[str, Any]:
     sockets = {socket.name: _socket(socket) for socket in canvases.own(spec)}
     values = {
-        **_keys(spec, cpus=0 if spec.network else default_cpus(spec.scale, pinned)),
+        **_keys(spec, concurrency=0 if spec.network else default_concurrency(spec.scale, pinned)),
         **({} if is_without_code(spec) else {"source": _source(spec)}),
-        **canvases.written(spec),
+        **canvases.to_recipe_keys(spec),
         # One line for each variable
-        **_filled("env", {name: _in_line(value) for name, value in spec.env.items()}),
-        **_filled("sockets", sockets),
+        **_unless_empty("env", {name: _in_line(value) for name, value in spec.env.items()}),
+        **_unless_empty("sockets", sockets),
     }
     return _in_order(PROCESSOR.keys, values)
 
@@ -247,7 +249,7 @@ def _schemas(spec: SocketSpec) -> dict[str, Any]:
     found = {name: json.loads(text) for name, text in spec.schemas.items()}
     whole = {"schema": found.pop("")} if "" in found else {}
     arguments = {name: _Flow({"schema": schema}) for name, schema in found.items()}
-    return {**whole, **_filled("arguments", _Flow(arguments))}
+    return {**whole, **_unless_empty("arguments", _Flow(arguments))}
 
 
 def _inline(found: Inline) -> dict[str, Any]:
@@ -267,4 +269,4 @@ def _plug(plug: PlugSpec) -> Any:
 def _agent(agent: AgentSpec) -> Mapping[str, Any]:
     values = _keys(agent)
     ssh = {name: values.pop(name) for name in [*values] if name in ("user", "key")}
-    return _Flow(_in_order(AGENT.keys, values | _filled("ssh", _Flow(ssh))))
+    return _Flow(_in_order(AGENT.keys, values | _unless_empty("ssh", _Flow(ssh))))

@@ -18,10 +18,10 @@ from flowctl.model.networks.flow import NetworkSpec, Original, PlugKind, PlugSpe
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.load.build import in_order
-from flowctl.recipe.load.canvases import called, renamed
+from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.load.check import check
-from flowctl.recipe.load.copied_plugs import KeptNames, waiting_for_all
-from flowctl.recipe.load.new_names import named, with_own_steps
+from flowctl.recipe.load.copied_plugs import KeptNames, wait_all_sockets
+from flowctl.recipe.load.new_names import with_name, with_own_steps
 from flowctl.recipe.load.wiring import reach
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.expression import read, write
@@ -36,7 +36,7 @@ class OpenSockets:
     def __init__(self, processors: Sequence[ProcessorSpec], plugs: Sequence[PlugSpec]) -> None:
         self._plugs = plugs
         self._types = {processor.name: processor.type for processor in processors}
-        steps, fed = called(processors), {plug.target for plug in plugs}
+        steps, fed = called_sockets(processors), {plug.target for plug in plugs}
         feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
         starts = {f"{processor.name}.{START}" for processor in processors if processor.canvas}
         ends = {f"{processor.name}.{COMPLETE}" for processor in processors if processor.canvas}
@@ -60,7 +60,7 @@ class OpenSockets:
             self._ways[start].add(f"{owner(start)}.{COMPLETE}")
         self._starts = starts
 
-    def named(self, name: str, others: Mapping[str, str]) -> list[str]:
+    def find_sockets(self, name: str, others: Mapping[str, str]) -> list[str]:
         """Return the open sockets that a name may mean; `others` are names that the user chose."""
         known = dict.fromkeys((*self.entries, *self.exits))
         if name in others:
@@ -72,7 +72,7 @@ class OpenSockets:
         known = dict.fromkeys((*self.entries, *self.exits))
         return list(dict.fromkeys(socket.partition(".")[2] for socket in known))
 
-    def leaving(self, socket: str, kind: PlugKind = PlugKind.RESULT) -> list[str]:
+    def exit_sockets(self, socket: str, kind: PlugKind = PlugKind.RESULT) -> list[str]:
         """Return the sockets whose outcomes of a kind leave the network, for values that came to `socket`.
 
         From an entry this is everything that follows, from an exit only the socket itself.
@@ -109,24 +109,27 @@ class Part:
             for socket in processor.sockets
         }
         for spec in self._processors:
-            canvas = write(renamed(read(spec.canvas), names)) if spec.canvas else ""
-            copy = named(structs.replace(spec, canvas=canvas), self._here(spec.name))
+            canvas = write(rename_sockets(read(spec.canvas), names)) if spec.canvas else ""
+            copy = with_name(structs.replace(spec, canvas=canvas), self._here(spec.name))
             yield structs.replace(
                 copy,
                 # Scheduled calls belong to the network itself: each copy would repeat them.
                 sockets=tuple(structs.replace(socket, schedule=None) for socket in spec.sockets),
-                cpus=_cpus(spec, present.get(copy.name)),
+                concurrency=_concurrency(spec, present.get(copy.name)),
                 enabled=spec.enabled and self.user.enabled,
                 group=self.user.name,
                 library="",
                 original=Original(
-                    network=self._network, name=spec.name, user=self.user.name, cpus=spec.cpus
+                    network=self._network,
+                    name=spec.name,
+                    user=self.user.name,
+                    concurrency=spec.concurrency,
                 ),
             )
 
     def plugs(self) -> Iterator[PlugSpec]:
         """Yield the copies of the plugs within the network."""
-        waiting = waiting_for_all(self._processors)
+        waiting = wait_all_sockets(self._processors)
         for plug in self._plugs:
             yield structs.replace(
                 plug,
@@ -155,7 +158,7 @@ class Part:
         names = {socket: word for word, socket in self.user.open_sockets.items()}
         for socket in (*self._open.entries, *self._open.exits):
             word = socket.partition(".")[2]
-            is_clear = self._open.named(word, self.user.open_sockets) == [socket]
+            is_clear = self._open.find_sockets(word, self.user.open_sockets) == [socket]
             names.setdefault(socket, word if is_clear else socket.replace(".", "-"))
         chosen = {word: socket for socket, word in names.items()}
         self.user = structs.replace(self.user, open_sockets=chosen)
@@ -172,7 +175,7 @@ class Part:
     def find(self, end: str, path: str, notes: Notes) -> str:
         """Return the open socket that the end of a plug means; report if there is not exactly one."""
         name = end.partition(".")[2]
-        found = self._open.named(name, self.user.open_sockets)
+        found = self._open.find_sockets(name, self.user.open_sockets)
         if len(found) == 1:
             return found[0]
         if found:
@@ -181,8 +184,8 @@ class Part:
             )
             remedy = f"choose one: {self.user.name}: {{open_sockets: {{{name}: {found[0]}}}}}"
         else:
-            wanted = self.user.open_sockets.get(name, name)
-            message = f'network {self._network} has no open socket "{wanted}"'
+            target = self.user.open_sockets.get(name, name)
+            message = f'network {self._network} has no open socket "{target}"'
             remedy = notes.hint(name, self._open.names())
         notes.add(path, message, remedy)
         return ""
@@ -201,23 +204,27 @@ class Part:
     def sources(self, plug: PlugSpec, path: str, notes: Notes) -> list[str]:
         """Return the copied sockets that a plug leaves from; report if there are none."""
         start = self.find(plug.source, path, notes)
-        found = self._open.leaving(start, plug.kind) if start else []
+        found = self._open.exit_sockets(start, plug.kind) if start else []
         if start and not found:
             message = f"no {plug.kind} leaves network {self._network} after {start}"
             notes.add(path, message, "plugs inside that network take them all")
         return [self._here(name) for name in found]
 
 
-def _cpus(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:
+def _concurrency(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:
     """Return the concurrency of a copy: what users or the scheduler set, until that of the original changes."""
     if present is None or present.original is None:
-        return spec.cpus
+        return spec.concurrency
     if spec.scale:
-        return max(spec.scale.min, min(present.cpus, spec.scale.max))
-    return present.cpus if present.original.cpus == spec.cpus else spec.cpus
+        return max(spec.scale.min, min(present.concurrency, spec.scale.max))
+    return (
+        present.concurrency
+        if present.original.concurrency == spec.concurrency
+        else spec.concurrency
+    )
 
 
-def expanded(
+def expand_networks(
     spec: NetworkSpec,
     networks: Networks,
     notes: Notes,
@@ -234,7 +241,9 @@ def expanded(
         return spec
     known = {processor.name: processor for processor in present.processors} if present else {}
     copies = [copy for part in parts.values() for copy in part.processors(known)]
-    kept = KeptNames(present.plugs if present else (), waiting_for_all((*spec.processors, *copies)))
+    kept = KeptNames(
+        present.plugs if present else (), wait_all_sockets((*spec.processors, *copies))
+    )
     outer = defaultdict[str, list[PlugSpec]](list)
     placed: list[tuple[str, PlugSpec]] = []
     paths = plug_paths or [f"plugs[{index}]" for index in range(len(spec.plugs))]
@@ -335,7 +344,7 @@ def with_copies(declared: Networks) -> Networks:
         if name not in known:
             known[name] = spec = declared(name)  # as it is, while a network is found within itself
             if spec and any(processor.network for processor in spec.processors):
-                known[name] = expanded(spec, find, Notes())
+                known[name] = expand_networks(spec, find, Notes())
         return known[name]
 
     return find
@@ -354,12 +363,12 @@ def entry(spec: NetworkSpec, name: str) -> tuple[str, tuple[str, ...]] | None:
         return None
     sockets, own = _copied_sockets(spec, user.name), name.partition(".")[2]
     others = {word: f"{user.name}-{socket}" for word, socket in user.open_sockets.items()}
-    found = sockets.named(own, others) if own else sockets.entries
+    found = sockets.find_sockets(own, others) if own else sockets.entries
     found = [socket for socket in found if socket in sockets.entries]
     if len(found) != 1:
         known = ", ".join(f"{user.name}.{word}" for word in sockets.names())
         raise NotFound("socket", name, remedy=f"open sockets of network {user.network}: {known}")
-    return found[0], tuple(sockets.leaving(found[0]))
+    return found[0], tuple(sockets.exit_sockets(found[0]))
 
 
 def exits(spec: NetworkSpec, socket: str) -> tuple[str, ...] | None:
@@ -371,7 +380,7 @@ def exits(spec: NetworkSpec, socket: str) -> tuple[str, ...] | None:
     if copy is None or copy.original is None:
         return None
     sockets = _copied_sockets(spec, copy.original.user)
-    return tuple(sockets.leaving(socket)) if socket in sockets.entries else None
+    return tuple(sockets.exit_sockets(socket)) if socket in sockets.entries else None
 
 
 def _copied_sockets(spec: NetworkSpec, user: str) -> OpenSockets:

@@ -21,7 +21,7 @@ from flowctl.recipe.syntax.schema import PLUG
 from flowctl.text.formatting import printable
 
 
-class _Found(Struct, frozen=True):
+class _FoundComment(Struct, frozen=True):
     """A comment with the line of what it explains; lines count from 1."""
 
     line: int
@@ -49,7 +49,7 @@ def _comments(spec: NetworkSpec, text: str) -> tuple[Comment, ...]:
     names = _names_of_plugs(spec, node)
     last = max(paths, default=0)
 
-    def path_of(comment: _Found) -> str:
+    def path_of(comment: _FoundComment) -> str:
         step = -1 if comment.beside else 1
         lines = range(comment.line, 0 if comment.beside else last + 1, step)
         path = next((paths[line] for line in lines if line in paths), END)
@@ -69,12 +69,12 @@ def _names_of_plugs(spec: NetworkSpec, node: Node) -> dict[str, str]:
     found = {}
     for number, item in enumerate(value.items if isinstance(value, Listing) else ()):
         plug = plug_within(spec.name, read(PLUG, item, "", Notes()))
-        name = plug_name(canvases.leaving(spec.processors, plug))
+        name = plug_name(canvases.from_completion(spec.processors, plug))
         found[f"plugs[{number}]"] = f"plugs[{name}]"
     return found
 
 
-def _scan(text: str) -> Iterator[_Found]:
+def _scan(text: str) -> Iterator[_FoundComment]:
     """Yield the comments: all text between the tokens of YAML that is not blank."""
     end, line = 0, 0
     for start, stop in spans(text):
@@ -82,9 +82,13 @@ def _scan(text: str) -> Iterator[_Found]:
             first, *rest = gap.split("\n")
             is_alone = not text[:end].rpartition("\n")[2].strip()
             if "#" in first:
-                yield _Found(start.line + 1 if is_alone else line + 1, _words(first), not is_alone)
+                yield _FoundComment(
+                    start.line + 1 if is_alone else line + 1, _words(first), not is_alone
+                )
             yield from (
-                _Found(start.line + 1, _words(other), False) for other in rest if "#" in other
+                _FoundComment(start.line + 1, _words(other), False)
+                for other in rest
+                if "#" in other
             )
         if stop.index > end:
             end, line = stop.index, stop.line

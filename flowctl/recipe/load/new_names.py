@@ -10,7 +10,7 @@ from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SourceKind
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.load.build import default_module, in_order
-from flowctl.recipe.load.canvases import called, renamed
+from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.load.nodes import is_without_code, no_source
 from flowctl.recipe.syntax.expression import read, write
 
@@ -54,19 +54,19 @@ def with_own_steps(spec: ProcessorSpec, network: str) -> ProcessorSpec:
     """
     if f"{network}/" not in spec.canvas:
         return spec
-    names = {name: name.removeprefix(f"{network}/") for name in called([spec])}
-    return structs.replace(spec, canvas=write(renamed(read(spec.canvas), names)))
+    names = {name: name.removeprefix(f"{network}/") for name in called_sockets([spec])}
+    return structs.replace(spec, canvas=write(rename_sockets(read(spec.canvas), names)))
 
 
 def renamed_processor(spec: ProcessorSpec, old: str, new: str) -> ProcessorSpec:
     """Return a processor with its new name, or with that of another one in its canvas."""
     if spec.canvas:
-        names = {name: renamed_socket(name, old, new) for name in called([spec])}
-        spec = structs.replace(spec, canvas=write(renamed(read(spec.canvas), names)))
-    return named(spec, new) if spec.name == old else spec
+        names = {name: renamed_socket(name, old, new) for name in called_sockets([spec])}
+        spec = structs.replace(spec, canvas=write(rename_sockets(read(spec.canvas), names)))
+    return with_name(spec, new) if spec.name == old else spec
 
 
-def named(spec: ProcessorSpec, name: str) -> ProcessorSpec:
+def with_name(spec: ProcessorSpec, name: str) -> ProcessorSpec:
     """Return a processor with another name; a module that has the name of the processor follows it."""
     source = spec.source
     if is_without_code(spec):

@@ -18,7 +18,7 @@ from flowctl.errors import NotText, Problem, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.build import build, in_order
 from flowctl.recipe.load.check import check
-from flowctl.recipe.load.embedding import Networks, expanded
+from flowctl.recipe.load.embedding import Networks, expand_networks
 from flowctl.recipe.load.read import plain_value
 from flowctl.recipe.load.read import read as read_by
 from flowctl.recipe.load.tasks import Read
@@ -37,7 +37,7 @@ from flowctl.recipe.syntax.yaml_errors import (
     Mistake,
     blank_after_colon,
     blank_in_key,
-    explained,
+    explain,
     misplaced_blank,
 )
 from flowctl.text import texts
@@ -68,13 +68,13 @@ def parse(
     source: str = "recipe",
     folder: str = "",
     read: Read | None = None,
-    auto_cpus: int = 1,
+    auto_concurrency: int = 1,
     networks: Networks | None = None,
 ) -> NetworkSpec:
     """Return the network of a recipe.
 
     Relative folders are resolved from `folder`. `read` returns the text of a file, or None if it does not
-    exist; with it, the functions of `path` sources are checked too. `concurrency: auto` means `auto_cpus`.
+    exist; with it, the functions of `path` sources are checked too. `concurrency: auto` means `auto_concurrency`.
     With `networks`, the use of other networks as processors is checked.
 
     Raises:
@@ -85,12 +85,19 @@ def parse(
     if node and is_for_pyfi(node):
         raise RecipeError((_for_pyfi(node, source),), source=source)
     built = (
-        build_checked(node, notes, folder=folder, read=read, auto_cpus=auto_cpus, networks=networks)
+        build_checked(
+            node,
+            notes,
+            folder=folder,
+            read=read,
+            auto_concurrency=auto_concurrency,
+            networks=networks,
+        )
         if node
         else None
     )
     if notes.problems or not built:
-        raise RecipeError(notes.sorted(), source=source)
+        raise RecipeError(notes.in_order(), source=source)
     return built
 
 
@@ -100,17 +107,17 @@ def build_checked(
     *,
     folder: str,
     read: Read | None,
-    auto_cpus: int = 1,
+    auto_concurrency: int = 1,
     networks: Networks | None = None,
 ) -> NetworkSpec | None:
     """Return the network of a document; add its problems to `notes`."""
     values = read_by(RECIPE, node, "", notes)
     if values is None:
         return None
-    built = build(values, folder, notes, auto_cpus=auto_cpus)
+    built = build(values, folder, notes, auto_concurrency=auto_concurrency)
     check(built.spec, notes, plug_paths=built.plug_paths, read=read)
     if networks and not notes.problems:
-        expanded(built.spec, networks, notes, plug_paths=built.plug_paths)
+        expand_networks(built.spec, networks, notes, plug_paths=built.plug_paths)
     return in_order(built.spec)
 
 
@@ -150,7 +157,7 @@ def read_tree(text: str | bytes, notes: Notes, *, keep_last: bool = False) -> No
     Of duplicate keys the first is kept, or the last with `keep_last`.
     """
     try:
-        return compose(_decoded(text), notes, keep_last=keep_last)
+        return compose(_decode(text), notes, keep_last=keep_last)
     except _Unreadable as error:
         notes.problems.append(error.problem)
         return None
@@ -172,7 +179,7 @@ class _Unreadable(Exception):
         self.problem = Problem(message, line, column, remedy=remedy)
 
 
-def _decoded(text: str | bytes) -> str:
+def _decode(text: str | bytes) -> str:
     if len(text) > LARGEST:
         raise _Unreadable(TOO_LONG)
     if isinstance(text, bytes):
@@ -198,7 +205,7 @@ def _text_of(content: bytes) -> str:
 def compose(text: str, notes: Notes, *, keep_last: bool = False) -> Node:
     """Return the tree of a text; report duplicate keys."""
     try:
-        events = _checked(yaml.parse(text, Loader=_LOADER))
+        events = _single_document(yaml.parse(text, Loader=_LOADER))
         return _Composer(events, notes, keep_last=keep_last).document(text)
     except yaml.MarkedYAMLError as error:
         raise _unreadable(error, text) from error
@@ -213,7 +220,7 @@ def _unreadable(error: yaml.MarkedYAMLError, text: str) -> _Unreadable:
         return _Unreadable(TOO_DEEP, mark)
     begun = Position(error.context_mark.line + 1, 1) if error.context_mark else None
     place = Position(mark.line + 1, mark.column + 1)
-    return _mistaken(explained(str(error.problem), error.context or "", begun, place, text))
+    return _mistaken(explain(str(error.problem), error.context or "", begun, place, text))
 
 
 def _mistaken(mistake: Mistake) -> _Unreadable:
@@ -221,7 +228,7 @@ def _mistaken(mistake: Mistake) -> _Unreadable:
     return _Unreadable(mistake.message, Position(line, column), mistake.remedy)
 
 
-def _checked(events: Iterator[Any]) -> Iterator[Any]:
+def _single_document(events: Iterator[Any]) -> Iterator[Any]:
     """Yield the events of the document; refuse a second one."""
     documents = 0
     for event in events:
@@ -332,20 +339,20 @@ class _Composer:
                 merged.append(value)
                 continue
             if key in entries:
-                self._repeated(key, inner, entries[key].place, event)
+                self._report_duplicate(key, inner, entries[key].place, event)
             if key not in entries or self._keep_last:
                 entries[key] = KeyValue(key, _place(event), value)
-        for entry in _merged(merged):
+        for entry in _merge_entries(merged):
             entries.setdefault(entry.key, structs.replace(entry, merged=True))
         size, depth = extent([entry.value for entry in entries.values()])
         return MappingNode(_place(start), tuple(entries.values()), size + len(entries), depth)
 
-    def _repeated(self, key: str, path: str, first: Position, event: Any) -> None:
+    def _report_duplicate(self, key: str, path: str, first: Position, event: Any) -> None:
         remedy = f"the first is in line {first.line}" + "; the last is used" * self._keep_last
         self._notes.add(path, f'duplicate key "{key}"', remedy, place=_place(event))
 
 
-def _merged(nodes: list[Node]) -> Iterator[KeyValue]:
+def _merge_entries(nodes: list[Node]) -> Iterator[KeyValue]:
     """Return the entries merged with `<<`; the first of equal keys wins."""
     for node in nodes:
         tables = node.items if isinstance(node, Listing) else (node,)

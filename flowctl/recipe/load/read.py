@@ -31,7 +31,7 @@ from flowctl.recipe.syntax.kinds import (
     ListOf,
     MapOf,
     Plain,
-    Record,
+    RecordKind,
     Variants,
 )
 
@@ -48,7 +48,7 @@ def read(kind: Kind, node: Node, path: str, notes: Notes) -> Any:
             return _list(kind, node, path, notes)
         case MapOf():
             return _map(kind, node, path, notes)
-        case Record():
+        case RecordKind():
             return _record(kind, node, path, notes)
         case Anything() | Variants() | Forms():
             return _open(kind, node, path, notes)
@@ -85,11 +85,11 @@ def _plain(kind: Plain, node: Node, path: str, notes: Notes) -> Any:
         why = str(error)
         message = "" if why.startswith("not a ") else why
         found = f"expected {kind.expects}, found {name_of(node)}"
-        notes.add(path, message or found, _retyped(kind, node), place=node.place)
+        notes.add(path, message or found, _suggest_spelling(kind, node), place=node.place)
         return None
 
 
-def _retyped(kind: Plain, node: Node) -> str:
+def _suggest_spelling(kind: Plain, node: Node) -> str:
     """Return the correction of a word that is only wrong because of quotes or full-width letters."""
     if not isinstance(node, Scalar):
         return ""
@@ -136,7 +136,7 @@ def _map(kind: MapOf, node: Node, path: str, notes: Notes) -> dict[str, Any] | N
     return {key: {} if value is None else value for key, value in values.items()}
 
 
-def _record(kind: Record, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
+def _record(kind: RecordKind, node: Node, path: str, notes: Notes) -> dict[str, Any] | None:
     if _is_nothing(node):
         node = MappingNode(node.place, (), 1, 1)
     if not isinstance(node, MappingNode):
@@ -149,12 +149,12 @@ def _record(kind: Record, node: Node, path: str, notes: Notes) -> dict[str, Any]
     return {name: value for name, value in values.items() if value is not None}
 
 
-def _values(kind: Record, node: MappingNode, path: str, notes: Notes) -> dict[str, Any]:
+def _values(kind: RecordKind, node: MappingNode, path: str, notes: Notes) -> dict[str, Any]:
     """Return the value of each key that is written, under its current name; None if it is invalid."""
     values: dict[str, Any] = {}
     written: dict[str, KeyValue] = {}
     for entry in node.entries:
-        key = _known(kind, entry, path, notes)
+        key = _find_key(kind, entry, path, notes)
         if not key or (entry.merged and key.name in written):
             continue
         value = _value(key, entry, path, notes)
@@ -172,7 +172,7 @@ def _refuse_both(key: Key, first: KeyValue, second: KeyValue, path: str, notes: 
     notes.add(_join(path, key.name), message, f'write only "{key.name}"', place=second.place)
 
 
-def _known(kind: Record, entry: KeyValue, path: str, notes: Notes) -> Key | None:
+def _find_key(kind: RecordKind, entry: KeyValue, path: str, notes: Notes) -> Key | None:
     key = kind.find(entry.key)
     if not key:
         names = [key.name for key in kind.keys]
@@ -208,7 +208,7 @@ def _variant(kind: Variants, node: Node, path: str, notes: Notes) -> dict[str, A
 
 
 def _form(kind: Forms, node: Node) -> Kind:
-    needs_keys = isinstance(kind.long, Record) and any(key.required for key in kind.long.keys)
+    needs_keys = isinstance(kind.long, RecordKind) and any(key.required for key in kind.long.keys)
     is_short = isinstance(node, Scalar) and (needs_keys or not _is_nothing(node))
     return kind.short if is_short else kind.long
 

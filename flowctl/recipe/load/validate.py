@@ -46,7 +46,7 @@ def from_values(
     source: str,
     folder: str = "",
     read: Read | None = None,
-    auto_cpus: int = 1,
+    auto_concurrency: int = 1,
 ) -> NetworkSpec:
     """Return the network whose recipe has these plain values.
 
@@ -57,9 +57,9 @@ def from_values(
     node = tree_of(values)
     if problem := _size_problem(values, node):
         raise RecipeError((Problem(problem),), source=source)
-    built = build_checked(node, notes, folder=folder, read=read, auto_cpus=auto_cpus)
+    built = build_checked(node, notes, folder=folder, read=read, auto_concurrency=auto_concurrency)
     if notes.problems or built is None:
-        problems = (replace(problem, line=0, column=0) for problem in notes.sorted())
+        problems = (replace(problem, line=0, column=0) for problem in notes.in_order())
         raise RecipeError(tuple(problems), source=source)
     return built
 

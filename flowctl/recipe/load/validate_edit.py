@@ -6,7 +6,7 @@ from msgspec import json, structs
 
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.build import build, in_order
-from flowctl.recipe.load.canvases import leaving
+from flowctl.recipe.load.canvases import from_completion
 from flowctl.recipe.load.check import check
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.parse import DEEPEST, LARGEST, MOST_NODES
@@ -26,13 +26,13 @@ def validate_edit(
         RecipeError: the network is invalid. The problems have paths, but no lines.
     """
     notes = Notes()
-    found = _checked(present, target, notes, read)
+    found = _check_edit(present, target, notes, read)
     if found is None or notes.problems:  # the whole recipe has the paths of the problems
         return validate(target, source=source, read=read)
     return found
 
 
-def _checked(
+def _check_edit(
     present: NetworkSpec, target: NetworkSpec, notes: Notes, read: Read | None
 ) -> NetworkSpec | None:
     known = {processor.name: processor for processor in present.processors}
@@ -57,7 +57,7 @@ def _checked(
     whole = structs.replace(
         built,
         processors=processors,
-        plugs=tuple(leaving(processors, plug) for plug in (*kept, *built.plugs)),
+        plugs=tuple(from_completion(processors, plug) for plug in (*kept, *built.plugs)),
         comments=target.comments,
     )
     check(whole, notes, read=read)

@@ -52,7 +52,7 @@ def _has_ends(path: str, plug: PlugSpec, sockets: Mapping[str, None], notes: Not
     if links_networks(plug):
         _check_link(path, plug, notes)
     for key, end in missing:
-        _complain_of_missing(f"{path}.{key}", end, sockets, notes)
+        _report_missing(f"{path}.{key}", end, sockets, notes)
     if plug.source == plug.target and not missing:
         notes.add(path, f"{plug.source} cannot send to itself", "add a socket in between")
     return not missing and plug.source != plug.target
@@ -72,7 +72,7 @@ def _check_link(path: str, plug: PlugSpec, notes: Notes) -> None:
         notes.add(f"{path}.queue", message, f"write its limits in the recipe of {network}")
 
 
-def _complain_of_missing(path: str, end: str, sockets: Mapping[str, None], notes: Notes) -> None:
+def _report_missing(path: str, end: str, sockets: Mapping[str, None], notes: Notes) -> None:
     processor = end.partition(".")[0]
     if near := notes.near(end, sockets):
         hint = f'did you mean "{near}"?'
@@ -133,7 +133,7 @@ def _check_gathers(placed: Placed, sockets: Mapping[str, None], notes: Notes) ->
         if not plug.gather:
             continue
         if plug.gather not in sockets:
-            _complain_of_missing(f"{path}.gather", plug.gather, sockets, notes)
+            _report_missing(f"{path}.gather", plug.gather, sockets, notes)
         elif plug.gather not in reach(plug.source, feeding):
             message = f"nothing flows from {plug.gather} to {plug.source}"
             notes.add(f"{path}.gather", message, "gather names a socket upstream of `from`")

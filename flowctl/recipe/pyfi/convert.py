@@ -13,7 +13,7 @@ from flowctl.recipe.load.check import check
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.parse import compose, is_for_pyfi, read_tree
 from flowctl.recipe.load.read import read
-from flowctl.recipe.pyfi.draft import Draft, ReadCode, Values, fitting, read_queues
+from flowctl.recipe.pyfi.draft import ConversionDraft, ReadCode, Values, read_queues, valid_name
 from flowctl.recipe.pyfi.placement import place
 from flowctl.recipe.pyfi.plugs import read_plugs
 from flowctl.recipe.pyfi.processors import add_processor
@@ -47,7 +47,7 @@ def convert(text: str, *, source: str, read_code: ReadCode = lambda _source: Non
     notes = Notes()
     node = read_tree(text, notes, keep_last=True)
     if node is None:
-        raise RecipeError(notes.sorted(), source=source)
+        raise RecipeError(notes.in_order(), source=source)
     if not is_for_pyfi(node):
         remedy = "`network` must be a mapping; recipes need no conversion"
         raise RecipeError((Problem("not a description for PYFI", remedy=remedy),), source=source)
@@ -57,7 +57,7 @@ def convert(text: str, *, source: str, read_code: ReadCode = lambda _source: Non
     name = network.text("name")
     if not name:
         network.note("", "the network has no name", 'it is called "imported" now')
-    draft = Draft(network=fitting(name or "imported"), read_code=read_code)
+    draft = ConversionDraft(network=valid_name(name or "imported"), read_code=read_code)
     draft.comments.above(
         "version", f"Converted from {PurePath(source).name}, which was written for PYFI."
     )
@@ -65,11 +65,11 @@ def convert(text: str, *, source: str, read_code: ReadCode = lambda _source: Non
         draft.comments.above("network", f'formerly "{name}"')
     values = _values(draft, network)
     root.close(_ROOT)
-    spec = _checked(values, draft, notes, source)
-    return Converted(draft.comments.insert(dump(spec)), notes.sorted())
+    spec = _validate(values, draft, notes, source)
+    return Converted(draft.comments.insert(dump(spec)), notes.in_order())
 
 
-def _values(draft: Draft, network: Section) -> Values:
+def _values(draft: ConversionDraft, network: Section) -> Values:
     read_queues(draft, network)
     for name, section in network.sections("processors"):
         processor, concurrency = add_processor(draft, name, section)
@@ -90,7 +90,7 @@ def _values(draft: Draft, network: Section) -> Values:
     return values
 
 
-def _checked(values: Values, draft: Draft, notes: Notes, source: str) -> NetworkSpec:
+def _validate(values: Values, draft: ConversionDraft, notes: Notes, source: str) -> NetworkSpec:
     """Return the network of a recipe, in the order of the description.
 
     Raises:

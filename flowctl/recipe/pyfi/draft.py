@@ -26,7 +26,7 @@ _USUAL = ("durable: true",)
 
 
 @dataclass
-class Draft:
+class ConversionDraft:
     """A recipe while it is converted."""
 
     network: str
@@ -71,7 +71,7 @@ class Draft:
         return {"queue": self.queues[name]} if self.queues.get(name) else {}
 
 
-def read_queues(draft: Draft, network: Section) -> None:
+def read_queues(draft: ConversionDraft, network: Section) -> None:
     """Read the limits of the queues."""
     for name, section in network.sections("queues"):
         ttl, length = section.number("message_ttl") or 0, section.number("max_length")
@@ -85,10 +85,10 @@ def read_queues(draft: Draft, network: Section) -> None:
         section.close(_QUEUE, _USUAL)
 
 
-def fitting(name: str, taken: Container[str] = ()) -> str:
+def valid_name(name: str, taken: Container[str] = ()) -> str:
     """Return a name that recipes allow and that is not `taken`, similar to `name`.
 
-    >>> fitting("café one"), fitting("2nd"), fitting("price", ["price", "price-2"])
+    >>> valid_name("café one"), valid_name("2nd"), valid_name("price", ["price", "price-2"])
     ('cafe-one', 'n2nd', 'price-3')
     """
     plain = unicodedata.normalize("NFKD", name).encode("ascii", "ignore").decode()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
-from flowctl.recipe.pyfi.draft import Draft, Values
+from flowctl.recipe.pyfi.draft import ConversionDraft, Values
 from flowctl.recipe.pyfi.processors import add_processor
 from flowctl.recipe.pyfi.section import Section
 
@@ -35,7 +35,7 @@ class _Share(NamedTuple):
     concurrency: int
 
 
-def place(draft: Draft, network: Section) -> tuple[Values, Values]:
+def place(draft: ConversionDraft, network: Section) -> tuple[Values, Values]:
     """Add the processors of all nodes; return the agents and the deployments of the recipe.
 
     A processor that runs on one agent only gets a `host` instead of a deployment.
@@ -65,7 +65,7 @@ def _settings(node: Section) -> Values:
 
 
 def _add_processors(
-    draft: Draft, host: str, node: Section, shares: dict[str, list[_Share]]
+    draft: ConversionDraft, host: str, node: Section, shares: dict[str, list[_Share]]
 ) -> None:
     for _, agent in node.sections("agents"):
         for name, section in agent.sections("processors"):
@@ -75,7 +75,9 @@ def _add_processors(
         agent.close(_AGENT, _USUAL)
 
 
-def _add_deployments(draft: Draft, network: Section, shares: dict[str, list[_Share]]) -> None:
+def _add_deployments(
+    draft: ConversionDraft, network: Section, shares: dict[str, list[_Share]]
+) -> None:
     for name, section in network.sections("deployments"):
         processor, host = section.text("processor"), section.text("hostname")
         concurrency = section.number("cpus")

@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections import defaultdict
 
 from flowctl.recipe.load.wiring import cycles
-from flowctl.recipe.pyfi.draft import Draft, Values, fitting
+from flowctl.recipe.pyfi.draft import ConversionDraft, Values, valid_name
 from flowctl.recipe.pyfi.section import Section
 
 
-def read_plugs(draft: Draft, network: Section) -> list[Values]:
+def read_plugs(draft: ConversionDraft, network: Section) -> list[Values]:
     """Return the plugs. Omitted ones become comments, so that people can add them again."""
     found: dict[str, Values] = {}
     omitted: list[str] = []
     for name, section in network.sections("plugs"):
-        called = fitting(name, found)
+        called = valid_name(name, found)
         path = f"plugs[{len(found)}]"
         plug = _plug(draft, section) | {"name": called}
         if why := _obstacle(draft, section, plug):
@@ -38,7 +38,7 @@ def read_plugs(draft: Draft, network: Section) -> list[Values]:
     return plugs
 
 
-def _plug(draft: Draft, section: Section) -> Values:
+def _plug(draft: ConversionDraft, section: Section) -> Values:
     source, target = section.text("source"), section.text("target")
     kind, argument = section.text("type").upper() or "RESULT", section.text("argument")
     if kind not in ("RESULT", "ERROR"):
@@ -51,7 +51,7 @@ def _plug(draft: Draft, section: Section) -> Values:
     }
 
 
-def _obstacle(draft: Draft, section: Section, plug: Values) -> str:
+def _obstacle(draft: ConversionDraft, section: Section, plug: Values) -> str:
     """Return why a recipe cannot have a plug; empty if it can."""
     if not section.flag("enabled", default=True):
         return "disabled"
@@ -65,7 +65,7 @@ def _obstacle(draft: Draft, section: Section, plug: Values) -> str:
     return "a socket cannot send to itself" if plug["from"] == plug["to"] else ""
 
 
-def _allow_cycles(draft: Draft, plugs: list[Values]) -> None:
+def _allow_cycles(draft: ConversionDraft, plugs: list[Values]) -> None:
     """Allow the plugs that close a cycle, as PYFI does."""
     edges = defaultdict[str, dict[str, list[int]]](dict)
     for index, plug in enumerate(plugs):

@@ -6,7 +6,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from flowctl.model.networks.naming import socket_queue
 from flowctl.recipe.load.build import default_task
-from flowctl.recipe.pyfi.draft import Draft, Values, fitting
+from flowctl.recipe.pyfi.draft import ConversionDraft, Values, valid_name
 from flowctl.recipe.pyfi.section import Section
 
 _PROCESSOR = {
@@ -24,7 +24,7 @@ _PACKAGES = "PYFI installed the packages that its repositories need; list them i
 _SOCKET = {"wait": "write `wait: all` in the recipe if the socket waits for all its plugs"}
 
 
-def add_processor(draft: Draft, name: str, section: Section) -> tuple[str, int]:
+def add_processor(draft: ConversionDraft, name: str, section: Section) -> tuple[str, int]:
     """Add a processor to the recipe; return its name there and its concurrency.
 
     PYFI uses the first of several processors with the same name, so it is added once.
@@ -36,7 +36,7 @@ def add_processor(draft: Draft, name: str, section: Section) -> tuple[str, int]:
             section.note("", f'differs from the first processor "{name}"', "the first is used")
         return draft.names[name], concurrency
     draft.originals[name] = section.values()
-    found = draft.names[name] = fitting(name, draft.processors)
+    found = draft.names[name] = valid_name(name, draft.processors)
     path = f"processors.{found}"
     draft.origins[path] = section.path
     if found != name:
@@ -52,7 +52,7 @@ def add_processor(draft: Draft, name: str, section: Section) -> tuple[str, int]:
     return found, concurrency
 
 
-def _source(draft: Draft, path: str, section: Section) -> Values:
+def _source(draft: ConversionDraft, path: str, section: Section) -> Values:
     address, module = section.text("gitrepo"), section.text("module")
     branch, commit = section.text("branch"), section.text("commit")
     if not address:
@@ -92,7 +92,7 @@ def git_source(address: str) -> dict[str, str]:
     return {key: value for key, value in found.items() if value}
 
 
-def _note_container(draft: Draft, path: str, section: Section) -> None:
+def _note_container(draft: ConversionDraft, path: str, section: Section) -> None:
     """Leave the container to the user: its image contains PYFI, and needs a container engine."""
     image, version = section.text("container_image"), section.text("container_version")
     if section.flag("use_container", default=False) and image:
@@ -107,11 +107,17 @@ def _note_container(draft: Draft, path: str, section: Section) -> None:
 
 
 def _add_socket(
-    draft: Draft, processor: str, sockets: Values, name: str, section: Section, *, beat: bool
+    draft: ConversionDraft,
+    processor: str,
+    sockets: Values,
+    name: str,
+    section: Section,
+    *,
+    beat: bool,
 ) -> None:
     task = section.section("task", short="function")
     function = task.section("function", short="name")
-    short = fitting(name.rpartition(".")[2], sockets)
+    short = valid_name(name.rpartition(".")[2], sockets)
     path = f"processors.{processor}.sockets.{short}"
     draft.origins[path] = section.path
     function.flag("arguments", default=True)  # flowctl always reads them from the code
@@ -130,7 +136,7 @@ def _add_socket(
         part.close(_SOCKET)
 
 
-def _schedule(draft: Draft, path: str, section: Section, *, beat: bool) -> Values:
+def _schedule(draft: ConversionDraft, path: str, section: Section, *, beat: bool) -> Values:
     interval, cron = section.number("interval") or 0, section.text("cron")
     if interval <= 0 and not cron:
         return {}

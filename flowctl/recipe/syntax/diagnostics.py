@@ -58,7 +58,7 @@ class Notes:
             return f'did you mean "{near}"?'
         return f"known: {', '.join(names)}" if 0 < len(names) <= 12 else ""
 
-    def sorted(self) -> tuple[Problem, ...]:
+    def in_order(self) -> tuple[Problem, ...]:
         """Return all problems in the order of the text."""
         found = sorted(dict.fromkeys(self.problems), key=lambda p: (p.line, p.column, p.path))
         rest = [Problem(f"and {self._left_out:,} more problems")] if self._left_out else []

@@ -52,17 +52,17 @@ def read(text: str) -> Node:
     """
     if len(text) > _LONGEST:
         raise InvalidInput("this canvas is too long for one line", remedy="build it in Python")
-    quoted, quotes = _quoted(text.replace("\n", " ").strip())
+    quoted, quotes = _quote_names(text.replace("\n", " ").strip())
     try:
         return _node(ast.parse(quoted, mode="eval").body)
     except (SyntaxError, ValueError, RecursionError, MemoryError) as error:
         place = getattr(error, "offset", None)
         where = f", at character {place - sum(at < place for at in quotes)}" if place else ""
-        said = getattr(error, "msg", None) or str(error)
-        raise InvalidInput(f"invalid canvas: {said}{where}", remedy=_REMEDY) from error
+        message = getattr(error, "msg", None) or str(error)
+        raise InvalidInput(f"invalid canvas: {message}{where}", remedy=_REMEDY) from error
 
 
-def _quoted(text: str) -> tuple[str, list[int]]:
+def _quote_names(text: str) -> tuple[str, list[int]]:
     """Return the text with quotes around names that are not valid in Python, and their positions."""
     made, quotes, seen = "", [], 0
     for found in _NAMES.finditer(text):
@@ -108,8 +108,8 @@ def _socket(found: ast.expr) -> str:
     raise _wrong(found, f"{ast.unparse(found)} is not a socket: write processor.socket")
 
 
-def _wrong(found: ast.AST, said: str) -> SyntaxError:
-    error = SyntaxError(said)
+def _wrong(found: ast.AST, message: str) -> SyntaxError:
+    error = SyntaxError(message)
     error.offset = getattr(found, "col_offset", 0) + 1
     return error
 
@@ -164,8 +164,8 @@ def _options(found: ast.Call, *known: str) -> dict[str, ast.expr]:
     given = {_name(keyword): keyword.value for keyword in found.keywords}
     for name, value in given.items():
         if name not in known:
-            said = f'unknown option "{name}"' + (f"; use {', '.join(known)}" if known else "")
-            raise _wrong(value, said)
+            message = f'unknown option "{name}"' + (f"; use {', '.join(known)}" if known else "")
+            raise _wrong(value, message)
     return given
 
 

@@ -140,10 +140,10 @@ def classes(text: str) -> tuple[str, ...]:
     return tuple(n.name for n in _flat(_tree(text).body) if isinstance(n, ast.ClassDef))
 
 
-def assigned(text: str) -> tuple[str, ...]:
+def assigned_names(text: str) -> tuple[str, ...]:
     """Return the public names that a module assigns at its top level, in order.
 
-    >>> assigned("import os; A = 1; b: int = 2; _c = 3")
+    >>> assigned_names("import os; A = 1; b: int = 2; _c = 3")
     ('A', 'b')
 
     Raises:
@@ -154,10 +154,10 @@ def assigned(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(names))
 
 
-def imported(text: str) -> tuple[str, ...]:
+def imported_names(text: str) -> tuple[str, ...]:
     """Return the public names that a module imports from others at its top level, in order.
 
-    >>> imported("import os; from shop.price import total, refund as back, _hidden")
+    >>> imported_names("import os; from shop.price import total, refund as back, _hidden")
     ('total', 'back')
 
     Raises:
@@ -262,18 +262,18 @@ def _signature(node: _Def, lines: Sequence[str], skipped: int) -> str:
     ]
     if spec.kwarg:
         words.append(f"**{_parameter(spec.kwarg, None, lines)}")
-    result = f" -> {_written(node.returns, lines)}" if node.returns else ""
+    result = f" -> {_source_code(node.returns, lines)}" if node.returns else ""
     return f"({', '.join(words)}){result}"
 
 
 def _parameter(parameter: ast.arg, default: ast.expr | None, lines: Sequence[str]) -> str:
-    typed = f": {_written(parameter.annotation, lines)}" if parameter.annotation else ""
+    typed = f": {_source_code(parameter.annotation, lines)}" if parameter.annotation else ""
     equals = " = " if typed else "="
-    value = f"{equals}{_written(default, lines)}" if default else ""
+    value = f"{equals}{_source_code(default, lines)}" if default else ""
     return f"{parameter.arg}{typed}{value}"
 
 
-def _written(node: ast.expr, lines: Sequence[str]) -> str:
+def _source_code(node: ast.expr, lines: Sequence[str]) -> str:
     """Return the source code of an expression; one of several lines in one, without comments."""
     if node.lineno == node.end_lineno:
         row = lines[node.lineno - 1].encode()  # columns count bytes

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from functools import cache
 
-from flowctl.recipe.syntax.kinds import Forms, Kind, ListOf, MapOf, Record, Variants
+from flowctl.recipe.syntax.kinds import Forms, Kind, ListOf, MapOf, RecordKind, Variants
 from flowctl.recipe.syntax.schema import RECIPE
 
 # Terms of Celery, Airflow, docker compose, Kubernetes, cron and systemd.
@@ -114,7 +114,7 @@ _MEANT = {
 }
 
 
-def meaning_of(record: Record, name: str) -> str:
+def meaning_of(record: RecordKind, name: str) -> str:
     """Return a suggestion for an unknown key: that of a term of another tool, or the right place of a key.
 
     >>> meaning_of(RECIPE, "services"), meaning_of(RECIPE, "cron")
@@ -145,7 +145,7 @@ def _places() -> dict[str, str]:
 def _keys(kind: Kind, path: str) -> Iterator[tuple[str, str, str]]:
     """Yield the title of the record, the name and the path of all keys."""
     match kind:
-        case Record():
+        case RecordKind():
             for key in kind.keys:
                 yield kind.title, key.name, path
                 yield from _keys(key.kind, f"{path}.{key.name}".lstrip("."))

@@ -32,20 +32,20 @@ def foreign_packages(
             found.add(top)
             continue
         seen.add(name)
-        pending += _imported(read(name) or "", name)
+        pending += _imported_modules(read(name) or "", name)
         pending.append(name.rpartition(".")[0] or name)
     return sorted(found)
 
 
-def _imported(text: str, module: str) -> list[str]:
+def _imported_modules(text: str, module: str) -> list[str]:
     try:
         with warnings.catch_warnings(action="ignore"):
-            return list(_imported_by(ast.parse(text), module))
+            return list(_module_candidates(ast.parse(text), module))
     except (SyntaxError, ValueError, RecursionError, MemoryError):
         return []
 
 
-def _imported_by(node: ast.AST, module: str) -> Iterator[str]:
+def _module_candidates(node: ast.AST, module: str) -> Iterator[str]:
     """Yield the names that may be modules, except those that only type checkers import."""
     if isinstance(node, ast.Import):
         yield from (alias.name for alias in node.names)
@@ -63,4 +63,4 @@ def _imported_by(node: ast.AST, module: str) -> Iterator[str]:
     elif not (isinstance(node, ast.If) and ast.unparse(node.test).endswith("TYPE_CHECKING")):
         for child in ast.iter_child_nodes(node):
             if not isinstance(child, ast.expr):
-                yield from _imported_by(child, module)
+                yield from _module_candidates(child, module)

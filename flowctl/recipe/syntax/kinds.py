@@ -62,7 +62,7 @@ class Key:
 
 
 @dataclass(frozen=True, slots=True)
-class Record:
+class RecordKind:
     """A mapping with fixed keys."""
 
     title: str
@@ -81,7 +81,7 @@ class Variants:
     """Several records; the first listed key that is present determines which one applies."""
 
     title: str
-    records: tuple[tuple[str, Record], ...]
+    records: tuple[tuple[str, RecordKind], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,10 +89,10 @@ class Forms:
     """A value with a short and a long form."""
 
     short: Plain
-    long: Record | ListOf
+    long: RecordKind | ListOf
 
 
-Kind = Plain | Anything | ListOf | MapOf | Record | Variants | Forms
+Kind = Plain | Anything | ListOf | MapOf | RecordKind | Variants | Forms
 
 
 def describe(kind: Kind) -> Json:
@@ -104,7 +104,7 @@ def describe(kind: Kind) -> Json:
             return {"type": "array", "items": describe(kind.item)}
         case MapOf():
             return _map(kind)
-        case Record():
+        case RecordKind():
             return _record(kind)
         case Anything() | Variants() | Forms():
             return _open(kind)
@@ -126,7 +126,7 @@ def _map(kind: MapOf) -> Json:
     }
 
 
-def _record(kind: Record) -> Json:
+def _record(kind: RecordKind) -> Json:
     schema: Json = {
         "title": kind.title,
         "type": "object",

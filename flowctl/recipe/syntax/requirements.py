@@ -127,10 +127,10 @@ def relative_path(text: str) -> str:
     return local.path if local and not local.path.startswith("/") else ""
 
 
-def starting_in(folder: str, line: str) -> str:
+def resolve_relative(folder: str, line: str) -> str:
     """Return a requirement whose relative path starts in `folder`; others are unchanged.
 
-    >>> starting_in("/srv/my shop", "./libs/common[cli]"), starting_in("/srv", "common @ libs/a")
+    >>> resolve_relative("/srv/my shop", "./libs/common[cli]"), resolve_relative("/srv", "common @ libs/a")
     ('/srv/my shop/libs/common[cli]', 'common @ file:///srv/libs/a')
     """
     local = next(map(local_package, packages([line])), None)

@@ -58,7 +58,7 @@ def _some_text(word: Scalar) -> str:
     return text
 
 
-def _matching(pattern: str, why: str = "") -> Callable[[Scalar], str]:
+def _pattern_converter(pattern: str, why: str = "") -> Callable[[Scalar], str]:
     compiled = re.compile(pattern, re.ASCII)
 
     def convert(word: Scalar) -> str:
@@ -69,7 +69,7 @@ def _matching(pattern: str, why: str = "") -> Callable[[Scalar], str]:
     return convert
 
 
-def _guarded(problem: Callable[[str], str]) -> Callable[[Scalar], str]:
+def _text_converter(problem: Callable[[str], str]) -> Callable[[Scalar], str]:
     def convert(word: Scalar) -> str:
         text = _some_text(word)
         if sentence := problem(text):
@@ -80,7 +80,9 @@ def _guarded(problem: Callable[[str], str]) -> Callable[[Scalar], str]:
 
 
 def _name(pattern: str, expects: str) -> Plain:
-    return Plain(expects, _matching(pattern), {"type": "string", "pattern": f"^{pattern}$"})
+    return Plain(
+        expects, _pattern_converter(pattern), {"type": "string", "pattern": f"^{pattern}$"}
+    )
 
 
 def _whole(word: Scalar) -> int:
@@ -182,7 +184,7 @@ def _identifier(word: Scalar) -> str:
     return text
 
 
-def _dotted(word: Scalar) -> str:
+def _dotted_name(word: Scalar) -> str:
     if not all(map(is_identifier, (text := _text(word)).split("."))):
         raise ValueError
     return text
@@ -317,7 +319,7 @@ END = Plain(
 MODULE = Plain("a module such as shop.parse or shop.parse:Parser", _module)
 TASK = Plain("the name of a function", _identifier)
 ARGUMENT = Plain("the name of an argument", _identifier)
-EXCEPTION = Plain("the name of an exception", _dotted)
+EXCEPTION = Plain("the name of an exception", _dotted_name)
 DURATION = Plain(
     "a duration such as 30s or 1h30m", _plainly(parse_duration), _NUMERIC, duration_text
 )
@@ -337,19 +339,23 @@ ALL_PLUGS = _flag("all")
 JOIN = Plain(JOIN_MODE.expects, _mode, JOIN_MODE.json)
 MOMENT = Plain("a moment such as 2027-01-31T06:00:00Z", _moment)
 WEB = Plain("an address that begins with https:// or http://", _web)
-URL = Plain("a git address", _guarded(safe_arguments.git_url_problem))
-REF = Plain("a branch, tag or commit", _guarded(safe_arguments.git_ref_problem))
+URL = Plain("a git address", _text_converter(safe_arguments.git_url_problem))
+REF = Plain("a branch, tag or commit", _text_converter(safe_arguments.git_ref_problem))
 COMMIT = _name(r"[0-9a-f]{40}", "the ID of a commit: 40 hexadecimal digits")
 REQUIREMENT = Plain(
-    "a requirement such as httpx>=0.27", _guarded(safe_arguments.requirement_problem)
+    "a requirement such as httpx>=0.27", _text_converter(safe_arguments.requirement_problem)
 )
-INNER_PATH = Plain("a folder inside the checkout", _guarded(safe_arguments.inner_path_problem))
+INNER_PATH = Plain(
+    "a folder inside the checkout", _text_converter(safe_arguments.inner_path_problem)
+)
 FOLDER = Plain("a folder", _folder)
 COMMAND = Plain("a command line", _command)
 COMMAND_LINE = Plain("a command line", _command_line)
-IMAGE = Plain("an image such as python:3.12-slim", _guarded(safe_arguments.image_problem))
+IMAGE = Plain("an image such as python:3.12-slim", _text_converter(safe_arguments.image_problem))
 CONTAINER = Plain(IMAGE.expects, _container)
-VOLUME = Plain("a volume such as /srv/data:/data:ro", _guarded(safe_arguments.volume_problem))
+VOLUME = Plain(
+    "a volume such as /srv/data:/data:ro", _text_converter(safe_arguments.volume_problem)
+)
 ENGINE_NETWORK = _name(r"[A-Za-z0-9][^\s]*", "host, none, or the name of a network")
 ENGINE_USER = _name(rf"{_USER}(?::{_USER})?", "a user, or USER:GROUP")
 SOCKET = Plain("the name of a function", _task_of_socket)

@@ -16,7 +16,16 @@ from flowctl.model.networks.flow import (
 )
 from flowctl.model.networks.schedule import Schedule
 from flowctl.recipe.syntax import kinds, scalars
-from flowctl.recipe.syntax.kinds import Anything, Forms, Json, Key, ListOf, MapOf, Record, Variants
+from flowctl.recipe.syntax.kinds import (
+    Anything,
+    Forms,
+    Json,
+    Key,
+    ListOf,
+    MapOf,
+    RecordKind,
+    Variants,
+)
 from flowctl.recipe.syntax.struct_keys import keys
 
 _MODULE = Key(
@@ -26,7 +35,7 @@ _MODULE = Key(
     required=True,
 )
 
-GIT = Record(
+GIT = RecordKind(
     "code in a git repository",
     (
         Key("git", scalars.URL, "URL of the repository: https, ssh, file or user@host:path.", True),
@@ -41,14 +50,14 @@ GIT = Record(
         _MODULE,
     ),
 )
-CODE = Record(
+CODE = RecordKind(
     "code in the recipe itself",
     (
         Key("code", scalars.SOME_TEXT, "Source code of the module.", True),
         Key("module", scalars.MODULE, "Name of the module.", default="the processor's name"),
     ),
 )
-COMMAND = Record(
+COMMAND = RecordKind(
     "a program that reads and writes one JSON line per call",
     (
         Key(
@@ -60,7 +69,7 @@ COMMAND = Record(
         Key("path", scalars.FOLDER, "Working directory, relative to the recipe."),
     ),
 )
-PATH = Record(
+PATH = RecordKind(
     "code in a folder of the host",
     (
         Key(
@@ -77,7 +86,7 @@ SOURCE = Variants(
     (("git", GIT), ("code", CODE), ("command", COMMAND), ("path", PATH)),
 )
 
-ARGUMENT = Record(
+ARGUMENT = RecordKind(
     "an argument",
     (Key("schema", Anything(), "JSON Schema of the value."),),
 )
@@ -95,9 +104,9 @@ SOCKET_KEYS = (
     Key("url", scalars.WEB, "data: URL to fetch the object from."),
     _queue,
 )
-SOCKET = Forms(scalars.SOCKET, Record("a socket", SOCKET_KEYS))
+SOCKET = Forms(scalars.SOCKET, RecordKind("a socket", SOCKET_KEYS))
 _type, *_settings = keys(ProcessorSpec)
-PROCESSOR = Record(
+PROCESSOR = RecordKind(
     "a processor",
     (
         _type,
@@ -108,20 +117,20 @@ PROCESSOR = Record(
     ),
     either=("source", "type", "network"),
 )
-PLUG = Forms(scalars.PLUG, Record("a plug", keys(PlugSpec)))
+PLUG = Forms(scalars.PLUG, RecordKind("a plug", keys(PlugSpec)))
 _hostname, _slots, _labels, _user, _key, *_others = keys(AgentSpec)
-AGENT = Record(
+AGENT = RecordKind(
     "an agent",
     (
         _hostname,
         _slots,
         _labels,
-        Key("ssh", Record("SSH access to a host", (_user, _key)), "SSH access to the host."),
+        Key("ssh", RecordKind("SSH access to a host", (_user, _key)), "SSH access to the host."),
         *_others,
     ),
 )
 _processor, _agent, _concurrency = keys(DeploymentSpec)
-DEPLOYMENT = Record(
+DEPLOYMENT = RecordKind(
     "a pinned deployment",
     (
         _processor,
@@ -130,7 +139,7 @@ DEPLOYMENT = Record(
         _concurrency,
     ),
 )
-RECIPE = Record(
+RECIPE = RecordKind(
     "a flowctl recipe",
     (
         Key("version", scalars.VERSION, "Version of the recipe format.", default="1"),

@@ -17,7 +17,7 @@ from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.secret import SecretReference
 from flowctl.recipe.syntax import scalars
-from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Plain, Record
+from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Plain, RecordKind
 
 S = TypeVar("S", bound=Struct)
 _RECORDS: dict[Any, tuple[str, Plain | None]] = {
@@ -67,7 +67,7 @@ def _kind(field: DeclaredField) -> Kind:
 
 def _record(struct: Any) -> Kind:
     title, short = _RECORDS[struct]
-    record = Record(title, keys(struct))
+    record = RecordKind(title, keys(struct))
     return Forms(short, record) if short else record
 
 
@@ -106,21 +106,21 @@ def _value(field: DeclaredField, value: Any) -> Any:
     if get_origin(field.type) is dict:
         struct = _record_in(field)
         return {
-            name: _constructed(struct, item, None) if isinstance(item, dict) else item
+            name: _construct_or_default(struct, item, None) if isinstance(item, dict) else item
             for name, item in value.items()
         }
     if field.type in _RECORDS:
-        return _constructed(field.type, value, field.default)
+        return _construct_or_default(field.type, value, field.default)
     return type(field.default)(value) if isinstance(field.default, Enum) else value
 
 
-def _constructed(struct: Any, value: Mapping[str, Any], default: Any) -> Any:
+def _construct_or_default(struct: Any, value: Mapping[str, Any], default: Any) -> Any:
     """Return a struct, or the default if a required key is missing."""
     required = {key.name for key in keys(struct) if key.required}
     return construct(struct, value) if required <= value.keys() else default
 
 
-def written(struct: Struct, **defaults: Any) -> dict[str, Any]:
+def to_recipe_keys(struct: Struct, **defaults: Any) -> dict[str, Any]:
     """Return the keys of a struct whose values are not the default, with values as recipes have them.
 
     `defaults` replace those of the fields. A struct within it stays one.

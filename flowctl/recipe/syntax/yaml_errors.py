@@ -50,7 +50,7 @@ def misplaced_blank(text: str, first: int = 1, last: int | None = None) -> Mista
     return None
 
 
-def explained(
+def explain(
     problem: str, context: str, begun: Position | None, place: Position, text: str
 ) -> Mistake:
     """Return the explanation of an error of the YAML library; `begun` is the position of its context."""

@@ -18,10 +18,10 @@ _DOTS = ((0x40, 0x80), (0x04, 0x20), (0x02, 0x10), (0x01, 0x08))
 """Bits of a braille cell: rows from below, left and right."""
 
 
-def fitted(values: Values, number: int) -> list[float | None]:
+def fit_values(values: Values, number: int) -> list[float | None]:
     """Return values resampled to `number` columns: the maximum of each part, or repeated values.
 
-    >>> fitted([1, 5, 2, 3], 2), fitted([1, 2], 4)
+    >>> fit_values([1, 5, 2, 3], 2), fit_values([1, 2], 4)
     ([5, 3], [1, 1, 2, 2])
     """
     if not values or number <= 0:
@@ -44,7 +44,7 @@ def sparkline(values: Values, width: int = 0, *, top: float = 0.0, ascii_only: b
     '.+@'
     """
     bars = _PLAIN_BARS if ascii_only else _BARS
-    shown = fitted(values, width) if width else list(values)
+    shown = fit_values(values, width) if width else list(values)
     top = top or max((value for value in shown if value is not None), default=0.0) or 1.0
     return "".join(" " if value is None else bars[_level(value, top, 7) + 1] for value in shown)
 
@@ -116,7 +116,7 @@ def _level(value: float, top: float, most: int) -> int:
 
 def _plain_lines(values: Values, cells: int, rows: int, top: float) -> list[str]:
     grid = [[" "] * cells for _ in range(rows)]
-    for column, value in enumerate(fitted(values, cells)):
+    for column, value in enumerate(fit_values(values, cells)):
         if value is not None:
             grid[rows - 1 - _level(value, top, rows - 1)][column] = "*"
     return ["".join(row) for row in grid]
@@ -125,7 +125,7 @@ def _plain_lines(values: Values, cells: int, rows: int, top: float) -> list[str]
 def _braille_lines(values: Values, cells: int, rows: int, top: float) -> list[str]:
     masks = [[0] * cells for _ in range(rows)]
     before: int | None = None
-    for column, value in enumerate(fitted(values, cells * 2)):
+    for column, value in enumerate(fit_values(values, cells * 2)):
         level = None if value is None else _level(value, top, rows * 4 - 1)
         if level is not None:
             low, high = sorted((level, level if before is None else before))

@@ -68,7 +68,7 @@ class Listed(Protocol):
 
 def complaint(table: Listed, key: str) -> str:
     """Return an error if a table has no column with this key, else an empty text."""
-    keys = known(table)
+    keys = column_keys(table)
     key = current(key, keys)
     if key in keys or ("." in key and key.partition(".")[0] in keys):
         return ""
@@ -76,12 +76,12 @@ def complaint(table: Listed, key: str) -> str:
     return f'{table.kind} have no column "{key}"' + (f' (did you mean "{near}"?)' if near else "")
 
 
-def known(table: Listed) -> list[str]:
+def column_keys(table: Listed) -> list[str]:
     """Return the keys of a listing."""
     return [column.key for column in table.columns if column.key]
 
 
-def picked(table: Table, picks: Sequence[Pick]) -> Table:
+def pick_columns(table: Table, picks: Sequence[Pick]) -> Table:
     """Return a listing with these columns only; documents stay whole.
 
     Raises:
@@ -89,7 +89,7 @@ def picked(table: Table, picks: Sequence[Pick]) -> Table:
     """
     for pick in picks:
         if wrong := complaint(table, pick.key):
-            raise InvalidInput(wrong, remedy="one of " + ", ".join(known(table)))
+            raise InvalidInput(wrong, remedy="one of " + ", ".join(column_keys(table)))
     rows = zip(table.rows, table.items, strict=True)
     return replace(
         table,
@@ -137,7 +137,7 @@ def only(table: Table, picks: Iterable[Pick]) -> Table:
     )
 
 
-def ordered(table: Table, sort: str) -> Table:
+def sort_table(table: Table, sort: str) -> Table:
     """Return a listing sorted by a key, `-key` in descending order; rows without a value come last.
 
     Raises:
@@ -145,7 +145,7 @@ def ordered(table: Table, sort: str) -> Table:
     """
     key = sort.removeprefix("-")
     if wrong := complaint(table, key):
-        raise InvalidInput(wrong, remedy="one of " + ", ".join(known(table)))
+        raise InvalidInput(wrong, remedy="one of " + ", ".join(column_keys(table)))
     places = by_value([value_at(item, key) for item in table.items], reverse=sort[:1] == "-")
     return replace(
         table,

@@ -17,7 +17,7 @@ class ContextFilter(Generic[T]):
         self._lines = lines
         self._before: deque[T] = deque(maxlen=max(0, lines))
         self._after = 0
-        self._skipped = self._told = False
+        self._skipped = self._has_shown = False
 
     def take(self, fresh: Iterable[T]) -> Iterator[T | None]:
         """Yield the lines near a match, in order.
@@ -27,12 +27,12 @@ class ContextFilter(Generic[T]):
         """
         for line in fresh:
             if self._matches(line):
-                if self._skipped and self._told and self._lines:
+                if self._skipped and self._has_shown and self._lines:
                     yield None
                 yield from self._before
                 yield line
                 self._before.clear()
-                self._after, self._skipped, self._told = self._lines, False, True
+                self._after, self._skipped, self._has_shown = self._lines, False, True
             elif self._after:
                 self._after -= 1
                 yield line

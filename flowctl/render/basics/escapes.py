@@ -8,10 +8,10 @@ _RAW = lazy_compile(r"[\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
 """Characters that can control a terminal and that JSON allows unescaped."""
 
 
-def escaped(text: str) -> str:
+def escape_controls(text: str) -> str:
     r"""Return JSON text without characters that could control a terminal; its value is the same.
 
-    >>> print(escaped('"\x9b2J"'))
+    >>> print(escape_controls('"\x9b2J"'))
     "\u009b2J"
     """
     return _RAW.sub(lambda found: f"\\u{ord(found[0]):04x}", text)

@@ -71,7 +71,7 @@ def _test(word: str, keys: Sequence[str]) -> tuple[Test, str]:
     if compared := _COMPARISON.fullmatch(word):
         key, operator, value = compared.groups()
         test, note = _compare(_full(key, keys), operator, value)
-        return test, note or _unknown(key, operator, keys)
+        return test, note or _unknown_column_warning(key, operator, keys)
     return _contains(word)
 
 
@@ -107,7 +107,7 @@ _ALSO = {"depth": ("ready", "waiting")}
 """Names of the same value in trees and graphs."""
 
 
-def _unknown(key: str, operator: str, keys: Sequence[str]) -> str:
+def _unknown_column_warning(key: str, operator: str, keys: Sequence[str]) -> str:
     """Return a warning if a numeric comparison uses an unknown column; other keys may be labels."""
     if not keys or operator in ("=", "!=") or "." in key or _full(key, keys) in keys:
         return ""
@@ -118,8 +118,8 @@ def _unknown(key: str, operator: str, keys: Sequence[str]) -> str:
 def _compare(key: str, operator: str, value: str) -> tuple[Test, str]:
     if operator in ("=", "!="):
         matches = re.compile(translate(value.lower())).match
-        wanted = operator == "="
-        return lambda _text, document: _is_any(document, key, matches) is wanted, ""
+        should_match = operator == "="
+        return lambda _text, document: _is_any(document, key, matches) is should_match, ""
     number = number_of(value)
     if number is None:
         note = f'invalid number "{value}"' if value else "a number is missing"
@@ -146,7 +146,7 @@ def _is_any(document: Mapping[str, Any], key: str, matches: Callable[[str], Any]
     known = key in document or key.partition(".")[0] in document
     found = value_at(document, key) if known else _label(document, key)
     values = found if isinstance(found, list) else [found]
-    return any(matches(_said(value)) is not None for value in values)
+    return any(matches(_as_text(value)) is not None for value in values)
 
 
 def _label(document: Mapping[str, Any], key: str) -> object:
@@ -154,7 +154,7 @@ def _label(document: Mapping[str, Any], key: str) -> object:
     return labels.get(key, "") if isinstance(labels, Mapping) else ""
 
 
-def _said(value: object) -> str:
+def _as_text(value: object) -> str:
     if isinstance(value, bool):
         return "yes" if value else "no"
     return "" if value is None else str(value).lower()

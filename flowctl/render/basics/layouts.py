@@ -22,7 +22,7 @@ from flowctl.config.toml_source import Written
 from flowctl.errors import Misconfigured
 from flowctl.model.networks.naming import nearest
 from flowctl.model.synonyms import current
-from flowctl.render.basics.columns import DEFAULT_LOOK, Listed, Look, Pick, complaint, known
+from flowctl.render.basics.columns import DEFAULT_LOOK, Listed, Look, Pick, column_keys, complaint
 from flowctl.render.basics.kinds import KINDS
 
 FILE = "views.toml"
@@ -42,23 +42,25 @@ class Layouts(Struct, frozen=True):
         """Return the layout of a listing."""
         return self.looks.get(listing, DEFAULT_LOOK)
 
-    def checked(self, listing: str, table: Listed) -> Look:
+    def check_layout(self, listing: str, table: Listed) -> Look:
         """Return the layout of a listing, after checking its columns.
 
         Raises:
             Misconfigured: it has no such column.
         """
         look = self.of(listing)
-        wanted = [("columns", pick.key) for pick in look.columns]
-        wanted += [("sort", look.sort)] if look.sort else []
-        for part, key in wanted:
+        used_keys = [("columns", pick.key) for pick in look.columns]
+        used_keys += [("sort", look.sort)] if look.sort else []
+        for part, key in used_keys:
             if wrong := complaint(table, key.removeprefix("-")):
                 place = [*listing.split("."), part]
-                remedy = "one of " + ", ".join(known(table))
+                remedy = "one of " + ", ".join(column_keys(table))
                 raise self.source.wrong(place, wrong, remedy=remedy, word=key)
         key = look.sort.removeprefix("-")
         return (
-            replace(look, sort=look.sort.replace(key, current(key, known(table)))) if key else look
+            replace(look, sort=look.sort.replace(key, current(key, column_keys(table))))
+            if key
+            else look
         )
 
 
@@ -97,11 +99,11 @@ def _table(source: Written, place: list[str], value: Any) -> Mapping[str, Any]:
 
 
 def _look(source: Written, place: list[str], value: Any) -> Look:
-    said = _table(source, place, value)
-    for key in said:
+    declaration = _table(source, place, value)
+    for key in declaration:
         if key not in _KEYS:
             raise source.wrong([*place, key], f'unknown key "{key}"', remedy="columns and sort")
-    columns, sort = said.get("columns", []), said.get("sort", "")
+    columns, sort = declaration.get("columns", []), declaration.get("sort", "")
     if not isinstance(sort, str):
         raise source.wrong(
             [*place, "sort"], "sort must be the key of a column", remedy='sort = "-concurrency"'
@@ -114,12 +116,12 @@ def _look(source: Written, place: list[str], value: Any) -> Look:
 
 
 def _pick(source: Written, place: list[str], value: Any) -> Pick:
-    said = {"key": value} if isinstance(value, str) else value
-    if not isinstance(said, dict) or not said.get("key"):
+    declaration = {"key": value} if isinstance(value, str) else value
+    if not isinstance(declaration, dict) or not declaration.get("key"):
         raise _odd(source, place, value)
-    if any(not isinstance(part, _PARTS.get(key, type(None))) for key, part in said.items()):
+    if any(not isinstance(part, _PARTS.get(key, type(None))) for key, part in declaration.items()):
         raise _odd(source, place, value)
-    return Pick(**said)
+    return Pick(**declaration)
 
 
 def _odd(source: Written, place: list[str], value: Any) -> Misconfigured:

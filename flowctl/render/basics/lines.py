@@ -64,24 +64,24 @@ def cut_off(whole: Line, width: int) -> Line:
     if size(whole.text.rstrip()) <= width:
         return whole
     cells = whole.cells()
-    return joined([*cells[: seam(cells, width - 1)], ("…", Tone.DIM)], whole.over)
+    return join_cells([*cells[: seam(cells, width - 1)], ("…", Tone.DIM)], whole.over)
 
 
-def folded(whole: Line, width: int) -> list[Line]:
+def wrap_words(whole: Line, width: int) -> list[Line]:
     """Return a line wrapped to `width` cells, at spaces if possible.
 
-    >>> [piece.text for piece in folded(line("one two three"), 8)]
+    >>> [piece.text for piece in wrap_words(line("one two three"), 8)]
     ['one two ', 'three']
-    >>> [piece.text for piece in folded(line("abcdef"), 4)]
+    >>> [piece.text for piece in wrap_words(line("abcdef"), 4)]
     ['abcd', 'ef']
     """
     found, cells = [], whole.cells()
     while len(cells) > width:
         edge = seam(cells, width)
         space = next((n for n in range(edge, width // 2, -1) if cells[n - 1][0] == " "), edge)
-        found.append(joined(cells[:space], whole.over))
+        found.append(join_cells(cells[:space], whole.over))
         cells = cells[space:]
-    return [*found, joined(cells, whole.over)]
+    return [*found, join_cells(cells, whole.over)]
 
 
 def seam(cells: Sequence[tuple[str, Tone]], at: int) -> int:
@@ -89,7 +89,7 @@ def seam(cells: Sequence[tuple[str, Tone]], at: int) -> int:
     return at - 1 if 1 < at < len(cells) and not cells[at][0] else at
 
 
-def joined(cells: Sequence[tuple[str, Tone]], over: str = "") -> Line:
+def join_cells(cells: Sequence[tuple[str, Tone]], over: str = "") -> Line:
     """Return the line that consists of these cells."""
     parts = groupby(cells, key=itemgetter(1))
     return Line(tuple(Span("".join(char for char, _ in part), tone) for tone, part in parts), over)

@@ -91,23 +91,25 @@ def in_order(table: Table, keys: Sequence[str]) -> Table:
     )
 
 
-def depth_wanted(depths: Sequence[int], now: int, seen: int, shown: int, *, sifted: bool) -> int:
+def rows_to_read(
+    depths: Sequence[int], now: int, seen: int, shown: int, *, is_filtered: bool
+) -> int:
     """Return how many rows to read, one of `depths`: more when the end becomes visible, fewer again when
     the cursor is back at the beginning.
 
-    `seen` of the `shown` rows are above the lower edge; `sifted` tells that a filter is active.
+    `seen` of the `shown` rows are above the lower edge; `is_filtered` tells that a filter is active.
 
-    >>> [depth_wanted((300, 1000), 300, seen, 300, sifted=False) for seen in (40, 300)]
+    >>> [rows_to_read((300, 1000), 300, seen, 300, is_filtered=False) for seen in (40, 300)]
     [300, 1000]
-    >>> depth_wanted((300, 1000), 1000, 40, 1000, sifted=False)
+    >>> rows_to_read((300, 1000), 1000, 40, 1000, is_filtered=False)
     300
     """
     if seen >= shown:
         return next((depth for depth in depths if depth > now), now)
-    return depths[0] if not sifted and seen <= depths[0] // 2 else now
+    return depths[0] if not is_filtered and seen <= depths[0] // 2 else now
 
 
-def laid_out(whole: Board, picks: Sequence[Pick]) -> Board:
+def select_columns(whole: Board, picks: Sequence[Pick]) -> Board:
     """Return a listing with the selected columns, all of which must exist."""
     if not picks:
         return whole
@@ -145,15 +147,15 @@ def order_by(columns: Sequence[Column], key: str, before: SortOrder = SortOrder(
 
 def arrange(
     whole: Board,
-    wanted: Filter = EVERYTHING,
+    row_filter: Filter = EVERYTHING,
     order: SortOrder = SortOrder(),
     *,
     faults: bool = False,
 ) -> tuple[Row, ...]:
     """Return the matching rows in order."""
     rows: Iterable[Row] = whole.rows
-    if wanted.tests:
-        rows = [row for row in rows if wanted.matches(row.text, row.document)]
+    if row_filter.tests:
+        rows = [row for row in rows if row_filter.matches(row.text, row.document)]
     if faults:
         rows = [row for row in rows if row.is_fault]
     if not order.column:
@@ -207,7 +209,7 @@ def fit(
         for index, column, _ in chosen
         if _is_uninformative(whole, shown or whole.rows, index, column.key)
     }
-    kept = _kept(chosen, silent if whole.rows else set(), width)
+    kept = _fitting_columns(chosen, silent if whole.rows else set(), width)
     spare = width - sum(_least(own) + GAP for _, _, own in kept) + GAP
     slots, x = [], 0
     for index, column, own in kept:
@@ -226,7 +228,7 @@ def _is_uninformative(whole: Board, shown: Sequence[Row], index: int, key: str) 
     return key == "network" and len({row.cells[index] for row in whole.rows}) == 1 < len(whole.rows)
 
 
-def _kept(
+def _fitting_columns(
     chosen: list[tuple[int, Column, int]], silent: set[int], width: int
 ) -> list[tuple[int, Column, int]]:
     """Return the columns that fit; names and problems have priority."""

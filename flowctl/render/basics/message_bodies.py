@@ -33,7 +33,7 @@ def pretty(value: Value, *, most: int = MOST) -> str:
     if text is None:
         return hex_dump(shown) + more
     if left <= 0 and not value.content_type.startswith("text/"):
-        text = _indented(text)
+        text = _indent_json(text)
     return "\n".join(printable(line.expandtabs(4)) for line in text.split("\n")) + more
 
 
@@ -59,7 +59,7 @@ def _text(body: bytes, *, whole: bool) -> str | None:
     return None if controls else text
 
 
-def _indented(text: str) -> str:
+def _indent_json(text: str) -> str:
     """Return JSON indented, its numbers and strings as they are written."""
     try:
         return msgspec.json.format(text, indent=2)

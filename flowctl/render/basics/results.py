@@ -6,8 +6,8 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from flowctl.render.basics.escapes import escaped
-from flowctl.render.basics.text_width import padded, size
+from flowctl.render.basics.escapes import escape_controls
+from flowctl.render.basics.text_width import pad, size
 from flowctl.text.formatting import NOTHING, printable
 
 _WIDEST = 60
@@ -18,7 +18,7 @@ def result_text(values: Sequence[Any]) -> str:
     """Return the results of one socket: rows as a table, other values as JSON lines."""
     rows = rows_of(values)
     if rows:
-        return aligned(rows)
+        return align_columns(rows)
     return "".join(_json(value) + "\n" for value in values)
 
 
@@ -42,7 +42,7 @@ def _columns(rows: Sequence[dict[str, Any]]) -> list[str]:
     return list(dict.fromkeys(key for row in rows for key in row))
 
 
-def aligned(rows: Sequence[dict[str, Any]]) -> str:
+def align_columns(rows: Sequence[dict[str, Any]]) -> str:
     """Return rows as aligned columns, numbers to the right."""
     columns = _columns(rows)
     cells = [[_cell(row.get(column)) for column in columns] for row in rows]
@@ -52,7 +52,7 @@ def aligned(rows: Sequence[dict[str, Any]]) -> str:
     lines = [titles, *cells]
     return "".join(
         "  ".join(
-            padded(text, width, right=to_right)
+            pad(text, width, right=to_right)
             for text, width, to_right in zip(line, widths, right, strict=True)
         ).rstrip()
         + "\n"
@@ -76,4 +76,4 @@ def _cell(value: Any) -> str:
 
 
 def _json(value: Any) -> str:
-    return escaped(json.dumps(value, ensure_ascii=False))
+    return escape_controls(json.dumps(value, ensure_ascii=False))

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec import Struct
 
-from flowctl.model.synonyms import OLDER, with_current
+from flowctl.model.synonyms import OLDER, by_stored_name, with_current
 from flowctl.text.formatting import NOTHING, count, one_line, plain, plural
 
 T = TypeVar("T")
@@ -177,20 +177,21 @@ def builtin(value: object) -> Any:
     return msgspec.to_builtins(value, enc_hook=str)
 
 
-def documented(value: object) -> Any:
+def to_document(value: object) -> Any:
     """Return model objects as JSON, with both the current and the older names of keys."""
-    return _renamed(value, builtin(value))
+    return _add_synonyms(value, builtin(value))
 
 
 _KINDS = {"Processor": "processor", "Deployment": "deployment", "Agent": "agent"}
 
 
-def _renamed(value: object, found: Any) -> Any:
+def _add_synonyms(value: object, found: Any) -> Any:
     if isinstance(value, list | tuple):
-        return [_renamed(*pair) for pair in zip(value, found, strict=True)]
+        return [_add_synonyms(*pair) for pair in zip(value, found, strict=True)]
     if not isinstance(value, msgspec.Struct):
         return found
-    document = {key: _renamed(getattr(value, key), item) for key, item in found.items()}
+    fields = by_stored_name(value)
+    document = {key: _add_synonyms(fields[key], item) for key, item in found.items()}
     kind = _KINDS.get(type(value).__name__.removesuffix("Spec"))
     return with_current(kind, document) if kind else document
 

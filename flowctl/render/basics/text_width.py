@@ -73,10 +73,10 @@ def end(text: str, width: int) -> str:
     return "".join(cells[max(0, len(cells) - width) :]) if width > 0 else ""
 
 
-def padded(text: str, width: int, *, right: bool = False) -> str:
+def pad(text: str, width: int, *, right: bool = False) -> str:
     """Return a text with spaces up to a width; `right` puts it at the right.
 
-    >>> padded("東", 4) + "|", padded("7", 3, right=True)
+    >>> pad("東", 4) + "|", pad("7", 3, right=True)
     ('東  |', '  7')
     """
     room = " " * (width - size(text))

@@ -33,7 +33,7 @@ from flowctl.text.formatting import (
     printable,
     size,
 )
-from flowctl.text.terminal_text import settled
+from flowctl.text.terminal_text import final_text
 
 _PREVIEW = 48
 _JSON = frozenset({JSON, ARGUMENTS, BOUND, FAILURE})
@@ -65,12 +65,14 @@ def failure_text(call: Call) -> str:
     return f"{call.failure.type}: {call.failure.message}" if call.failure else ""
 
 
-def cancelled(gone: Cancelled) -> str:
+def describe_cancellation(gone: Cancelled) -> str:
     """Return a sentence about the cancellation of a run and what it affects."""
     met = ((gone.calls, "call"), (gone.values, "waiting value"), (gone.canvases, "canvas pattern"))
     known = ", ".join(plural(count, noun) for count, noun in met if count)
     if gone.unconfirmed:
-        return _unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (known and f" ({known})")
+        return _describe_unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (
+            known and f" ({known})"
+        )
     end = _older(gone.older_workers) or "none of its calls will start"
     return f"run {gone.run_id} cancelled{known and f': {known}'}; {end}"
 
@@ -80,7 +82,7 @@ def cancelled_call(gone: CancelledCall) -> str:
     call = gone.call
     what = f"call {gone.id}" + (f" of {call.socket}" if call else "")
     if gone.unconfirmed:
-        return _unconfirmed(what, gone.unconfirmed)
+        return _describe_unconfirmed(what, gone.unconfirmed)
     if call and call.status is CallStatus.CANCELLED and call.duration:
         return f"{what} cancelled while it was running"
     if gone.older_workers:
@@ -94,7 +96,7 @@ def _older(workers: Sequence[str]) -> str:
     return f"{count} of an earlier release cannot confirm it until restarted" if workers else ""
 
 
-def _unconfirmed(what: str, workers: Sequence[str]) -> str:
+def _describe_unconfirmed(what: str, workers: Sequence[str]) -> str:
     names = ", ".join(workers)
     return f"{what}: cancellation requested, but not confirmed by {names}, which may still start it"
 
@@ -176,7 +178,7 @@ RUNS = (
 runs = partial(build, "runs", RUNS, name=lambda run: str(run.id))
 
 
-def summed(values: Sequence[Call]) -> RunRow:
+def summarize_run(values: Sequence[Call]) -> RunRow:
     """Return the row of the run that these calls make up."""
     first = min(values, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
     begins = [moment for call in values if (moment := began(call))]
@@ -302,7 +304,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
     if call.failure:
         texts.append(("Failure", call.failure.traceback or failure_text(call)))
     if call.output:
-        texts.append(("Output", settled(call.output)))
+        texts.append(("Output", final_text(call.output)))
     if given:
         texts.append(("Input", body_text(given, 400)))
     if result:

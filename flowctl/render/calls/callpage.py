@@ -14,7 +14,7 @@ from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.call_tables import failure_text
 from flowctl.text.formatting import clock_time, duration, printable
-from flowctl.text.terminal_text import settled
+from flowctl.text.terminal_text import final_text
 
 
 def call_lines(page: CallRecords) -> list[Line]:
@@ -33,12 +33,12 @@ def _lines(page: CallRecords) -> Iterator[Line]:
     yield from _section("Times")
     yield from _times(call)
     yield from _section("Input")
-    yield from _given(page.given, call.status)
+    yield from _input_lines(page.given, call.status)
     yield from _section("Result")
     yield from _result(page.result, call.status)
     if call.output:
         yield from _section("Output")
-        yield from (line("  ", printable(row)) for row in settled(call.output).splitlines())
+        yield from (line("  ", printable(row)) for row in final_text(call.output).splitlines())
     yield from _others("Next calls", page.sent)
     yield from _others("Replayed as", page.again)
     if page.events:
@@ -85,7 +85,7 @@ def _times(call: Call) -> Iterator[Line]:
         before = at
 
 
-def _given(given: Value | None, status: CallStatus) -> Iterator[Line]:
+def _input_lines(given: Value | None, status: CallStatus) -> Iterator[Line]:
     if given is None:
         why = "recorded when the call ends"
         if status in TERMINAL:

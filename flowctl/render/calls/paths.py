@@ -81,5 +81,5 @@ def whole(found: Iterable[Hop]) -> str:
     worked = sum(hop.seconds or 0.0 for hop in known if not hop.is_plug)
     calls = sum(hop.calls for hop in known if not hop.is_plug)
     failed = sum(hop.failed for hop in known if not hop.is_plug)
-    told = f", {failed:,} failed" if failed else ""
-    return f"{plural(calls, 'call')}{told}, ran {duration(worked)}"
+    suffix = f", {failed:,} failed" if failed else ""
+    return f"{plural(calls, 'call')}{suffix}, ran {duration(worked)}"

@@ -8,7 +8,7 @@ from datetime import datetime
 from flowctl.model.calls.calls import Call
 from flowctl.render.basics.rails import ASCII, WIDE, Branch, walk
 from flowctl.render.basics.table import Document, builtin
-from flowctl.render.calls.call_tables import LAST, began, failure_text, summed
+from flowctl.render.calls.call_tables import LAST, began, failure_text, summarize_run
 from flowctl.text.formatting import duration, one_line, plural, printable
 
 
@@ -37,7 +37,7 @@ def trace_text(
     for branch in branches(values):
         network = f"{branch.item.network}/" if is_linked else ""
         lines.append(f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}")
-    row = summed(values)
+    row = summarize_run(values)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
     failed = f", {row.failed:,} failed" if row.failed else ""
     return "\n".join([f"run {row.id}", *lines, f"{plural(row.calls, 'call')}{failed}{took}"]) + "\n"
@@ -85,7 +85,7 @@ def trace_document(values: Sequence[Call], again: Sequence[Call] = ()) -> Docume
     """Return a run as one document: its totals, its calls in the order of the tree, their replays."""
     sent = send_times(values)
     return {
-        "run": builtin(summed(values)),
+        "run": builtin(summarize_run(values)),
         "again": [{"call": call.id, "run": call.run_id, "replays": call.replays} for call in again],
         "calls": [
             {

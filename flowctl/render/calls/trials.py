@@ -14,7 +14,7 @@ from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.call_tables import body_text, failure_text
 from flowctl.render.calls.traces import branches
 from flowctl.text.formatting import duration, printable
-from flowctl.text.terminal_text import settled
+from flowctl.text.terminal_text import final_text
 
 _WIDE = 100
 """Maximum length of a value in one line; a longer one is indented JSON."""
@@ -57,15 +57,17 @@ def _values(records: CallRecords) -> Iterator[Line]:
     """Yield the lines below a call."""
     call, given, result = records.call, records.given, records.result
     if given:
-        yield from _titled("input", _text(given))
+        yield from _with_title("input", _text(given))
     if call.output:
-        yield from _titled("output", [printable(row) for row in settled(call.output).splitlines()])
+        yield from _with_title(
+            "output", [printable(row) for row in final_text(call.output).splitlines()]
+        )
     if call.failure:
         trace = call.failure.traceback.rstrip("\n").splitlines() or [failure_text(call)]
         tone = Tone.BAD if call.status is CallStatus.FAILED else Tone.DIM
-        yield from _titled("failure", [printable(row) for row in trace], tone)
+        yield from _with_title("failure", [printable(row) for row in trace], tone)
     elif result and call.status is CallStatus.FINISHED:
-        yield from _titled("result", _text(result))
+        yield from _with_title("result", _text(result))
 
 
 def _text(value: Value) -> list[str]:
@@ -74,7 +76,7 @@ def _text(value: Value) -> list[str]:
     return [body_text(value, _WIDE)]
 
 
-def _titled(title: str, rows: Sequence[str], tone: Tone = Tone.PLAIN) -> Iterator[Line]:
+def _with_title(title: str, rows: Sequence[str], tone: Tone = Tone.PLAIN) -> Iterator[Line]:
     """Yield the lines of a value, the first one after its title."""
     for number, row in enumerate(rows):
         yield line((f"{'' if number else title:<{_TITLE}}", Tone.DIM), (row, tone))

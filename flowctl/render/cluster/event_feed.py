@@ -13,7 +13,7 @@ from flowctl.text.formatting import NOTHING, clock_time, one_line, time_of_day
 _ID = re.compile(r"[0-9a-f]{32}")
 
 
-def _said(value: Any, _now: datetime) -> str:
+def _format_value(value: Any, _now: datetime) -> str:
     return one_line(str(value or ""), 120) or NOTHING
 
 
@@ -27,7 +27,7 @@ FEED = (
     Field("at", show=time_of_day, title="TIME"),
     Field("kind"),
     Field("object", show=_object),
-    Field("what", lambda event: f"{event.action} {event.note}", _said),
+    Field("what", lambda event: f"{event.action} {event.note}", _format_value),
     *attributes("action network", wide=True),
     Field("run_id", wide=True, title="RUN"),
     Field("moment", lambda event: event.at, lambda value, _: clock_time(value), wide=True),

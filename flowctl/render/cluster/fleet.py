@@ -9,7 +9,7 @@ from typing import Any
 
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Worker
 from flowctl.model.networks.reservations import Offer
-from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, documented, short
+from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, short, to_document
 from flowctl.render.networks.flow_tables import properties
 from flowctl.text.formatting import NOTHING, age, percent, size
 
@@ -35,7 +35,7 @@ def _free(thing: Node | Agent) -> int:
 
 NODES = (
     *attributes("name hostname"),
-    Field("cpus", lambda node: node.resources.cpus, right=True),
+    Field("cpus", lambda node: node.resources.cores, right=True),
     Field("load", lambda node: node.resources.load, _decimal, right=True),
     Field("memory", lambda node: node.resources.memory_total, _size, right=True),
     Field("free_memory_percent", _free, _percent, right=True, title="FREE MEM"),
@@ -55,7 +55,7 @@ nodes = partial(build, "nodes", NODES)
 AGENTS = (
     *attributes("name status"),
     Field("desired", lambda agent: agent.requested_status),
-    Field("slots", lambda agent: agent.cpus, right=True),
+    Field("slots", lambda agent: agent.slots, right=True),
     Field(
         "cpu_percent", lambda agent: agent.resources.cpu_percent, _percent, right=True, title="CPU"
     ),
@@ -114,7 +114,7 @@ def schedulers(lease: Lease | None, now: datetime) -> Table:
 
 DEPLOYMENTS = (
     *attributes("name network processor agent"),
-    Field("concurrency", lambda deployment: deployment.cpus, right=True),
+    Field("concurrency", lambda deployment: deployment.concurrency, right=True),
     Field("status"),
     Field("desired", lambda item: item.requested_status),
     Field("pinned", wide=True),
@@ -172,4 +172,4 @@ def _sheet(
     reason = getattr(found, "reason", "")
     texts = (("Reason", reason),) if "\n" in reason else ()
     shown = properties(fields, found, now)
-    return Sheet(kind, found.name, shown, documented(found), tables, texts)
+    return Sheet(kind, found.name, shown, to_document(found), tables, texts)

@@ -39,7 +39,7 @@ HOSTS = (
           title="ACTIVITY"),
     Field("workers", right=True),
     Field("given", right=True, title="USED SLOTS"),
-    Field("slots", lambda row: row.agent.cpus, right=True),
+    Field("slots", lambda row: row.agent.slots, right=True),
     Field("cpu_history", lambda row: row.cpu, _trend, title="CPU, 15 MIN"),
     Field("heartbeat_at", lambda row: row.agent.heartbeat_at, age,
           title="HEARTBEAT"),
@@ -63,7 +63,7 @@ OUTCOMES = (
     *attributes("agent status"),
     Field("release", title="VERSION"),
     Field("keeper", title="MANAGED BY"),
-    Field("said", show=short(80), title="MESSAGE"),
+    Field("said", lambda row: row.message, show=short(80), title="MESSAGE"),
 )
 outcomes = partial(build, "hosts", OUTCOMES, name=lambda row: str(row.host))
 
@@ -71,6 +71,6 @@ PASSWORDS = (
     Field("host"),
     Field("done", title="PASSWORDS"),
     Field("agent"),
-    Field("said", show=short(80), title="MESSAGE"),
+    Field("said", lambda row: row.message, show=short(80), title="MESSAGE"),
 )
 passwords = partial(build, "hosts", PASSWORDS, name=lambda row: str(row.host))

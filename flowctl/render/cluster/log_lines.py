@@ -77,24 +77,26 @@ class LineFilter:
     pattern: re.Pattern[str] | None = None
     show: Show = Show.ALL
 
-    def finds(self, told: LogLine) -> bool:
+    def finds(self, entry: LogLine) -> bool:
         """Return whether a line matches the search and has the minimum level."""
-        if self.pattern is None or told.level == _MARK or not self.keeps(told):
+        if self.pattern is None or entry.level == _MARK or not self.keeps(entry):
             return False
-        return self.pattern.search(told.text) is not None or bool(self.pattern.search(told.source))
+        return self.pattern.search(entry.text) is not None or bool(
+            self.pattern.search(entry.source)
+        )
 
-    def keeps(self, told: LogLine) -> bool:
+    def keeps(self, entry: LogLine) -> bool:
         """Return whether a line has the minimum level."""
-        return not self.level or _RANKS.get(told.level, 1) >= _RANKS[self.level]
+        return not self.level or _RANKS.get(entry.level, 1) >= _RANKS[self.level]
 
-    def chosen(self, lines: Sequence[LogLine]) -> list[LogLine | None]:
+    def visible_lines(self, lines: Sequence[LogLine]) -> list[LogLine | None]:
         """Return the visible lines; None marks omitted lines between two matches."""
-        kept = [told for told in lines if self.keeps(told)] if self.level else list(lines)
+        kept = [entry for entry in lines if self.keeps(entry)] if self.level else list(lines)
         if self.pattern is None or self.show is Show.ALL:
             return list(kept)
-        found = [self.finds(told) or told.level == _MARK for told in kept]
+        found = [self.finds(entry) or entry.level == _MARK for entry in kept]
         if self.show is Show.ONLY:
-            return [told for told, match in zip(kept, found, strict=True) if match]
+            return [entry for entry, match in zip(kept, found, strict=True) if match]
         return _with_context(kept, found)
 
 
@@ -124,7 +126,7 @@ class Book:
         late = bool(fresh and self.lines and fresh[0].at < self.lines[-1].at)
         self.lines += fresh
         if late:
-            self.lines.sort(key=lambda told: told.at)
+            self.lines.sort(key=lambda entries: entries.at)
         if len(self.lines) > self._most:
             del self.lines[: len(self.lines) - self._most]
 
@@ -137,17 +139,17 @@ class Book:
         self.lines = []
 
 
-def place_of(shown: Sequence[LogLine | None], told: LogLine | None) -> int:
+def place_of(shown: Sequence[LogLine | None], entry: LogLine | None) -> int:
     """Return the position of a line, or where it would be inserted."""
-    if told is None:
+    if entry is None:
         return 0
-    moments = [told.at if told else None for told in shown]
+    moments = [entry.at if entry else None for entry in shown]
     known = [(moment, n) for n, moment in enumerate(moments) if moment is not None]
-    begin = bisect_left(known, told.at, key=lambda pair: pair[0])
+    begin = bisect_left(known, entry.at, key=lambda pair: pair[0])
     for moment, n in known[begin:]:
-        if shown[n] is told:
+        if shown[n] is entry:
             return n
-        if moment > told.at:
+        if moment > entry.at:
             break
     return known[begin][1] if begin < len(known) else max(0, len(shown) - 1)
 
@@ -163,16 +165,16 @@ class Style:
     pretty: bool = False
     """Whether JSON in a line is formatted below it."""
 
-    def line(self, told: LogLine | None, width: int) -> list[Line]:
+    def line(self, entry: LogLine | None, width: int) -> list[Line]:
         """Return the formatted line, several if it contains formatted JSON."""
-        if told is None:
+        if entry is None:
             return [Line((Span("  ···", Tone.DIM),))]
-        if told.level == _MARK:
-            rule = f"── {told.text} ──"
+        if entry.level == _MARK:
+            rule = f"── {entry.text} ──"
             return [Line((Span(f"{rule:─<{max(0, width)}}", Tone.NOTE),))]
-        lead = self._lead(told)
-        tone = _TONES.get(told.level, Tone.PLAIN)
-        head, value = split_json(told.text) if self.pretty else (told.text, None)
+        lead = self._lead(entry)
+        tone = _TONES.get(entry.level, Tone.PLAIN)
+        head, value = split_json(entry.text) if self.pretty else (entry.text, None)
         first = Line((*lead, Span(printable(head), tone)))
         if value is None:
             return [first]
@@ -181,13 +183,13 @@ class Style:
         below = [Line((Span(indent), Span(printable(row), tone))) for row in text.splitlines()]
         return [first, *below] if head.strip() else [Line((*lead, *below[0].spans[1:])), *below[1:]]
 
-    def _lead(self, told: LogLine) -> tuple[Span, ...]:
-        shown = {"time": _clock(told.at), "full": clock_time(told.at)}.get(self.stamp, "")
-        letter = _LETTERS.get(told.level, " ")
-        name = f"{elide(printable(told.source), self.names):<{self.names}} " if self.names else ""
+    def _lead(self, entry: LogLine) -> tuple[Span, ...]:
+        shown = {"time": _clock(entry.at), "full": clock_time(entry.at)}.get(self.stamp, "")
+        letter = _LETTERS.get(entry.level, " ")
+        name = f"{elide(printable(entry.source), self.names):<{self.names}} " if self.names else ""
         return (
             Span(f"{shown} " if shown else "", Tone.DIM),
-            Span(f"{letter} ", _TONES.get(told.level, Tone.DIM)),
+            Span(f"{letter} ", _TONES.get(entry.level, Tone.DIM)),
             Span(name, Tone.NAME),
         )
 
@@ -226,12 +228,12 @@ def split_json(text: str) -> tuple[str, Any]:
 
 def names_width(lines: Sequence[LogLine], width: int) -> int:
     """Return the width of the source column: the longest recent name, at most a fifth of the line."""
-    longest = max((len(told.source) for told in lines[-500:]), default=0)
+    longest = max((len(entry.source) for entry in lines[-500:]), default=0)
     return min(longest, max(8, width // 5))
 
 
 @dataclass
-class Meter:
+class LineRateMeter:
     """Measures the rate of new lines over the last seconds."""
 
     span: float = 5.0

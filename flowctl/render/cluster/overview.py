@@ -68,7 +68,7 @@ def items(
     requeues dead letters, if the user may. `hosts`: whether the user may see them."""
     sections = {
         "problems": _findings(overview, width, requeue_key),
-        "staged": _staged(staged),
+        "staged": _staged_items(staged),
         "calls": _calls(overview, width),
         "networks": _flows(overview, width),
         "queues": _queues(overview, width),
@@ -87,12 +87,12 @@ def _with_keys(section: str, found: Iterable[Item]) -> Iterator[Item]:
         yield replace(item, key=f"{about} {seen[about]}")
 
 
-def sifted(found: Sequence[Item], text: str) -> list[Item]:
+def filter_items(found: Sequence[Item], text: str) -> list[Item]:
     """Return the linked items that contain a text; all items if it is empty."""
     if not text:
         return list(found)
-    wanted = text.lower()
-    return [item for item in found if item.leads and wanted in item.line.text.lower()]
+    needle = text.lower()
+    return [item for item in found if item.leads and needle in item.line.text.lower()]
 
 
 def summary(overview: Overview, *, hosts: bool = True) -> str:
@@ -102,8 +102,8 @@ def summary(overview: Overview, *, hosts: bool = True) -> str:
     state = f"{plural(bad, 'problem')}" if bad else "no problems"
     up = f"{serving} of {plural(len(overview.agents), 'host')} up | " if hosts else ""
     return (
-        f"{state} | concurrency {sum(flow.running_cpus for flow in overview.flows)} of "
-        f"{sum(flow.cpus for flow in overview.flows)} | "
+        f"{state} | concurrency {sum(flow.running_concurrency for flow in overview.flows)} of "
+        f"{sum(flow.concurrency for flow in overview.flows)} | "
         f"{up}{plural(len(overview.flows), 'network')}"
     )
 
@@ -146,14 +146,14 @@ def _document(overview: Overview, finding: Finding) -> dict[str, object]:
     for processor in overview.processors if finding.kind == "processor" else ():
         if (processor.network, processor.name) == (finding.network, finding.name):
             return {
-                "cpus": processor.spec.cpus,
+                "cpus": processor.spec.concurrency,
                 "requested_status": str(processor.requested_status),
             }
     queues = overview.queues if finding.kind == "queue" else ()
     return next(({"ready": queue.ready} for queue in queues if queue.name == finding.name), {})
 
 
-def _staged(staged: Sequence[tuple[str, str]]) -> Iterator[Item]:
+def _staged_items(staged: Sequence[tuple[str, str]]) -> Iterator[Item]:
     if staged:
         yield from _head("Staged", "Enter applies, Esc discards")
     for address, text in staged:
@@ -171,8 +171,8 @@ def _calls(overview: Overview, width: int) -> Iterator[Item]:
         latest = next((value for value in reversed(values) if value is not None), None)
         room = max(0, min(60, width - 24))
         if latest is None:
-            said = "no data; the scheduler measures this" if title == "ended" else "-"
-            yield Item(line(f"  {title:<7}", (said, Tone.DIM)), view="calls")
+            placeholder = "no data; the scheduler measures this" if title == "ended" else "-"
+            yield Item(line(f"  {title:<7}", (placeholder, Tone.DIM)), view="calls")
             continue
         tone = tone if latest or title == "ended" else Tone.DIM
         rate = f"{count(round(latest / 60, 1))}/s"
@@ -185,8 +185,8 @@ def _calls(overview: Overview, width: int) -> Iterator[Item]:
 def _flows(overview: Overview, width: int) -> Iterator[Item]:
     yield from _head("Networks")
     if not overview.flows:
-        told = "  none; open this line to build one in the graph, or run `flowctl apply RECIPE`"
-        yield Item(line((told, Tone.DIM)), view="graph")
+        hint = "  none; open this line to build one in the graph, or run `flowctl apply RECIPE`"
+        yield Item(line((hint, Tone.DIM)), view="graph")
     size = _size((flow.name for flow in overview.flows), width)
     for flow in overview.flows:
         waits = "?" if flow.ready is None else count(flow.ready)
@@ -195,7 +195,7 @@ def _flows(overview: Overview, width: int) -> Iterator[Item]:
         shown = line(
             "  ", (elide(flow.name, size).ljust(size), Tone.NAME),
             (f"  {flow.status:<8}", tone_of("status", flow.status)), many,
-            f"  conc. {f'{flow.running_cpus} of {flow.cpus}':>8}",
+            f"  conc. {f'{flow.running_concurrency} of {flow.concurrency}':>8}",
             f"  {waits:>5} waiting", dead,
         )  # fmt: skip
         yield Item(shown, "network", flow.name)
@@ -238,10 +238,10 @@ def _queue(queue: QueueRates, size: int, width: int) -> Line:
         (rates, Tone.PLAIN),
         (until, Tone.WARN if end == "full" else Tone.DIM),
     ]
-    return line(*_fitting(pieces, width))
+    return line(*_fitting_pieces(pieces, width))
 
 
-def _fitting(pieces: Sequence[tuple[str, Tone]], width: int) -> Iterator[tuple[str, Tone]]:
+def _fitting_pieces(pieces: Sequence[tuple[str, Tone]], width: int) -> Iterator[tuple[str, Tone]]:
     """Yield the pieces that fit, uncut."""
     for text, tone in pieces:
         if len(text) <= width:

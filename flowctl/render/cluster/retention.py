@@ -14,7 +14,7 @@ _AGE = Field("older_than", show=lambda value, _now: duration(value))
 _WHO = Field("who", show=lambda value, _now: str(value) or "the scheduler")
 
 
-def collected(values: Iterable[Collected], now: datetime, *, is_done: bool) -> Table:
+def collection_table(values: Iterable[Collected], now: datetime, *, is_done: bool) -> Table:
     """Return the number of removed records by kind, or of those to remove."""
     count = Field("count", right=True, title="REMOVED" if is_done else "TO REMOVE")
     fields = (_KIND, _AGE, _WHO, count)

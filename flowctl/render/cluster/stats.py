@@ -86,7 +86,7 @@ def _chart(one: Measured, width: int, begin: str, ascii_only: bool) -> list[Line
     plain: tuple[str, float, Callable[[float], str]] = (one.metric, 0.0, count)
     title, top, label = _TITLES.get((one.kind, one.metric), plain)
     known = [value for value in one.values if value is not None]
-    said = f"  now {label(known[-1])}, max {label(max(known))}" if known else "  no data"
+    summary = f"  now {label(known[-1])}, max {label(max(known))}" if known else "  no data"
     lowest = min([0.0, *known])
     if lowest < 0:  # the axis begins there
         top = max([0.0, *known]) - lowest
@@ -95,7 +95,7 @@ def _chart(one: Measured, width: int, begin: str, ascii_only: bool) -> list[Line
         top=top, begin=begin, label=lambda value: label(value + lowest), ascii_only=ascii_only,
     )  # fmt: skip
     return [
-        line((title, Tone.HEAD), (said, Tone.DIM)),
+        line((title, Tone.HEAD), (summary, Tone.DIM)),
         *(line((row, Tone.NOTE)) for row in shown),
     ]
 

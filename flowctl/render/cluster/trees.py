@@ -42,19 +42,19 @@ COLUMNS = (
 )
 
 
-def _cells(twig: TreeItem) -> tuple[str, ...]:
-    known = twig.document
+def _cells(node: TreeItem) -> tuple[str, ...]:
+    known = node.document
     return (
-        _text(twig.label or twig.name),
+        _text(node.label or node.name),
         str(known.get("status") or NOTHING),
-        twig.cpus or NOTHING,
-        _shown(known, "busy", lambda value: f"{value:.0f}%"),
-        _shown(known, "depth", count),
-        _shown(known, "in", _rate),
-        _shown(known, "out", _rate),
-        _shown(known, "memory", size),
-        twig.kind,
-        _text(one_line(twig.note, 80)) if twig.note else NOTHING,
+        node.concurrency or NOTHING,
+        _format_known(known, "busy", lambda value: f"{value:.0f}%"),
+        _format_known(known, "depth", count),
+        _format_known(known, "in", _rate),
+        _format_known(known, "out", _rate),
+        _format_known(known, "memory", size),
+        node.kind,
+        _text(one_line(node.note, 80)) if node.note else NOTHING,
     )
 
 
@@ -62,7 +62,7 @@ def _text(text: str) -> str:
     return text if text.isprintable() else printable(text)
 
 
-def _shown(known: Mapping[str, Any], key: str, show: Callable[[float], str]) -> str:
+def _format_known(known: Mapping[str, Any], key: str, show: Callable[[float], str]) -> str:
     if key not in known:
         return NOTHING
     return "?" if known[key] is None else show(known[key])
@@ -88,30 +88,30 @@ _NUMBERS = tuple(column.key for column in COLUMNS if column.right)
 # For the shell
 
 
-def table(twigs: Iterable[TreeItem], levels: int = 0) -> Table:
+def table(nodes: Iterable[TreeItem], levels: int = 0) -> Table:
     """Return trees as a table with tree lines; `levels` limits their depth."""
     rows, items, names = [], [], []
-    for branch in walk(list(twigs), lambda twig: twig.twigs):
-        twig, level = branch.item, branch.depth + 1
+    for branch in walk(list(nodes), lambda node: node.children):
+        node, level = branch.item, branch.depth + 1
         if levels and level > levels:
             continue
-        name, *rest = _cells(twig)
+        name, *rest = _cells(node)
         rows.append((f"{branch.rails()}{name}", *rest))
-        items.append(_document(twig, level))
-        names.append(f"{twig.kind}/{_address(twig)}")
+        items.append(_document(node, level))
+        names.append(f"{node.kind}/{_address(node)}")
     return Table("objects", COLUMNS, tuple(rows), tuple(items), tuple(names))
 
 
-def _document(twig: TreeItem, level: int) -> Document:
-    own = {"kind": twig.kind, "name": twig.name, "network": twig.network, "level": level}
-    note = {"note": twig.note} if twig.note else {}
-    known = with_current("processor", twig.document)
+def _document(node: TreeItem, level: int) -> Document:
+    own = {"kind": node.kind, "name": node.name, "network": node.network, "level": level}
+    note = {"note": node.note} if node.note else {}
+    known = with_current("processor", node.document)
     return {**own, **{key: builtin(value) for key, value in known.items()}, **note}
 
 
-def _address(twig: TreeItem) -> str:
-    scoped = twig.network and twig.kind in ("processor", "socket", "plug", "task")
-    return f"{twig.network}/{twig.name}" if scoped else twig.name
+def _address(node: TreeItem) -> str:
+    scoped = node.network and node.kind in ("processor", "socket", "plug", "task")
+    return f"{node.network}/{node.name}" if scoped else node.name
 
 
 # For the screen
@@ -157,25 +157,25 @@ class Forest:
         return self.deepest if len(self.board.rows) <= SMALL else FIRST_LEVELS
 
 
-def forest(twigs: Iterable[TreeItem]) -> Forest:
+def forest(nodes: Iterable[TreeItem]) -> Forest:
     """Return trees as rows."""
-    return Forest(_leaves(twigs, "", 1))
+    return Forest(_leaves(nodes, "", 1))
 
 
-def _leaves(twigs: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, ...]:
+def _leaves(nodes: Iterable[TreeItem], path: str, level: int) -> tuple[Leaf, ...]:
     found = []
-    for twig in twigs:
-        key = f"{path}{twig.kind} {twig.name}/"
-        known = with_current("processor", twig.document)
-        cells, document = _cells(twig), {**known, "kind": twig.kind, "name": twig.name}
-        tones, text = _tones(document), "\n".join((*cells, twig.name))
+    for node in nodes:
+        key = f"{path}{node.kind} {node.name}/"
+        known = with_current("processor", node.document)
+        cells, document = _cells(node), {**known, "kind": node.kind, "name": node.name}
+        tones, text = _tones(document), "\n".join((*cells, node.name))
         indent = "  " * (level - 1)
         shut, opened = (
-            Row(key, twig.name, twig.network, (f"{indent}{sign}{cells[0]}", *cells[1:]), tones,
+            Row(key, node.name, node.network, (f"{indent}{sign}{cells[0]}", *cells[1:]), tones,
                 document, text)
-            for sign in (("▸ ", "▾ ") if twig.twigs else ("  ", "  "))
+            for sign in (("▸ ", "▾ ") if node.children else ("  ", "  "))
         )  # fmt: skip
-        found.append(Leaf(shut, opened, _leaves(twig.twigs, key, level + 1), level))
+        found.append(Leaf(shut, opened, _leaves(node.children, key, level + 1), level))
     return tuple(found)
 
 
@@ -190,47 +190,47 @@ class CollapsedRows:
     """Which rows are collapsed: choices of the user, and the number of expanded levels."""
 
     levels: int
-    said: Mapping[str, bool] = field(default_factory=dict)
+    overrides: Mapping[str, bool] = field(default_factory=dict)
     """Key of a row to whether it is expanded."""
 
     def opens(self, leaf: Leaf) -> bool:
         """Return whether a row is expanded."""
-        return bool(leaf.leaves) and self.said.get(leaf.key, leaf.level < self.levels)
+        return bool(leaf.leaves) and self.overrides.get(leaf.key, leaf.level < self.levels)
 
 
 def visible(
     whole: Forest,
     folds: CollapsedRows,
-    wanted: Filter = EVERYTHING,
+    row_filter: Filter = EVERYTHING,
     order: SortOrder = AS_IT_IS,
     *,
     faults: bool = False,
 ) -> tuple[Row, ...]:
     """Return the visible rows; with a filter the matches and their parents."""
-    sifts = bool(wanted.tests) or faults
+    is_filtered = bool(row_filter.tests) or faults
 
     def matches(leaf: Leaf) -> bool:
-        fits = wanted.matches(leaf.shut.text, leaf.shut.document)
+        fits = row_filter.matches(leaf.shut.text, leaf.shut.document)
         return fits and (leaf.shut.is_fault or not faults)
 
-    def sifted(leaves: Sequence[Leaf]) -> Iterator[Row]:
-        for leaf in _ordered(leaves, order):
-            below = list(sifted(leaf.leaves))
+    def filter_rows(leaves: Sequence[Leaf]) -> Iterator[Row]:
+        for leaf in _sort_siblings(leaves, order):
+            below = list(filter_rows(leaf.leaves))
             if below or matches(leaf):
                 yield leaf.open if below else leaf.shut
                 yield from below
 
-    def folded(leaves: Sequence[Leaf]) -> Iterator[Row]:
-        for leaf in _ordered(leaves, order):
+    def fold_rows(leaves: Sequence[Leaf]) -> Iterator[Row]:
+        for leaf in _sort_siblings(leaves, order):
             is_open = folds.opens(leaf)
             yield leaf.open if is_open else leaf.shut
             if is_open:
-                yield from folded(leaf.leaves)
+                yield from fold_rows(leaf.leaves)
 
-    return tuple(sifted(whole.leaves) if sifts else folded(whole.leaves))
+    return tuple(filter_rows(whole.leaves) if is_filtered else fold_rows(whole.leaves))
 
 
-def _ordered(leaves: Sequence[Leaf], order: SortOrder) -> Sequence[Leaf]:
+def _sort_siblings(leaves: Sequence[Leaf], order: SortOrder) -> Sequence[Leaf]:
     """Return sibling rows in the selected order."""
     if not order.column and not order.reverse:
         return leaves

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from flowctl.model.summaries import AffectedWork
-from flowctl.model.synonyms import current_of
+from flowctl.model.synonyms import by_stored_name, current_of
 from flowctl.recipe.changes.change_text import SIGNS, replaces_executors, summary
 from flowctl.recipe.changes.diff import Change, Changes
-from flowctl.render.basics.table import Document, builtin, documented
+from flowctl.render.basics.table import Document, builtin, to_document
 from flowctl.render.basics.yaml import to_yaml
 from flowctl.text.formatting import one_line, plain, plural
 
@@ -74,7 +74,7 @@ def _field_lines(field: str, old: Any, new: Any) -> Iterator[str]:
 
 
 def _plainly(spec: object, name: str) -> Any:
-    value = builtin(getattr(spec, name))
+    value = builtin(by_stored_name(spec)[name])
     if isinstance(value, dict):
         value = {key: item for key, item in value.items() if item not in ("", [], 0, None)}
     return value
@@ -122,7 +122,7 @@ def plan_document(
         "network": changes.network,
         "new": changes.new,
         "revision": revision,
-        "changes": documented(changes.changes),
+        "changes": to_document(changes.changes),
         "waiting": dict(waiting),
-        "affected": documented(affected),
+        "affected": to_document(affected),
     }

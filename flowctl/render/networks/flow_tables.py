@@ -34,9 +34,9 @@ from flowctl.render.basics.table import (
     attributes,
     build,
     builtin,
-    documented,
     number,
     short,
+    to_document,
 )
 
 _short = short(48)
@@ -98,9 +98,13 @@ PROCESSORS = (
     *attributes("name network status"),
     LOCK,
     Field("desired", lambda processor: processor.requested_status),
-    Field("concurrency", lambda processor: processor.spec.cpus, right=True),
-    Field("deployed_concurrency", lambda item: item.deployed_cpus, right=True, title="DEPLOYED"),
-    Field("running_concurrency", lambda item: item.running_cpus, right=True, title="RUNNING"),
+    Field("concurrency", lambda processor: processor.spec.concurrency, right=True),
+    Field(
+        "deployed_concurrency", lambda item: item.deployed_concurrency, right=True, title="DEPLOYED"
+    ),
+    Field(
+        "running_concurrency", lambda item: item.running_concurrency, right=True, title="RUNNING"
+    ),
     Field("source", _source, _short),
     Field("type", lambda processor: processor.spec.type, wide=True),
     Field("gate", lambda processor: "closed" if processor.closed else "", wide=True),
@@ -236,7 +240,7 @@ def processor_sheet(
         name=processor.name,
         properties=properties(PROCESSORS, processor, now)
         + tuple((key, value) for key, value in more.items() if value and value != NOTHING),
-        document={**documented(processor), "sockets": [socket.name for socket in own]},
+        document={**to_document(processor), "sockets": [socket.name for socket in own]},
         tables=(("Sockets", sockets(own, now)), *tables),
         texts=tuple(texts),
     )
@@ -354,16 +358,16 @@ def tree(topology: Topology, hosts: Mapping[str, Sequence[tuple[str, str]]]) -> 
         for node, worker in hosts.get(processor.name) or [("-", "-")]:
             places.setdefault(node, {}).setdefault(worker, []).append(processor)
     for node in sorted(places):
-        lines += [_rung(2, "node", node), _rung(4, "agent", node.removesuffix(".node"))]
+        lines += [_tree_label(2, "node", node), _tree_label(4, "agent", node.removesuffix(".node"))]
         for worker in sorted(places[node]):
-            lines.append(_rung(6, "worker", worker))
+            lines.append(_tree_label(6, "worker", worker))
             for processor in places[node][worker]:
                 lines += _processor_tree(topology, processor)
     return "\n".join(lines) + "\n"
 
 
 def _processor_tree(topology: Topology, processor: Processor) -> list[str]:
-    lines = [_rung(8, "processor", processor.name)]
+    lines = [_tree_label(8, "processor", processor.name)]
     for socket in topology.sockets:
         if socket.processor == processor.name:
             lines += _socket_tree(topology, processor, socket)
@@ -373,10 +377,10 @@ def _processor_tree(topology: Topology, processor: Processor) -> list[str]:
 def _socket_tree(topology: Topology, processor: Processor, socket: Socket) -> list[str]:
     module = processor.spec.source.module or processor.spec.source.kind
     lines = [
-        _rung(10, "socket", socket.name),
-        _rung(12, "task", f"{processor.name}.{socket.spec.task}"),
-        _rung(14, "module", module),
-        _rung(17, "function", socket.spec.task),
+        _tree_label(10, "socket", socket.name),
+        _tree_label(12, "task", f"{processor.name}.{socket.spec.task}"),
+        _tree_label(14, "module", module),
+        _tree_label(17, "function", socket.spec.task),
     ]
     for plug in topology.plugs:
         if plug.spec.source == socket.name:
@@ -384,7 +388,7 @@ def _socket_tree(topology: Topology, processor: Processor, socket: Socket) -> li
     arguments = [item.name for item in socket.task.arguments] if socket.task else []
     fed = [plug.spec.argument for plug in topology.plugs if plug.spec.target == socket.name]
     for argument in dict.fromkeys([*arguments, *(name for name in fed if name)]):
-        lines.append(_rung(20, "argument", argument))
+        lines.append(_tree_label(20, "argument", argument))
         for plug in topology.plugs:
             if plug.spec.target == socket.name and plug.spec.argument == argument:
                 lines += _plug_tree(plug)
@@ -394,13 +398,13 @@ def _socket_tree(topology: Topology, processor: Processor, socket: Socket) -> li
 def _plug_tree(plug: Plug) -> list[str]:
     error = " (on error)" if plug.spec.kind is PlugKind.ERROR else ""
     return [
-        _rung(22, "plug", plug.name + error),
-        _rung(24, "source", plug.spec.source),
-        _rung(24, "target", plug.spec.target),
+        _tree_label(22, "plug", plug.name + error),
+        _tree_label(24, "source", plug.spec.source),
+        _tree_label(24, "target", plug.spec.target),
     ]
 
 
-def _rung(indent: int, word: str, name: str) -> str:
+def _tree_label(indent: int, word: str, name: str) -> str:
     return f"{' ' * indent}{word}::{name}"
 
 
@@ -408,7 +412,7 @@ def document_of(topology: Topology) -> Document:
     """Return a whole network as one JSON document."""
     return {
         **builtin(topology.network),
-        "processors": documented(topology.processors),
+        "processors": to_document(topology.processors),
         "sockets": builtin(topology.sockets),
         "plugs": builtin(topology.plugs),
     }

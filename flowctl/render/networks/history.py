@@ -12,10 +12,10 @@ from flowctl.render.basics.table import Field, Sheet, build, builtin
 from flowctl.text.formatting import age, clock_time, one_line, plural
 
 
-def standing(entry: Entry) -> str:
+def undo_status(entry: Entry) -> str:
     """Return whether a change can be undone, or was; JSON output contains this text.
 
-    >>> standing(Entry(at=None, who="", face="", command="", action="undo", undoes=4))
+    >>> undo_status(Entry(at=None, who="", interface="", command="", action="undo", undoes=4))
     'undo of 4'
     """
     if entry.undoes:
@@ -42,11 +42,11 @@ _FIELDS = (
     Field("id", right=True),
     Field("at", show=age, title="AGE"),
     Field("who"),
-    Field("face", wide=True),
+    Field("face", lambda entry: entry.interface, wide=True),
     Field("action"),
     Field("network", wide=True),
     Field("result", show=lambda value, _now: one_line(value, 70)),
-    Field("standing", standing, _undo, title="UNDO"),
+    Field("standing", undo_status, _undo, title="UNDO"),
     Field("command", show=lambda value, _now: one_line(value, 80)),
     Field("comment", show=lambda value, _now: one_line(value, 60) or "-", wide=True),
     Field("network_version", lambda entry: entry.version, right=True, wide=True, title="VERSION"),
@@ -66,14 +66,14 @@ def entry_sheet(entry: Entry, now: datetime) -> Sheet:
     pairs = (
         ("id", str(entry.id)),
         ("at", f"{clock_time(entry.at)} ({age(entry.at, now)} ago)"),
-        ("who", f"{entry.who} by {entry.face}"),
+        ("who", f"{entry.who} by {entry.interface}"),
         ("command", entry.command),
         ("network", entry.network or "-"),
         ("objects", ", ".join(entry.objects) or "-"),
         *([("version", f"{entry.network}@{entry.version}")] if entry.version else []),
         *([("comment", entry.comment)] if entry.comment else []),
         ("result", entry.result or ("interrupted" if _is_cut_off(entry) else "-")),
-        ("undo", _undo(standing(entry), now)),
+        ("undo", _undo(undo_status(entry), now)),
     )
     parts = [text for difference in entry.differences if (text := difference_text(difference))]
     document = table.items[0] | {

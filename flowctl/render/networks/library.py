@@ -22,7 +22,7 @@ def entries(found: Sequence[LibraryEntry], outdated: Sequence[Outdated], now: da
     def older(entry: LibraryEntry) -> list[str]:
         return [item.address for item in outdated if item.origin.entry == entry.name]
 
-    users = Field("outdated", older, _joined, wide=not outdated)
+    users = Field("outdated", older, _format_list, wide=not outdated)
     return build("library entries", (*_FIELDS, users), found, now)
 
 
@@ -58,7 +58,7 @@ def _sockets(spec: ProcessorSpec) -> Iterator[tuple[str, str, str]]:
         yield (f"{spec.name}.{socket.name}", *parts)
 
 
-def _joined(value: Any, _now: datetime) -> str:
+def _format_list(value: Any, _now: datetime) -> str:
     return ", ".join(value) or "-"
 
 
@@ -66,7 +66,10 @@ _FIELDS = (
     Field("name"),
     Field("number", lambda entry: entry.version, right=True, title="VERSION"),
     Field(
-        "processors", lambda entry: [p.name for p in entry.recipe.processors], _joined, wide=True
+        "processors",
+        lambda entry: [p.name for p in entry.recipe.processors],
+        _format_list,
+        wide=True,
     ),
     Field("description", show=lambda value, _now: one_line(value, 70) or "-"),
     Field("created_by", title="BY"),

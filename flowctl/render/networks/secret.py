@@ -16,7 +16,7 @@ def secrets(found: Sequence[ListedSecret], now: datetime) -> Table:
     return build("secrets", _SECRETS, found, now, name=lambda item: f"{item.network}/{item.name}")
 
 
-def _updated(value: Any, now: datetime) -> str:
+def _format_updated(value: Any, now: datetime) -> str:
     return age(value, now) if value else "no value"
 
 
@@ -24,6 +24,6 @@ _SECRETS = (
     Field("name"),
     Field("network"),
     Field("used_by", show=lambda value, _now: ", ".join(value) or "-"),
-    Field("updated_at", show=_updated, title="UPDATED"),
+    Field("updated_at", show=_format_updated, title="UPDATED"),
     Field("updated_by", show=lambda value, _now: value or "-"),
 )

@@ -161,7 +161,7 @@ def delete(control: Control, name: str, management: str = "") -> str:
             kept.append(f"its RabbitMQ user is kept for the installation in virtual host {other}")
         return "; ".join(kept)
 
-    return control.store.accounts.locked(work)
+    return control.store.accounts.run_locked(work)
 
 
 def check_managed(control: Control, name: str) -> None:
@@ -178,13 +178,17 @@ def check_managed(control: Control, name: str) -> None:
         )
 
 
-def limited_to(control: Control, network: str) -> list[str]:
+def accounts_limited_to(control: Control, network: str) -> list[str]:
     """Return the accounts and tokens that are limited to a network, as far as the user may list them."""
     store = control.store
-    found = [f"account {item.name}" for item in store.accounts.listed() if network in item.networks]
+    found = [
+        f"account {item.name}"
+        for item in store.accounts.list_accounts()
+        if network in item.networks
+    ]
     with suppress(Denied):
         found += [
-            f"token {item.name}" for item in store.tokens.listed() if network in item.networks
+            f"token {item.name}" for item in store.tokens.list_tokens() if network in item.networks
         ]
     return found
 
@@ -197,7 +201,9 @@ def follow_network(control: Control, network: str) -> str:
         return (
             f"accounts that are limited to it {remedy}; `flowctl doctor` lists them" if own else ""
         )
-    found = [account for account in control.store.accounts.listed() if network in account.networks]
+    found = [
+        account for account in control.store.accounts.list_accounts() if network in account.networks
+    ]
     if not found or not control.settings.shared:
         return ""
     try:
@@ -222,7 +228,7 @@ def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]
 
     store, own = control.store, control.store.accounts.current()
     is_administrator = own is None or own.may(Right.ADMINISTER)
-    if not control.settings.shared or not is_administrator or not store.accounts.listed():
+    if not control.settings.shared or not is_administrator or not store.accounts.list_accounts():
         return
     if statement := store.accounts.missing_grant():
         problem = (
@@ -230,21 +236,21 @@ def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]
         )
         yield problem, f"as a superuser of Postgres: {statement}"
     managers = {
-        account: store.accounts.manager(account.name) for account in store.accounts.listed()
+        account: store.accounts.manager(account.name) for account in store.accounts.list_accounts()
     }
     for manager in sorted(set(managers.values()) - {""}):
         names = first_of([account.name for account in managers if managers[account] == manager])
         problem = f"the roles of {names} belong to the installation in {manager}"
         yield problem, "add accounts with other names"
     managed = [account for account in managers if not managers[account]]
-    if outdated := RabbitAccounts(control.settings.broker, management).outdated(managed):
+    if outdated := RabbitAccounts(control.settings.broker, management).outdated_accounts(managed):
         problem = f"the permissions of {first_of(outdated)} at RabbitMQ do not match their rights"
         yield problem, "for each: flowctl user update NAME"
 
 
-def listed(control: Control) -> list[Account]:
+def list_accounts(control: Control) -> list[Account]:
     """Return all accounts."""
-    return list(control.store.accounts.listed())
+    return list(control.store.accounts.list_accounts())
 
 
 def current(control: Control) -> Account | None:
@@ -340,7 +346,7 @@ def _change(
         users.put(account, password)
 
     try:
-        control.store.accounts.locked(work)
+        control.store.accounts.run_locked(work)
     except BaseException:
         if saved:
             with suppress(Unavailable):

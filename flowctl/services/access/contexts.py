@@ -24,14 +24,14 @@ if TYPE_CHECKING:
     from tomlkit import TOMLDocument
 
 
-def listed(settings: Settings) -> list[Context]:
+def list_contexts(settings: Settings) -> list[Context]:
     """Return all contexts, the default one first."""
     return [Context(DEFAULT), *known_contexts(settings.paths.config).values()]
 
 
 def names(settings: Settings) -> list[str]:
     """Return the names of all contexts."""
-    return [context.name for context in listed(settings)]
+    return [context.name for context in list_contexts(settings)]
 
 
 def find(settings: Settings, name: str) -> Context:
@@ -40,7 +40,7 @@ def find(settings: Settings, name: str) -> Context:
     Raises:
         NotFound: there is none of that name.
     """
-    for context in listed(settings):
+    for context in list_contexts(settings):
         if context.name == name:
             return context
     raise NotFound("context", name, remedy="flowctl context ls")
@@ -57,8 +57,8 @@ def place(context: Context) -> str:
 
 def document(context: Context) -> dict[str, Any]:
     """Return the settings of a context, without passwords."""
-    said = structs.asdict(context)
-    return said | {"state": redact(context.state), "broker": redact(context.broker)}
+    fields = structs.asdict(context)
+    return fields | {"state": redact(context.state), "broker": redact(context.broker)}
 
 
 def add(settings: Settings, context: Context, *, replace: bool = False) -> None:
@@ -144,11 +144,11 @@ def change_urls(config: Path, change: Callable[[str], str]) -> bool:
 
 def values(context: Context) -> dict[str, str | bool]:
     """Return the settings of a context that differ from the defaults, with passwords."""
-    said = {key: value for key, value in structs.asdict(context).items() if key != "name"}
-    return {key: value for key, value in said.items() if value}
+    fields = {key: value for key, value in structs.asdict(context).items() if key != "name"}
+    return {key: value for key, value in fields.items() if value}
 
 
-def written(context: Context) -> str:
+def to_toml(context: Context) -> str:
     """Return a context with its passwords as TOML, for `read`."""
     lines = [f"{key} = {json.dumps(value)}" for key, value in values(context).items()]
     return "\n".join([f"[contexts.{json.dumps(context.name)}]", *lines, ""])

@@ -59,7 +59,9 @@ def set_value(control: Control, address: str, value: str) -> tuple[str, list[str
         updated_at=now,
     )
     try:
-        users = _recorded(control, "set", network, name, lambda: control.store.secrets.save(secret))
+        users = _change_and_record(
+            control, "set", network, name, lambda: control.store.secrets.save(secret)
+        )
     except NotFound as error:
         error.remedy = "apply its recipe first; its processors wait for the secret"
         raise
@@ -91,14 +93,16 @@ def check_value(value: str) -> None:
         )
 
 
-def listed(control: Control, network: str = "") -> list[ListedSecret]:
+def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
     """Return the secrets of a network (or of all), and those that recipes refer to but have no value."""
     network = scope(control, network)
     users = defaultdict[tuple[str, str], list[str]](list)
     for processor in control.store.flows.processors(network):
         for name in processor.spec.secrets():
             users[processor.network, name].append(processor.name)
-    stored = {(item.network, item.name): item for item in control.store.secrets.listed(network)}
+    stored = {
+        (item.network, item.name): item for item in control.store.secrets.list_secrets(network)
+    }
     found = []
     for key in sorted(stored.keys() | users.keys()):
         secret = stored.get(key)
@@ -114,11 +118,11 @@ def listed(control: Control, network: str = "") -> list[ListedSecret]:
     return found
 
 
-def missing(control: Control, network: str) -> list[str]:
+def missing_secrets(control: Control, network: str) -> list[str]:
     """Return the full names of the secrets that processors of a network use and that have no value."""
     return [
         f"{secret.network}/{secret.name}"
-        for secret in listed(control, network)
+        for secret in list_secrets(control, network)
         if secret.updated_at is None
     ]
 
@@ -137,13 +141,15 @@ def delete(control: Control, address: str, *, force: bool = False) -> str:
         for processor in control.store.flows.processors(network)
         if name in processor.spec.secrets()
     ]
-    known = {secret.name for secret in control.store.secrets.listed(network)}
+    known = {secret.name for secret in control.store.secrets.list_secrets(network)}
     if users and name in known and not force:
         raise Refused(
             f"secret {network}/{name} is used by {plural(len(users), 'processor')}: {first_of(users)}",
             remedy="remove it from their recipe, or add --force; they cannot run without it",
         )
-    _recorded(control, "rm", network, name, lambda: control.store.secrets.delete(network, name))
+    _change_and_record(
+        control, "rm", network, name, lambda: control.store.secrets.delete(network, name)
+    )
     return f"{network}/{name}"
 
 
@@ -171,8 +177,8 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
     control.may_write(Right.DEVELOP)
     newest, file = _encrypting_key(control), control.settings.secret_keys
     if newest.id not in secret_keys.read(file):
-        said = f"{file} does not contain the newest key {newest.id}"
-        raise Refused(said, remedy=secret_keys.REMEDY)
+        message = f"{file} does not contain the newest key {newest.id}"
+        raise Refused(message, remedy=secret_keys.REMEDY)
     private = secret_keys.PrivateKeys(file)
 
     def with_newest(secret: Secret) -> Secret:
@@ -184,8 +190,8 @@ def reencrypt(control: Control) -> tuple[str, list[str]]:
 
     changed = control.store.secrets.reencrypt(with_newest)
     if changed:
-        said = f"{plural(len(changed), 'secret')} encrypted again"
-        change_log.note(control, "update", REENCRYPT, (f"secret-key/{newest.id}",), said)
+        message = f"{plural(len(changed), 'secret')} encrypted again"
+        change_log.note(control, "update", REENCRYPT, (f"secret-key/{newest.id}",), message)
     return newest.id, [f"{secret.network}/{secret.name}" for secret in changed]
 
 
@@ -210,23 +216,23 @@ def provide(control: Control, spec: NetworkSpec, environ: Mapping[str, str]) -> 
         Refused: a variable is not set.
         InvalidInput: a variable has a value that a secret cannot have.
     """
-    wanted = {
+    variables = {
         value.secret: variable
         for processor in spec.processors
         for variable, value in processor.env.items()
         if isinstance(value, SecretReference)
     }
-    known = {secret.name for secret in control.store.secrets.listed(spec.name)}
-    for name in sorted(wanted.keys() - known):
-        if not (value := environ.get(wanted[name])):
+    known = {secret.name for secret in control.store.secrets.list_secrets(spec.name)}
+    for name in sorted(variables.keys() - known):
+        if not (value := environ.get(variables[name])):
             raise Refused(
                 f'secret "{name}" has no value in this run',
-                remedy=f"set the environment variable {wanted[name]}",
+                remedy=f"set the environment variable {variables[name]}",
             )
         try:
             set_value(control, f"{spec.name}/{name}", value)
         except InvalidInput as error:
-            message = f"environment variable {wanted[name]}: {error.message}"
+            message = f"environment variable {variables[name]}: {error.message}"
             raise InvalidInput(message, remedy=error.remedy) from error
 
 
@@ -256,7 +262,7 @@ def _create_key(control: Control, *, only_first: bool) -> SecretKey:
     return control.store.secrets.add_key(key, only_first=only_first)
 
 
-def _recorded(
+def _change_and_record(
     control: Control, verb: str, network: str, name: str, act: Callable[[], list[str]]
 ) -> list[str]:
     """Change a secret by `act`, and record that without the value, in one transaction.

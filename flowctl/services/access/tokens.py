@@ -56,9 +56,9 @@ def add(
     return token, secret
 
 
-def listed(control: Control) -> list[Token]:
+def list_tokens(control: Control) -> list[Token]:
     """Return all tokens."""
-    return list(control.store.tokens.listed())
+    return list(control.store.tokens.list_tokens())
 
 
 def delete(control: Control, name: str) -> None:

@@ -68,13 +68,13 @@ def request(control: Control, address: str, start: str, end: str = "") -> Backfi
     anchor = max(last, socket.timed_at) if last else socket.timed_at
     times = _due_times(schedule, anchor, *_range(schedule, start, end, control.clock.now()))
     # The scheduler counts from the latest recorded time, and must find all those that it owes.
-    is_owed = schedule.catchup is Catchup.ALL and not schedule.paused
-    wanted = [due for due in times if not (is_owed and due > anchor)]
+    is_caught_up = schedule.catchup is Catchup.ALL and not schedule.paused
+    selected = [due for due in times if not (is_caught_up and due > anchor)]
     words = [socket.name, "--from", start, *(["--to", end] if end else [])]
     command = f"flowctl schedule backfill {shlex.join(words)}"
 
     def work() -> tuple[Backfill, Entry | None]:
-        missing = _without_runs(control, socket, schedule, wanted)
+        missing = _without_runs(control, socket, schedule, selected)
         local = [due.astimezone(zone_of(schedule)) for due in missing]
         done = Backfill(socket, local, len(times) - len(missing))
         if not missing:

@@ -16,7 +16,7 @@ from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
 
 
-class Target(Struct, frozen=True, kw_only=True):
+class SendTarget(Struct, frozen=True, kw_only=True):
     """What an address names: a socket, or all sockets that run a function."""
 
     sockets: Sequence[Socket]
@@ -28,14 +28,14 @@ class Target(Struct, frozen=True, kw_only=True):
         return call_ids(self.scope, key, positions)
 
 
-def target_of(control: Control, function: str) -> Target:
+def target_of(control: Control, function: str) -> SendTarget:
     """Return the sockets that run `MODULE.TASK`.
 
     Raises:
         NotFound: no socket runs it; the message offers the nearest function.
     """
     scope = f"function/{control.settings.network}/{function}"
-    return Target(sockets=hosts(control, function), scope=scope)
+    return SendTarget(sockets=hosts(control, function), scope=scope)
 
 
 def hosts(control: Control, function: str) -> list[Socket]:
@@ -53,15 +53,15 @@ def hosts(control: Control, function: str) -> list[Socket]:
         for processor in control.store.flows.processors(control.settings.network)
     }
 
-    def runs_it(socket: Socket) -> bool:
+    def runs_task(socket: Socket) -> bool:
         place = modules.get((socket.network, socket.processor), "")
         return socket.spec.task == task and module in (place, place.partition(":")[0])
 
-    found = [socket for socket in sockets.listed(control) if runs_it(socket)]
+    found = [socket for socket in sockets.list_sockets(control) if runs_task(socket)]
     return sorted(found, key=lambda socket: (socket.network, socket.name)) or [first]
 
 
-def balanced(control: Control, targets: Sequence[Socket], count: int) -> list[Socket]:
+def balance(control: Control, targets: Sequence[Socket], count: int) -> list[Socket]:
     """Return the socket that each of `count` messages goes to, which evens out the queues."""
     if len(targets) == 1:
         return [targets[0]] * count
@@ -91,12 +91,12 @@ def send(
     Raises:
         PublishFailed: a queue refused some.
     """
-    chosen = balanced(control, targets, len(payloads))
+    chosen = balance(control, targets, len(payloads))
     ids = ids or call_ids("", "", range(len(payloads)))
     for target in targets:
         mine = [index for index, socket in enumerate(chosen) if socket is target]
-        some, theirs = [payloads[index] for index in mine], [ids[index] for index in mine]
-        calls.send(control, target, some, options, ids=theirs)
+        some, some_ids = [payloads[index] for index in mine], [ids[index] for index in mine]
+        calls.send(control, target, some, options, ids=some_ids)
     return list(zip(ids, chosen, strict=True))
 
 

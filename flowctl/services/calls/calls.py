@@ -31,7 +31,7 @@ from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control
 
 QUEUED = "the call waits in its queue"
-UNHEARD = "nothing is on record: the call waits in its queue, or its record is gone"
+NO_RECORD = "nothing is on record: the call waits in its queue, or its record is gone"
 """The same for a call from elsewhere, which may have ended long ago or never existed."""
 _SENTENCES = {
     CallStatus.QUEUED: "the call was sent again and waits in its queue",
@@ -58,7 +58,7 @@ def json_payload(text: str | bytes, *, argument: str = "") -> Payload:
     Raises:
         InvalidInput: it is no JSON; the message says where.
     """
-    return Payload(body=json_text.normalized(text), argument=argument)
+    return Payload(body=json_text.normalize(text), argument=argument)
 
 
 def text_payload(text: str) -> Payload:
@@ -135,7 +135,7 @@ def reuse_key(
     traffic = control.store.traffic
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(_KEY_CHECK):
-        ended = traffic.calls.ended(ids)
+        ended = traffic.calls.ended_calls(ids)
         keys = [key for message in made for key in (message.run_id, alone(message.id))]
         dropped = traffic.cancels.are_dropped(keys, network=socket.network)
         cancelled = {
@@ -145,7 +145,7 @@ def reuse_key(
         if again := sorted(unrun - cancelled):
             traffic.retries.restore(again, sent_at=made[0].sent_at)
         ran = {call.id: call.status for call in ended if not call.is_unrun}
-        repeats = control.store.timers.delayed(socket.queue, ids).union(ran if delay else ())
+        repeats = control.store.timers.find_delayed(socket.queue, ids).union(ran if delay else ())
         return KeyCheck(
             [message for message in made if message.id not in repeats],
             [
@@ -197,11 +197,11 @@ def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]
     """Return the call that has an outcome, if any, and a sentence about their state."""
     known = [call for call_id in ids if (call := _status(control, call_id))]
     if known and all(call.status is CallStatus.JOINED for call in known):
-        known = _firing(control, known[-1]) or known
+        known = _receiving_calls(control, known[-1]) or known
     return next((call for call in known if is_outcome(call)), None), _sentence(known)
 
 
-def _firing(control: Control, joined: Call) -> list[Call]:
+def _receiving_calls(control: Control, joined: Call) -> list[Call]:
     """Return the calls of the run that may have received the value of a joined one."""
     same = CallFilter(network=joined.network, socket=joined.socket, run_id=joined.run_id)
     found, _ = control.store.traffic.calls.page(same)
@@ -237,9 +237,9 @@ def refuse_failed(call: Call | Answer) -> None:
     if call.status not in (CallStatus.FAILED, CallStatus.CANCELLED):
         return
     failure = call.failure
-    said = f"{failure.type}: {failure.message}" if failure else str(call.status)
+    reason = f"{failure.type}: {failure.message}" if failure else str(call.status)
     raise CallFailed(
-        f"{call.socket} failed: {said}",
+        f"{call.socket} failed: {reason}",
         remedy=f"flowctl show call {call.id}",
         kind=failure.type if failure else str(call.status),
         traceback=failure.traceback if failure else "",
@@ -294,20 +294,20 @@ def is_dropped(control: Control, ids: Sequence[CallId], *, grace: float = 0.0) -
     return bool(control.store.traffic.cancels.are_dropped([*ids, *map(alone, ids)], before))
 
 
-def page(control: Control, wanted: CallFilter) -> tuple[list[Call], int]:
+def page(control: Control, call_filter: CallFilter) -> tuple[list[Call], int]:
     """Return a page of calls, and their total number.
 
     Raises:
         InvalidInput: they cannot be sorted as wanted; the remedy says how they can.
     """
-    refuse_slow(wanted)
-    return control.store.traffic.calls.page(wanted)
+    refuse_slow(call_filter)
+    return control.store.traffic.calls.page(call_filter)
 
 
-def refuse_slow(wanted: CallFilter) -> None:
+def refuse_slow(call_filter: CallFilter) -> None:
     """Raise `InvalidInput` if sorting would require reading all calls."""
-    key = wanted.sort.removeprefix("-")
-    narrow = wanted.run_id or wanted.parent or wanted.since or wanted.status
+    key = call_filter.sort.removeprefix("-")
+    narrow = call_filter.run_id or call_filter.parent or call_filter.since or call_filter.status
     if not key or key in SORTED_AT_ONCE or (key in SORTED_IF_FEW and narrow):
         return
     few, always = ", ".join(SORTED_IF_FEW), ", ".join(SORTED_AT_ONCE)

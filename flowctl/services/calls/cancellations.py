@@ -27,9 +27,9 @@ from flowctl.services.waiting import ConditionState
 
 T = TypeVar("T")
 
-PATIENCE = 10.0
+CONFIRM_TIMEOUT = 10.0
 """Seconds within which workers must confirm a cancellation."""
-OLDER_PATIENCE = 2.0
+OLDER_WORKER_DELAY = 2.0
 """The same for workers of earlier releases: they learn of it within about a second, but cannot confirm it."""
 
 _NONE = Unconfirmed()
@@ -68,7 +68,7 @@ def request(control: Control, name: str) -> CallId:
     """
     control.refuse_readonly()
     found: Call | None = None
-    with suppress(*_unrecorded(name)):
+    with suppress(*_ignorable_errors(name)):
         found = calls.find(control, name)
     call_id, traffic = found.id if found else CallId(name), control.store.traffic
     is_canvas = found is not None and found.status is CallStatus.WAITING
@@ -77,7 +77,9 @@ def request(control: Control, name: str) -> CallId:
         if not is_canvas or not traffic.cancels.cancel_canvas(call_id):
             traffic.cancels.cancel(call_id)
 
-    _recorded(control, f"call/{call_id}", [found] if found else _queued(control, name), act)
+    _cancel_and_record(
+        control, f"call/{call_id}", [found] if found else _find_queued(control, name), act
+    )
     return call_id
 
 
@@ -91,14 +93,14 @@ def request_run(control: Control, name: str) -> Cancelled:
     """
     control.refuse_readonly()
     found: list[Call] = []
-    with suppress(*_unrecorded(name)):
+    with suppress(*_ignorable_errors(name)):
         found = calls.run(control, name)
     run_id = found[0].run_id if found else RunId(name)
     act = partial(control.store.traffic.cancels.cancel_run, run_id)
-    return _recorded(control, f"run/{run_id}", found or _queued(control, name), act)
+    return _cancel_and_record(control, f"run/{run_id}", found or _find_queued(control, name), act)
 
 
-def _queued(control: Control, name: str) -> list[Call]:
+def _find_queued(control: Control, name: str) -> list[Call]:
     """Return a call without a record, if the right to cancel it depends on where it waits."""
     if not control.networks and not control.store.journal.locks():
         return []
@@ -114,7 +116,9 @@ def _queued(control: Control, name: str) -> list[Call]:
         return []
 
 
-def _recorded(control: Control, subject: str, found: Sequence[Call], act: Callable[[], T]) -> T:
+def _cancel_and_record(
+    control: Control, subject: str, found: Sequence[Call], act: Callable[[], T]
+) -> T:
     """Cancel a call or a run by `act`, and write the entry in the same transaction; `found` are its calls."""
     control.may_write(Right.SEND, *({call.network for call in found} or control.limits()))
 
@@ -125,10 +129,10 @@ def _recorded(control: Control, subject: str, found: Sequence[Call], act: Callab
         )
         return value
 
-    return control.store.journal.locked(work)
+    return control.store.journal.run_locked(work)
 
 
-def _unrecorded(name: str) -> list[type[Exception]]:
+def _ignorable_errors(name: str) -> list[type[Exception]]:
     """Return the error to ignore: a call with this ID may be queued."""
     return [NotFound] if is_id(name) else []
 
@@ -146,13 +150,13 @@ def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> 
         if not left:
             silent = Unconfirmed()
             return ConditionState(True, "")
-        late, older = control.store.worker_reports.unconfirmed(position)
+        late, older = control.store.worker_reports.unconfirmed_workers(position)
         silent = Unconfirmed(tuple(late), tuple(older))
         waited = clock.monotonic() - began
-        return ConditionState(not late and (not older or waited >= OLDER_PATIENCE), "")
+        return ConditionState(not late and (not older or waited >= OLDER_WORKER_DELAY), "")
 
     with suppress(TimedOut):
-        waiting.until(look, clock, timeout=PATIENCE)
+        waiting.until(look, clock, timeout=CONFIRM_TIMEOUT)
     return silent
 
 

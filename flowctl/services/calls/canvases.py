@@ -40,7 +40,7 @@ from flowctl.model.ids import CallId, RunId, call_ids
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket
 from flowctl.model.states import CallStatus
-from flowctl.recipe.load.canvases import renamed
+from flowctl.recipe.load.canvases import rename_sockets
 from flowctl.recipe.syntax import expression
 from flowctl.services import object_names
 from flowctl.services.calls import publishing
@@ -88,7 +88,7 @@ def send(
     """
     begun = prepare(control, program, payloads, options, network=network, first=first)
     start(control, begun)
-    ended = control.store.traffic.calls.ended(begun.ids()) if options.key else []
+    ended = control.store.traffic.calls.ended_calls(begun.ids()) if options.key else []
     if len(ended) == len(payloads) > 0 and all(
         call.status is CallStatus.CANCELLED for call in ended
     ):
@@ -112,7 +112,7 @@ def prepare(
         InvalidInput: the tree cannot be, or it is too large.
         NotFound: there is no such socket.
     """
-    program, home, known = resolved(control, whole(program), network)
+    program, home, known = resolve_canvas(control, whole(program), network)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""
     ids = call_ids(f"{home}.canvas", options.key, range(first, first + len(payloads)))
@@ -171,21 +171,21 @@ def _publish(control: Control, outgoing: Sequence[Outgoing], known: Sequence[Soc
     """Publish recorded messages; those that fail now are sent from the outbox later."""
     for start in range(0, len(outgoing), publishing.BATCH):
         some = outgoing[start : start + publishing.BATCH]
-        refused = _refused(control, some)
+        refused = _try_publish(control, some)
         if "unroutable" in refused.values():
             # Nobody has used the queue yet. It is made only now, as it nearly always is there.
             queues.declare(
                 control, [socket_spec for one in known for socket_spec in queues.socket_specs(one)]
             )
-            refused = _refused(control, some)
+            refused = _try_publish(control, some)
         control.store.traffic.outbox.mark_sent(
             [message for message in some if message.message.id not in refused]
         )
 
 
-def _refused(control: Control, outgoing: Sequence[Outgoing]) -> dict[str, str]:
+def _try_publish(control: Control, outgoing: Sequence[Outgoing]) -> dict[str, str]:
     try:
-        control.broker.publish(outgoing, timeout=time_left(publishing.PATIENCE))
+        control.broker.publish(outgoing, timeout=time_left(publishing.PUBLISH_TIMEOUT))
     except PublishFailed as error:
         return error.reasons
     except BrokerUnavailable as error:
@@ -193,7 +193,7 @@ def _refused(control: Control, outgoing: Sequence[Outgoing]) -> dict[str, str]:
     return {}
 
 
-def written(text: str) -> Node | None:
+def parse_canvas(text: str) -> Node | None:
     """Return the canvas of an expression, or None if the text is the name of a socket.
 
     Raises:
@@ -216,7 +216,9 @@ def whole(program: Node) -> Node:
     return Pipeline(steps=(program,)) if isinstance(program, Step) else program
 
 
-def resolved(control: Control, program: Node, network: str = "") -> tuple[Node, str, list[Socket]]:
+def resolve_canvas(
+    control: Control, program: Node, network: str = ""
+) -> tuple[Node, str, list[Socket]]:
     """Return a tree with resolved socket names, its network, and its sockets.
 
     Raises:
@@ -224,8 +226,8 @@ def resolved(control: Control, program: Node, network: str = "") -> tuple[Node, 
         NotFound: there is no such socket.
     """
     check(program)
-    wanted = {node.socket for _, node in nodes(program) if isinstance(node, Step)}
-    found = {name: sockets.find(control, _address(name, network)) for name in sorted(wanted)}
+    socket_names = {node.socket for _, node in nodes(program) if isinstance(node, Step)}
+    found = {name: sockets.find(control, _address(name, network)) for name in sorted(socket_names)}
     for name, socket in found.items():
         if isinstance(socket, EntrySocket):
             raise InvalidInput(
@@ -238,7 +240,7 @@ def resolved(control: Control, program: Node, network: str = "") -> tuple[Node, 
         name: socket.name if socket.network == home else f"{socket.network}/{socket.name}"
         for name, socket in found.items()
     }
-    return renamed(program, named), home, list(found.values())
+    return rename_sockets(program, named), home, list(found.values())
 
 
 def _address(name: str, network: str) -> str:

@@ -28,11 +28,11 @@ def groups(control: Control, network: str = "") -> list[FailureGroup]:
         summed.setdefault((call.network, call.socket, kind), []).append(call)
     letters = _letters(control, chosen)
     shown = [_group(*key, calls, letters) for key, calls in summed.items()]
-    told = {(group.network, group.socket) for group in shown}
+    shown_sockets = {(group.network, group.socket) for group in shown}
     return shown + [
         FailureGroup(name, socket, "", 0, count, None, "calls no longer on record")
         for (name, socket), count in (letters or {}).items()
-        if count and (name, socket) not in told
+        if count and (name, socket) not in shown_sockets
     ]
 
 
@@ -41,9 +41,9 @@ def _group(
     letters: Mapping[tuple[str, str], int] | None,
 ) -> FailureGroup:  # fmt: skip
     newest = calls[0]
-    said = newest.failure.message if newest.failure else ""
+    message = newest.failure.message if newest.failure else ""
     held = None if letters is None else letters.get((network, socket), 0)
-    return FailureGroup(network, socket, kind, len(calls), held, newest.finished_at, said)
+    return FailureGroup(network, socket, kind, len(calls), held, newest.finished_at, message)
 
 
 def _letters(control: Control, network: str) -> dict[tuple[str, str], int] | None:
@@ -62,6 +62,6 @@ def of_group(
 
     Those that ran again are left out, unless `repeated` is set.
     """
-    wanted = CallFilter(network=network, limit=ALL)
-    which = replays.Choice(socket=socket, type=kind, filter=wanted, repeated=repeated)
+    call_filter = CallFilter(network=network, limit=ALL)
+    which = replays.Choice(socket=socket, type=kind, filter=call_filter, repeated=repeated)
     return replays.failures(control, which)

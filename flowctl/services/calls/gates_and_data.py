@@ -33,7 +33,7 @@ def set_gate(control: Control, address: str, *, closed: bool) -> Processor:
     found = processors.find(control, address)
     control.may_write(Right.OPERATE, found.network)
     word = "close" if closed else "open"
-    return change_log.on_network(
+    return change_log.record_network_change(
         control,
         found.network,
         word,
@@ -45,9 +45,11 @@ def set_gate(control: Control, address: str, *, closed: bool) -> Processor:
 
 def gates(control: Control, network: str = "") -> list[GateRow]:
     """Return the gates of a network, or of all, with the number of messages waiting at each."""
-    found = [p for p in processors.listed(control, network) if p.spec.type is ProcessorType.GATE]
+    found = [
+        p for p in processors.list_processors(control, network) if p.spec.type is ProcessorType.GATE
+    ]
     entries = {gate.id: _entries(control, gate) for gate in found}
-    held = queues.waiting(control, [name for names in entries.values() for name in names])
+    held = queues.count_waiting(control, [name for names in entries.values() for name in names])
     return [
         GateRow(
             name=gate.name,
@@ -89,23 +91,23 @@ def objects(control: Control, address: str) -> list[DataRow]:
     sockets = control.store.flows.sockets(found.network, found.name)
     taken = {socket.spec.task for socket in sockets}
     rows = [DataRow(_object_of(socket), socket.name) for socket in sockets]
-    return rows + [DataRow(name, "") for name in _assigned(found) if name not in taken]
+    return rows + [DataRow(name, "") for name in _assigned_names(found) if name not in taken]
 
 
 def _object_of(socket: Socket) -> str:
     return str(socket.spec.inline.kind) if socket.spec.inline else socket.spec.task
 
 
-def _assigned(found: Processor) -> Sequence[str]:
+def _assigned_names(found: Processor) -> Sequence[str]:
     from flowctl.recipe.load.tasks import text_of
-    from flowctl.recipe.syntax.functions import SyntaxProblem, assigned
+    from flowctl.recipe.syntax.functions import SyntaxProblem, assigned_names
     from flowctl.services.networks.recipes import source_text
 
     text = text_of(found.spec.source, source_text)
     if text is None or found.spec.source.kind is SourceKind.COMMAND:
         return ()
     try:
-        return assigned(text[0])
+        return assigned_names(text[0])
     except SyntaxProblem:
         return ()
 
@@ -121,7 +123,7 @@ def add_object(
     """
     found = _data(control, address)
     if inline and inline.kind is InlineKind.JSON:
-        inline = Inline(kind=inline.kind, text=json_text.normalized(inline.text).decode())
+        inline = Inline(kind=inline.kind, text=json_text.normalize(inline.text).decode())
     if inline and inline.kind is InlineKind.CSV:
         try:
             next(tables.read(inline.text, "csv"), None)

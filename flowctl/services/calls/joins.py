@@ -15,12 +15,12 @@ from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
 
 
-def listed(control: Control, network: str = "", processor: str = "") -> list[JoinRow]:
+def list_joins(control: Control, network: str = "", processor: str = "") -> list[JoinRow]:
     """Return the joins with waiting values, the one with the oldest value first."""
     chosen = scope(control, network)
     known = {_place(item): item for item in control.store.flows.sockets(chosen, processor)}
     traffic = control.store.traffic
-    found = _joined(control, known, traffic.joins.piles(chosen))
+    found = _join_rows(control, known, traffic.joins.piles(chosen))
     found += [
         _gather(known[gathering.socket], gathering)
         for gathering in traffic.joins.gatherings(chosen)
@@ -32,12 +32,12 @@ def listed(control: Control, network: str = "", processor: str = "") -> list[Joi
 def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
     """Return the joins of one socket, including an empty one."""
     traffic, place = control.store.traffic, _place(socket)
-    found = _joined(control, {place: socket}, traffic.joins.piles(socket=place))
+    found = _join_rows(control, {place: socket}, traffic.joins.piles(socket=place))
     found += [_gather(socket, gathering) for gathering in traffic.joins.gatherings(socket=place)]
     if not found:
         plugs = control.store.flows.plugs(socket.network)
-        if socket.spec.wait_all or _fed(socket, plugs):
-            found = [_row(socket, "", {}, _wanted(socket, plugs), None)]
+        if socket.spec.wait_all or _fed_arguments(socket, plugs):
+            found = [_row(socket, "", {}, _required_inputs(socket, plugs), None)]
     return sorted(found, key=_oldest)
 
 
@@ -56,14 +56,14 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
         raise NotFound(
             "join", name, near=f"{address}@{near}" if near else "", remedy="flowctl ls joins"
         )
-    return chosen[0], control.store.traffic.joins.held(_place(socket), chosen[0].key)
+    return chosen[0], control.store.traffic.joins.waiting_values(_place(socket), chosen[0].key)
 
 
 def _place(socket: Socket) -> str:
     return f"{socket.network}.{socket.name}"
 
 
-def _joined(
+def _join_rows(
     control: Control, known: dict[str, Socket], piles: Iterable[WaitingValues]
 ) -> list[JoinRow]:
     grouped: dict[tuple[str, str], list[WaitingValues]] = {}
@@ -71,13 +71,15 @@ def _joined(
         if pile.socket in known:
             grouped.setdefault((pile.socket, pile.key), []).append(pile)
     plugs = control.store.flows.plugs() if grouped else []
-    wanted = {place: _wanted(known[place], plugs) for place in {place for place, _ in grouped}}
+    required = {
+        place: _required_inputs(known[place], plugs) for place in {place for place, _ in grouped}
+    }
     return [
         _row(
             known[place],
             key,
             {pile.argument: pile.count for pile in some},
-            wanted[place],
+            required[place],
             min(pile.oldest_at for pile in some),
         )
         for (place, key), some in grouped.items()
@@ -88,7 +90,7 @@ def _row(
     socket: Socket,
     key: str,
     waiting: dict[str, int],
-    wanted: Iterable[str],
+    required: Iterable[str],
     oldest_at: datetime | None,
 ) -> JoinRow:
     return JoinRow(
@@ -97,21 +99,21 @@ def _row(
         rule=join_text(socket.spec),
         key=key,
         waiting=waiting,
-        missing=tuple(name for name in wanted if name not in waiting),
+        missing=tuple(name for name in required if name not in waiting),
         oldest_at=oldest_at,
     )
 
 
-def _wanted(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
+def _required_inputs(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
     """Return the arguments that a join of the socket needs, or the plugs if it waits for all."""
     if socket.spec.wait_all:
         mine = [plug for plug in plugs if plug.network == socket.network]
         return tuple(plug.name for plug in mine if plug.spec.target == socket.name)
     arguments = socket.task.arguments if socket.task else ()
-    return needs(arguments) or _fed(socket, plugs)
+    return needs(arguments) or _fed_arguments(socket, plugs)
 
 
-def _fed(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
+def _fed_arguments(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
     """Return the arguments that plugs deliver."""
     mine = (plug.spec for plug in plugs if plug.network == socket.network)
     return tuple(sorted({spec.argument for spec in mine if spec.target == socket.name} - {""}))

@@ -24,26 +24,26 @@ _CAUSES = (
 _REMEDY = """write text as '"text"', or add --text to call and send"""
 
 
-def normalized(content: str | bytes) -> bytes:
+def normalize(content: str | bytes) -> bytes:
     """Return JSON text in one line.
 
-    >>> normalized('{"a":1,  "b":[]}'.encode("utf-16"))
+    >>> normalize('{"a":1,  "b":[]}'.encode("utf-16"))
     b'{"a": 1, "b": []}'
 
     Raises:
         InvalidInput: it is not valid JSON; the message contains the position and the cause.
     """
-    text = content.removeprefix("\ufeff") if isinstance(content, str) else _decoded(content)
+    text = content.removeprefix("\ufeff") if isinstance(content, str) else _decode(content)
     refuse_deep(text.encode(errors="replace"))
     try:
         return json_values.dump(json_values.parse(text)).encode()  # 1e999 is no JSON
     except json_values.RepeatedKey as error:
-        raise _refused(_repeated_key(text), "remove or rename one of them") from error
+        raise _not_json(_repeated_key(text), "remove or rename one of them") from error
     except json.JSONDecodeError as error:
         reason, remedy = _cause(error)
-        raise _refused(f"{_place(text, error.pos)}: {reason}", remedy) from error
+        raise _not_json(f"{_place(text, error.pos)}: {reason}", remedy) from error
     except ValueError as error:
-        raise _refused(str(error)) from error
+        raise _not_json(str(error)) from error
 
 
 def refuse_deep(body: bytes) -> None:
@@ -59,15 +59,15 @@ def too_deep() -> InvalidInput:
     )
 
 
-def _decoded(content: bytes) -> str:
+def _decode(content: bytes) -> str:
     try:
         return texts.decode(content, "FILE")
     except NotText as error:
         reason = f"line {error.line}, column {error.column}: {error.reason}"
-        raise _refused(reason, f"{error.remedy}; or add --bytes to send it as it is") from error
+        raise _not_json(reason, f"{error.remedy}; or add --bytes to send it as it is") from error
 
 
-def _refused(reason: str, remedy: str = _REMEDY) -> InvalidInput:
+def _not_json(reason: str, remedy: str = _REMEDY) -> InvalidInput:
     return InvalidInput(f"the data is not JSON: {reason}", remedy=remedy)
 
 

@@ -33,7 +33,7 @@ class MissingCall:
         self._was_missing = False
         self._times_found = 0
 
-    def cancelled(self, control: Control, *, at_once: bool = False) -> Answer | None:
+    def cancelled_outcome(self, control: Control, *, at_once: bool = False) -> Answer | None:
         """Return the outcome if the calls were cancelled long enough ago to be recorded if they ran, or `at_once`."""
         if not calls.is_dropped(control, self._ids, grace=0.0 if at_once else CANCELLED_WITHIN):
             return None
@@ -47,7 +47,7 @@ class MissingCall:
         Raises:
             NotFound: two searches in a row found neither a record nor a message.
         """
-        if answer := self.cancelled(control):
+        if answer := self.cancelled_outcome(control):
             return answer
         now = control.clock.monotonic()
         if self._search_at is None:
@@ -87,11 +87,13 @@ class MissingCall:
 
     def _is_searchable(self, control: Control) -> bool:
         """Return whether a search is cheap, and would not miss a message that a worker holds."""
-        if self._queue and queues.waiting(control, [self._queue]):
+        if self._queue and queues.count_waiting(control, [self._queue]):
             return False
         if not self._queue and not control.settings.broker.startswith("embedded:"):
             # RabbitMQ is searched by reading its queues, which disturbs their consumers.
-            rows = [row for row in queues.counted(control) if row.ready and row.role != "dead"]
+            rows = [
+                row for row in queues.list_with_orphans(control) if row.ready and row.role != "dead"
+            ]
             if any(row.consumers or row.held > _SHORT_QUEUE for row in rows):
                 return False
         fleet = control.store.fleet

@@ -26,11 +26,11 @@ def on_record(control: Control, ended: Call) -> Answer:
     try:
         found = control.store.traffic.calls.result(ended.id)
     except NotFound as error:
-        raise _explained(control, ended, error) from error
+        raise _explain_missing(control, ended, error) from error
     return replace(answer, result=found)
 
 
-def _explained(control: Control, call: Call, missing: NotFound) -> NotFound:
+def _explain_missing(control: Control, call: Call, missing: NotFound) -> NotFound:
     """Explain a missing result."""
     if call.status is CallStatus.FINISHED:
         return missing

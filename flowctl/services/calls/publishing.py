@@ -29,7 +29,7 @@ BATCH = 500
 """Messages per batch."""
 AHEAD = 4
 """Maximum number of unconfirmed batches."""
-PATIENCE = 60.0
+PUBLISH_TIMEOUT = 60.0
 """Seconds until a batch must be confirmed if the caller set no deadline."""
 GRACE = 1.0
 """Seconds more for the broker to report why it confirmed nothing in time."""
@@ -60,26 +60,26 @@ def publish(
     if delay:
         _set_timers(control, outgoing)
         return
-    outgoing = _offered(control, outgoing) if may_be_offered else outgoing
+    outgoing = _offer(control, outgoing) if may_be_offered else outgoing
     try:
-        reasons, left = _sent(control, outgoing, meanwhile)
+        reasons, left = _publish_batches(control, outgoing, meanwhile)
     except BrokerDenied:
         _refuse_without_right(control, socket.network)
         raise
     if "unroutable" in reasons.values():
         # Nobody has used the queue yet. It is made only now, as it nearly always is there.
         queues.declare(control, queues.socket_specs(socket))
-        reasons, left = _sent_again(control, outgoing, reasons, left, ("unroutable",))
+        reasons, left = _republish(control, outgoing, reasons, left, ("unroutable",))
     # RabbitMQ refuses messages while another process creates the queue, exactly as if it were full.
     if _is_refused(reasons) and not socket.spec.queue.max_length:
         # The first attempt was made above.
         for _ in islice(poll(_CREATION_PAUSES, attempts=5, timeout=until_deadline()), 1, None):
-            reasons, left = _sent_again(control, outgoing, reasons, left, _REFUSED)
+            reasons, left = _republish(control, outgoing, reasons, left, _REFUSED)
             if not _is_refused(reasons):
                 break
     if reasons:
-        untold = reasons.keys() | {sent.message.id for sent in left}
-        accepted = tuple(message.id for message in made if message.id not in untold)
+        unpublished = reasons.keys() | {sent.message.id for sent in left}
+        accepted = tuple(message.id for message in made if message.id not in unpublished)
         raise PublishFailed(reasons, accepted=accepted)
 
 
@@ -99,7 +99,7 @@ def _set_timers(control: Control, outgoing: Sequence[Outgoing]) -> None:
         raise
 
 
-def _offered(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:
+def _offer(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:
     """Offer a single message to its consumer; return what is left to publish."""
     if len(outgoing) != 1:
         return outgoing
@@ -107,17 +107,17 @@ def _offered(control: Control, outgoing: list[Outgoing]) -> list[Outgoing]:
     return [] if left is None else [left]
 
 
-def _sent_again(
+def _republish(
     control: Control,
     outgoing: Sequence[Outgoing],
     reasons: dict[str, str],
     left: Sequence[Outgoing],
     temporary: Collection[str],
 ) -> tuple[dict[str, str], Sequence[Outgoing]]:
-    """Repeat the messages that were refused for a temporary reason; return the same as `_sent`."""
+    """Repeat the messages that were refused for a temporary reason; return the same as `_publish_batches`."""
     again = [sent for sent in outgoing if reasons.get(sent.message.id) in temporary]
     others = {id_: why for id_, why in reasons.items() if why not in temporary}
-    refused, untried = _sent(control, again if others else [*again, *left])
+    refused, untried = _publish_batches(control, again if others else [*again, *left])
     return refused | others, [*untried, *(left if others else ())]
 
 
@@ -133,7 +133,7 @@ def _refuse_without_right(control: Control, network: str) -> None:
         )
 
 
-def _sent(
+def _publish_batches(
     control: Control, outgoing: Sequence[Outgoing], meanwhile: Callable[[], object] | None = None
 ) -> tuple[dict[str, str], Sequence[Outgoing]]:
     """Publish in batches until one is refused; return the reasons, and the messages not sent."""
@@ -148,22 +148,22 @@ def _sent(
             meanwhile()
             meanwhile = None
         else:
-            reasons |= _refused(under_way.popleft())
+            reasons |= _await_refusals(under_way.popleft())
     return reasons, outgoing[begin:]
 
 
-def _refused(batch: Future[None]) -> dict[str, str]:
+def _await_refusals(batch: Future[None]) -> dict[str, str]:
     """Wait until a batch is confirmed; return the reasons for refused messages.
 
     Raises:
         BrokerUnavailable: that did not happen in time.
     """
-    patience = time_left(PATIENCE) + GRACE
+    timeout = time_left(PUBLISH_TIMEOUT) + GRACE
     try:
-        batch.result(patience)
+        batch.result(timeout)
     except PublishFailed as error:
         return error.reasons
     except TimeoutError as error:
         batch.cancel()
-        raise BrokerUnavailable(f"the broker did not confirm within {patience:g} s") from error
+        raise BrokerUnavailable(f"the broker did not confirm within {timeout:g} s") from error
     return {}

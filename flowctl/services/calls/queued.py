@@ -42,7 +42,7 @@ EXPIRED = "records are deleted after a while: `flowctl gc --dry-run` reports whe
 UNSEARCHED = "it may still be queued: this account may not search queues"
 
 
-class Found(Struct, frozen=True, kw_only=True):
+class QueuedCall(Struct, frozen=True, kw_only=True):
     """A call, taken from its message if it is not recorded yet."""
 
     call: Call
@@ -51,45 +51,47 @@ class Found(Struct, frozen=True, kw_only=True):
     given: Value | None = None
 
 
-def find(control: Control, name: str) -> Found:
+def find(control: Control, name: str) -> QueuedCall:
     """Return the call with this id, also one that is queued; a beginning means a call on record.
 
     Raises:
         NotFound: there is none.
     """
     try:
-        return Found(call=calls.find(control, name))
+        return QueuedCall(call=calls.find(control, name))
     except NotFound:
         if not is_id(name):
             raise
     # In the order in which a message moves: timer, outbox, queue, record. So none is missed on its way.
     if timer := _timer_of(control, name):
-        return _delayed(control, timer)
+        return _find_delayed(control, timer)
     return _search(control, name)
 
 
-def _search(control: Control, name: str) -> Found:
+def _search(control: Control, name: str) -> QueuedCall:
     """Return a call that was neither recorded nor delayed a moment ago."""
     unsent = None
     with suppress(StateDenied):  # an account may not be allowed to read payloads
         unsent = control.store.traffic.outbox.unsent_message(name)
-    rows = {row.name: row for row in [*queues.counted(control), *trash.listed(control)]}
+    rows = {
+        row.name: row for row in [*queues.list_with_orphans(control), *trash.list_trash(control)]
+    }
     outside = QueuePosition(queue=unsent.queue, message=unsent.message) if unsent else None
     # The embedded broker knows what workers have received: there a call is either queued or on record.
     is_embedded = control.settings.broker.startswith("embedded:")
     remedy = EXPIRED
-    for patience in (0.0,) if is_embedded else _SEARCHES:
+    for timeout in (0.0,) if is_embedded else _SEARCHES:
         try:
             control.may_read_messages(*control.limits())
             place = control.broker.locate(name, rows)
         except Denied:  # the user may not read queues, but records
             place, remedy = None, UNSEARCHED
         if place:
-            return _found(control, place, rows.get(place.queue))
-        if call := _recorded(control, name, 0.0 if outside else patience):
-            return Found(call=call)
+            return _describe_queued(control, place, rows.get(place.queue))
+        if call := _await_record(control, name, 0.0 if outside else timeout):
+            return QueuedCall(call=call)
         if outside:
-            return _found(control, outside, rows.get(outside.queue))
+            return _describe_queued(control, outside, rows.get(outside.queue))
     raise NotFound("call", name, remedy=remedy)
 
 
@@ -111,12 +113,12 @@ def delay_of(control: Control, call_id: str) -> str:
     return f"the call is delayed until {clock_time(timer.due_at, 'seconds')}"
 
 
-def _delayed(control: Control, timer: Timer) -> Found:
+def _find_delayed(control: Control, timer: Timer) -> QueuedCall:
     rows = {row.name: row for row in queues.rows_of(control)}
     if is_trash(timer.queue):
-        rows = {row.name: row for row in trash.listed(control)}
+        rows = {row.name: row for row in trash.list_trash(control)}
     message = structs.replace(timer.message, delayed_until=timer.due_at)
-    found = _found(
+    found = _describe_queued(
         control, QueuePosition(queue=timer.queue, message=message), rows.get(timer.queue)
     )
     return found if message.content_type else structs.replace(found, given=None)
@@ -157,8 +159,8 @@ def run(control: Control, name: str) -> list[Call]:
         return [find(control, name).call]
 
 
-def _recorded(control: Control, name: str, patience: float) -> Call | None:
-    """Return the record of a call as soon as there is one, or None after `patience` seconds."""
+def _await_record(control: Control, name: str, timeout: float) -> Call | None:
+    """Return the record of a call as soon as there is one, or None after `timeout` seconds."""
     found: list[Call] = []
 
     def look() -> ConditionState:
@@ -166,17 +168,17 @@ def _recorded(control: Control, name: str, patience: float) -> Call | None:
             found.append(calls.find(control, name))
         return ConditionState(bool(found), name)
 
-    if not look().done and patience:
+    if not look().done and timeout:
         with suppress(TimedOut):
-            waiting.until(look, control.clock, timeout=patience)
+            waiting.until(look, control.clock, timeout=timeout)
     return found[0] if found else None
 
 
-def _found(control: Control, place: QueuePosition, row: QueueRow | None) -> Found:
+def _describe_queued(control: Control, place: QueuePosition, row: QueueRow | None) -> QueuedCall:
     message = place.message
     network = row.network if row else place.queue.partition(".")[0]
     socket = _socket(control, place.queue, row, network)
-    status, waits = _standing(control, place, row, network, socket)
+    status, waits = _status_in_queue(control, place, row, network, socket)
     failure = None
     if status in (CallStatus.FAILED, CallStatus.CANCELLED):
         failure = Failure(type=message.reason or status, message=waits)
@@ -184,7 +186,7 @@ def _found(control: Control, place: QueuePosition, row: QueueRow | None) -> Foun
         message, network=network, socket=socket, status=status, worker="", agent="", outputs=0,
         failure=failure,
     )  # fmt: skip
-    return Found(call=call, waits=waits, given=Value(message.body, message.content_type))
+    return QueuedCall(call=call, waits=waits, given=Value(message.body, message.content_type))
 
 
 def _socket(control: Control, queue: str, row: QueueRow | None, network: str) -> str:
@@ -196,7 +198,7 @@ def _socket(control: Control, queue: str, row: QueueRow | None, network: str) ->
     return target or queue.removeprefix(f"{network}.")
 
 
-def _standing(
+def _status_in_queue(
     control: Control, place: QueuePosition, row: QueueRow | None, network: str, socket: str
 ) -> tuple[CallStatus, str]:
     role = row.role if row else ""
@@ -213,12 +215,12 @@ def _standing(
         until = f" until {clock_time(due_at, 'seconds')}" if due_at else ""
         return CallStatus.QUEUED, f"its delivery to {place.queue} is delayed{until}"
     before = f"after {plural(place.ahead, 'message')}" if place.ahead else "first"
-    why = _unserved(control, network, socket)
+    why = _unserved_reason(control, network, socket)
     return CallStatus.QUEUED, f"{before} in {place.queue}" + (f": {why}" if why else "")
 
 
-def _unserved(control: Control, network: str, socket: str) -> str:
+def _unserved_reason(control: Control, network: str, socket: str) -> str:
     try:
-        return health.unserved(control, network, socket.partition(".")[0])
+        return health.unserved_reason(control, network, socket.partition(".")[0])
     except NotFound:
         return "its processor was removed"

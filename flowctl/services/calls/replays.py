@@ -22,7 +22,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, alone, new_id
 from flowctl.model.networks.flow import Socket
-from flowctl.model.networks.gather_paths import enclosing
+from flowctl.model.networks.gather_paths import enclosing_scatters
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
@@ -72,7 +72,7 @@ def failures(control: Control, which: Choice) -> list[Call]:
         Refused: a call that was named did not fail.
     """
     if which.names:
-        return [_failed(control.store.traffic.calls.get(name)) for name in which.names]
+        return [_require_failed(control.store.traffic.calls.get(name)) for name in which.names]
     limit = which.filter.limit
     found: list[Call] = []
     for some in islice(failure_pages(control, which), -(-max(limit, _FAR) // call_pages.ROWS)):
@@ -84,7 +84,7 @@ def failures(control: Control, which: Choice) -> list[Call]:
 
 def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
     """Yield all failed calls of a selection without IDs in pages, newest first."""
-    wanted = structs.replace(
+    call_filter = structs.replace(
         which.filter,
         network=which.filter.network or scope(control),
         processor=which.processor,
@@ -92,12 +92,12 @@ def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
         status=(CallStatus.FAILED,),
         text=which.type,
     )
-    for page in call_pages.pages(control, wanted):
+    for page in call_pages.pages(control, call_filter):
         mine = [call for call in page if not which.type or _type(call) == which.type]
-        yield mine if which.repeated else _unanswered(control, mine)
+        yield mine if which.repeated else _not_replayed(control, mine)
 
 
-def _unanswered(control: Control, calls: Sequence[Call]) -> list[Call]:
+def _not_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
     again = {(call.replays, call.run_id) for call in of_run(control, calls)}
     return [call for call in calls if (call.id, call.run_id) not in again]
 
@@ -106,7 +106,7 @@ def _type(call: Call) -> str:
     return call.failure.type if call.failure else ""
 
 
-def _failed(call: Call) -> Call:
+def _require_failed(call: Call) -> Call:
     if call.status is not CallStatus.FAILED:
         raise Refused(
             f"call {call.id} is {call.status}, it did not fail",
@@ -115,7 +115,7 @@ def _failed(call: Call) -> Call:
     return call
 
 
-def given(control: Control, call: Call) -> Value:
+def read_input(control: Control, call: Call) -> Value:
     """Return the input of a call.
 
     Raises:
@@ -177,7 +177,7 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
     call_changes.check_locks(control, calls)
     found: list[Repeat] = []
     try:
-        found.extend(_retried(control, calls, edited))
+        found.extend(_retry(control, calls, edited))
     finally:
         if found:
             # The command line may contain the new input, which not every reader of the history may see.
@@ -189,7 +189,7 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
     return found
 
 
-def _retried(control: Control, calls: Sequence[Call], edited: Payload | None) -> Iterator[Repeat]:
+def _retry(control: Control, calls: Sequence[Call], edited: Payload | None) -> Iterator[Repeat]:
     flows = control.store.flows
     grouped = _by_socket(control, calls).items()
     for socket, some in [(flows.socket(name, network), some) for (network, name), some in grouped]:
@@ -205,7 +205,7 @@ def _retried(control: Control, calls: Sequence[Call], edited: Payload | None) ->
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
         rest = [call for call in reversed(some) if call.id not in letters]
         around = scatters(control, socket) if rest else ()
-        yield from (_retried_as_new_call(control, socket, call, edited, around) for call in rest)
+        yield from (_retry_as_new_call(control, socket, call, edited, around) for call in rest)
 
 
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
@@ -268,11 +268,11 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
             control.broker.remove(dead, name)
     gone: Counter[str] = Counter()
     for call in calls:
-        wanted = CallFilter(text=call.id, run_id=call.run_id)
-        gone[call.id] += control.store.traffic.calls.delete(wanted)
+        call_filter = CallFilter(text=call.id, run_id=call.run_id)
+        gone[call.id] += control.store.traffic.calls.delete(call_filter)
     for number, some in numbers.items():
         count = sum(gone[call.id] for call in some)
-        control.store.journal.settle(number, f"{plural(count, 'failed call')} deleted")
+        control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")
     return gone.total()
 
 
@@ -313,7 +313,7 @@ def _letters(control: Control, dead: str, chosen: Set[str]) -> dict[str, Message
     """
 
     def read() -> dict[str, Message]:
-        return {message.id: message for message in queues.everything(control, dead)}
+        return {message.id: message for message in queues.all_messages(control, dead)}
 
     def check() -> waiting.ConditionState:
         unsent = late & control.store.traffic.outbox.unsent_owners([dead]).keys()
@@ -347,7 +347,7 @@ def _return_edited(
     control.broker.remove(dead_queue(socket.queue), call.id)
 
 
-def _retried_as_new_call(
+def _retry_as_new_call(
     control: Control,
     socket: Socket,
     old: Call,
@@ -365,7 +365,7 @@ def _retried_as_new_call(
 def scatters(control: Control, socket: Socket) -> tuple[Socket, ...]:
     """Return the sockets that scatter around a socket, outermost first."""
     flows = control.store.flows
-    names = enclosing([plug.spec for plug in flows.plugs(socket.network)], socket.name)
+    names = enclosing_scatters([plug.spec for plug in flows.plugs(socket.network)], socket.name)
     known = {other.name: other for other in flows.sockets(socket.network)} if names else {}
     return tuple(known[name] for name in names)
 
@@ -382,7 +382,9 @@ def in_single_scatters(message: Message, around: Sequence[Socket]) -> Message:
 def _new_message(
     control: Control, old: Call, call_id: CallId, run_id: RunId, edited: Payload | None
 ) -> Message:
-    value = Value(edited.body, _type_of(control, old, edited)) if edited else given(control, old)
+    value = (
+        Value(edited.body, _type_of(control, old, edited)) if edited else read_input(control, old)
+    )
     options = SendOptions(run_id=run_id, replays=old.id, due=schedules.due_of(control, old))
     return Message.first(call_id, value, options, sent_at=control.clock.now())
 

@@ -96,7 +96,7 @@ class PendingCall:
             elif self.state == calls.QUEUED:
                 self.answer = self._missing.outcome(control)
             elif self.state.startswith(calls.WAITS_AGAIN):
-                self.answer = self._missing.cancelled(control)
+                self.answer = self._missing.cancelled_outcome(control)
         return self.answer
 
     def refresh(self, control: Control) -> None:
@@ -120,8 +120,8 @@ class PendingCall:
         if delayed := queued.delay_of(control, self.ids[-1]):
             return delayed
         if not self._is_sent:
-            return calls.UNHEARD
-        return _queued(control, self._socket) if self._socket else self.state
+            return calls.NO_RECORD
+        return _describe_queued(control, self._socket) if self._socket else self.state
 
     def wait(
         self,
@@ -146,7 +146,7 @@ class PendingCall:
                     break
             raise self._late(control, timeout)
 
-    async def awaited(self, control: Control, timeout: float | None = None) -> Answer:
+    async def wait_async(self, control: Control, timeout: float | None = None) -> Answer:
         """Wait for the outcome in an event loop.
 
         Raises:
@@ -204,16 +204,16 @@ class PendingNetwork(PendingCall):
         return self.answer
 
 
-def pending_of(socket: Socket, ids: Sequence[CallId]) -> PendingCall:
+def to_pending_call(socket: Socket, ids: Sequence[CallId]) -> PendingCall:
     """Return calls of a socket as one pending call, without a reply."""
     is_network = isinstance(socket, EntrySocket)
     return PendingNetwork(ids, socket=socket) if is_network else PendingCall(ids)
 
 
-def _queued(control: Control, socket: Socket) -> str:
+def _describe_queued(control: Control, socket: Socket) -> str:
     """Describe a call without a record: running since a moment ago, or waiting, with the cause if known."""
     try:
-        why = health.unserved(control, socket.network, socket.processor)
+        why = health.unserved_reason(control, socket.network, socket.processor)
     except NotFound:
         why = f"{socket.processor} was removed or renamed"
     if why:
@@ -373,11 +373,11 @@ class Requester(ProcessBound):
             pending.receive(answer)
 
 
-def tell(control: Control, answers: Iterable[tuple[Message, Answer]]) -> None:
+def send_replies(control: Control, answers: Iterable[tuple[Message, Answer]]) -> None:
     """Send each outcome to the reply address of its message, if any; call only after the commit."""
-    outgoing = [reply_message(asked, answer) for asked, answer in answers if asked.reply_to]
+    outgoing = [reply_message(request, answer) for request, answer in answers if request.reply_to]
     if outgoing:
-        control.broker.tell(outgoing)
+        control.broker.send_replies(outgoing)
 
 
 def is_whole(answer: Answer) -> bool:

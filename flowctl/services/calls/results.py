@@ -33,7 +33,7 @@ class RecordedCall(PendingCall):
                 # Do not read the record again before its socket is known: it may appear now.
                 self.state, self.answer = calls.QUEUED, self._missing.outcome(control)
                 return self.answer
-            self._network, self._is_found = _entered(control, call), True
+            self._network, self._is_found = _pending_network(control, call), True
             if self._network is None and calls.is_outcome(call):
                 self.answer = on_record(control, call)
         if self.answer is None and self._network:
@@ -42,13 +42,13 @@ class RecordedCall(PendingCall):
         return super().poll(control)
 
 
-def recorded(control: Control, call: Call) -> Answer:
+def recorded_outcome(control: Control, call: Call) -> Answer:
     """Return the outcome of a call from its record.
 
     Raises:
         NotFound: it has no result, because it has not ended or results are not recorded.
     """
-    if (network := _entered(control, call)) is None:
+    if (network := _pending_network(control, call)) is None:
         return on_record(control, call)
     if answer := network.poll(control):
         return answer
@@ -60,13 +60,13 @@ def recorded(control: Control, call: Call) -> Answer:
     )
 
 
-def _entered(control: Control, call: Call) -> PendingNetwork | None:
+def _pending_network(control: Control, call: Call) -> PendingNetwork | None:
     """Return the pending call of a network that a call began, if it did."""
     if "-" not in owner(call.socket):  # a copy has a name such as `vat-rate`
         return None
     from flowctl.services.networks import embedded  # loads the grammar of recipes
 
-    if (socket := embedded.entered(control, call)) is None:
+    if (socket := embedded.find_entry_socket(control, call)) is None:
         return None
     same = CallFilter(network=call.network, socket=call.socket, run_id=call.run_id, ascending=True)
     ids = [other.id for other in control.store.traffic.calls.page(same)[0] if not other.parent]

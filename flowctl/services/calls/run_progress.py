@@ -71,7 +71,9 @@ class RunProgress:
                 self._check_consumers(names)
                 return ConditionState(False, f"{plural(missing, 'call')} not started")
         unrun = (call.failure for call in found if call.is_unrun)
-        return self._done(next((why for why in unrun if why and why.type != SKIPPED.type), None))
+        return self._done_state(
+            next((why for why in unrun if why and why.type != SKIPPED.type), None)
+        )
 
     def _check_consumers(self, names: set[str]) -> None:
         if self._is_awaited:
@@ -86,9 +88,9 @@ class RunProgress:
         if answer is None:
             self._stall.check_call(self._name)
             raise unrecorded
-        return self._done(answer.failure)
+        return self._done_state(answer.failure)
 
-    def _done(self, failure: Failure | None) -> ConditionState:
+    def _done_state(self, failure: Failure | None) -> ConditionState:
         reason = f"; a call did not run: {failure.type}: {failure.message}" if failure else ""
         return ConditionState(True, f"run {self._name} is done{reason}")
 
@@ -100,7 +102,7 @@ class RunProgress:
 
 def _consumers(control: Control, names: set[str]) -> Places:
     """Return the processors of those queues that contain messages."""
-    return [health.consumer_of(control, name) for name in queues.waiting(control, names)]
+    return [health.consumer_of(control, name) for name in queues.count_waiting(control, names)]
 
 
 def _missing_calls(found: Sequence[Call]) -> int:
@@ -122,7 +124,9 @@ def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
     """Return the queues in which outputs of these calls can wait to be recorded."""
     flows = control.store.flows
     senders = set(renames.present_sockets(control, [c for c in found if c.outputs]).values())
-    specs = {(each.network, each.name): each.spec for each in flows.processors()}
+    specs = {
+        (processor.network, processor.name): processor.spec for processor in flows.processors()
+    }
 
     def is_recorded(network: str, socket: str) -> bool:
         spec = specs.get((network, socket.partition(".")[0]))

@@ -22,7 +22,7 @@ from flowctl.services.networks import sockets
 from flowctl.services.object_names import scope
 
 
-def listed(control: Control, network: str = "") -> list[ScheduleRow]:
+def list_schedules(control: Control, network: str = "") -> list[ScheduleRow]:
     """Return the schedules with their last and next calls."""
     flows, chosen = control.store.flows, scope(control, network)
     firing = {
@@ -70,24 +70,24 @@ def put(
             f"no times given for the schedule of {found.name}",
             remedy="give a cron expression, --every or --at",
         )
-    wanted = old or Schedule()
+    desired = old or Schedule()
     if times is not None:
-        wanted = replace(wanted, cron=times.cron, every=times.every, at=_with_offset(times.at))
-        _refuse_past(wanted, control.clock.now())
+        desired = replace(desired, cron=times.cron, every=times.every, at=_with_offset(times.at))
+        _refuse_past(desired, control.clock.now())
     if payload:
-        wanted = replace(wanted, payload=calls.json_payload(payload).body.decode())
+        desired = replace(desired, payload=calls.json_payload(payload).body.decode())
     if timezone:
-        wanted = replace(wanted, timezone=timezone)
+        desired = replace(desired, timezone=timezone)
     if catchup is not None:
-        wanted = replace(wanted, catchup=catchup)
+        desired = replace(desired, catchup=catchup)
     if overlap is not None:
-        wanted = replace(wanted, overlap=overlap)
-    _write(control, found, wanted)
+        desired = replace(desired, overlap=overlap)
+    _write(control, found, desired)
     return _now(control, found)
 
 
 def _now(control: Control, found: Socket) -> ScheduleRow:
-    return next(row for row in listed(control, found.network) if row.name == found.name)
+    return next(row for row in list_schedules(control, found.network) if row.name == found.name)
 
 
 def _with_offset(text: str) -> str:
@@ -173,6 +173,6 @@ def _write(control: Control, found: Socket, schedule: Schedule | None) -> None:
     # Listings need this module, but not what changes networks.
     from flowctl.services.networks import network_edits
 
-    wanted = replace(found.spec, schedule=schedule)
-    change = network_edits.with_socket(found.processor, wanted, was=found.spec)
+    desired = replace(found.spec, schedule=schedule)
+    change = network_edits.with_socket(found.processor, desired, was=found.spec)
     network_edits.carry_out(control, network_edits.edit(control, found.network, change))

@@ -68,6 +68,8 @@ class StallWatch:
             statuses.add(ProcessorStatus.PENDING)
         return [
             processor
-            for processor in health.as_they_are(self._control, "")
-            if processor.status in statuses and should_run(processor) and not processor.running_cpus
+            for processor in health.with_live_status(self._control, "")
+            if processor.status in statuses
+            and should_run(processor)
+            and not processor.running_concurrency
         ]

@@ -10,7 +10,7 @@ from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.load.arguments import function_of, joined
+from flowctl.recipe.load.arguments import function_of, join_arguments
 from flowctl.services.networks import recipes
 
 
@@ -19,7 +19,7 @@ def needed_arguments(spec: NetworkSpec, socket: str) -> tuple[str, ...]:
     for processor in spec.processors:
         for own in processor.sockets:
             if f"{processor.name}.{own.name}" == socket:
-                return joined(own, function_of(processor, own, recipes.source_text))
+                return join_arguments(own, function_of(processor, own, recipes.source_text))
     return ()
 
 

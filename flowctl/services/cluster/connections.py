@@ -72,7 +72,7 @@ def at_broker(control: Control, management: str) -> Iterator[Finding]:
         # With one scheduler and one command.
         "connections": AT_BROKER * (most_workers(fleet) + _agents(fleet) + 2),
         # With `flowctl.lost`.
-        "queues": len(queues.modelled(control)) + 1,
+        "queues": len(queues.model_queue_names(control)) + 1,
     }
     for noun, needed in needs.items():
         if (limit := limits.get(f"max-{noun}")) is not None:
@@ -93,7 +93,11 @@ def most_workers(fleet: Fleet, planned: Sequence[NetworkSpec] = ()) -> int:
         total = 0
         for spec in specs:
             hosts = max(1, sum(is_eligible(agent, spec) for agent in agents))
-            most = 0 if spec.idle_after else min(spec.scale.max if spec.scale else spec.cpus, hosts)
+            most = (
+                0
+                if spec.idle_after
+                else min(spec.scale.max if spec.scale else spec.concurrency, hosts)
+            )
             total += max(most, present[network, spec.name]) if spec.enabled else 0
         return total
 

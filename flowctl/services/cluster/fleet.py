@@ -46,27 +46,27 @@ def agent(control: Control, name: str) -> Agent:
     return control.store.fleet.agent(name)
 
 
-def request_agent(control: Control, name: str, wanted: Desired) -> Agent:
+def request_agent(control: Control, name: str, desired: Desired) -> Agent:
     """Request that an agent run, drain or stop."""
     control.may_write(Right.OPERATE)
     agent(control, name)
-    verb = "resume" if wanted is Desired.RUNNING else "drain"
-    verb = "stop" if wanted is Desired.STOPPED else verb
+    verb = "resume" if desired is Desired.RUNNING else "drain"
+    verb = "stop" if desired is Desired.STOPPED else verb
     command = f"flowctl agent {verb} {name}"
     change_log.on_agent(
-        control, name, verb, command, lambda: control.store.fleet.request_agent(name, wanted)
+        control, name, verb, command, lambda: control.store.fleet.request_agent(name, desired)
     )
     return agent(control, name)
 
 
-def expected(found: Agent) -> str:
+def describe_effect(found: Agent) -> str:
     """Return a sentence about the effect of a request to an agent, which may not be running."""
-    wanted = found.requested_status
+    desired = found.requested_status
     if found.status not in GONE:
-        return f"agent {found.name} {_NEXT[wanted]}"
-    if wanted is Desired.STOPPED:
+        return f"agent {found.name} {_NEXT[desired]}"
+    if desired is Desired.STOPPED:
         return f"agent {found.name} is {found.status}"
-    later = "accepts new work" if wanted is Desired.RUNNING else "accepts no new work"
+    later = "accepts new work" if desired is Desired.RUNNING else "accepts no new work"
     remedy = "flowctl up -d, or agentd on its host"
     return f"agent {found.name} is {found.status}: it {later} when it is started ({remedy})"
 
@@ -107,7 +107,7 @@ def remove_agent(control: Control, name: str, *, force: bool = False) -> None:
         command = f"flowctl agent rm {name}"
         change_log.note(control, "remove", command, (f"agent/{name}",), "forgotten")
 
-    control.store.journal.locked(remove)
+    control.store.journal.run_locked(remove)
 
 
 def deployments(
@@ -174,21 +174,21 @@ def kill_worker(control: Control, name: str) -> Worker:
 
     def kill() -> Worker:
         killed = control.store.fleet.kill_worker(found.name)
-        said = f"process {killed.pid} on {killed.agent}"
+        description = f"process {killed.pid} on {killed.agent}"
         change_log.note(
             control,
             "kill",
             f"flowctl kill {name}",
             (f"worker/{name}", f"processor/{killed.processor}"),
-            said,
+            description,
             network=killed.network,
         )
         return killed
 
-    return control.store.journal.locked(kill)
+    return control.store.journal.run_locked(kill)
 
 
-def assigned_to(control: Control, agent: str) -> tuple[list[Deployment], list[Worker]]:
+def agent_assignments(control: Control, agent: str) -> tuple[list[Deployment], list[Worker]]:
     """Return the deployments and workers of an agent in all networks, also if one is selected."""
     fleet = control.store.fleet
     return list(fleet.deployments(agent=agent)), list(fleet.workers(agent=agent))

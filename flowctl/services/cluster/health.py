@@ -136,7 +136,7 @@ def _goal(processor: Processor) -> str:
         return "stopped"
     if processor.requested_status is Desired.PAUSED:
         return "paused"
-    return "running" if spec.scale else f"running with concurrency {spec.cpus}"
+    return "running" if spec.scale else f"running with concurrency {spec.concurrency}"
 
 
 def check_processors(
@@ -145,17 +145,17 @@ def check_processors(
     """Return whether these (network, processor) are in their desired state; `Refused` if one is in error."""
     found = [control.store.flows.processor(name, network) for network, name in names]
     every = [item for one in found for item in processors.with_copies(control, one)]
-    return _standing(control, every, since)
+    return _check_processors(control, every, since)
 
 
 def check_network(
     control: Control, network: str, since: Before = NOTHING_BEFORE
 ) -> waiting.ConditionState:
     """Return the same as `check_processors` for all processors of a network."""
-    return _standing(control, control.store.flows.processors(network), since)
+    return _check_processors(control, control.store.flows.processors(network), since)
 
 
-def _standing(
+def _check_processors(
     control: Control, found: Sequence[Processor], since: Before
 ) -> waiting.ConditionState:
     seen = [live(control, processor, since) for processor in found]
@@ -163,7 +163,7 @@ def _standing(
         refuse_broken(processor)
     missing = [(item, state) for item in seen if not (state := _check_placed(control, item)).done]
     if missing:
-        state = _blocked(control, missing) or _hindered(control, missing[0][1])
+        state = _find_blocked(control, missing) or _add_missing_daemon(control, missing[0][1])
         return _with_calls(control, seen, state)
     late = [item for item in seen if _is_served_by_old(control, item, since)]
     sentence = "the workers of {} are being replaced"
@@ -176,13 +176,15 @@ def _standing(
         missing = [
             (item, waiting.ConditionState(False, sentence.format(item.name))) for item in late
         ]
-        return _with_calls(control, seen, _blocked(control, missing) or missing[0][1])
+        return _with_calls(control, seen, _find_blocked(control, missing) or missing[0][1])
     working = [item for item in seen if not item.spec.network]
     for item in working:
         if not item.spec.scale and (calls := running_calls.beyond_concurrency(control, item)):
             state = waiting.ConditionState(False, calls)
-            return _blocked(control, [(item, state)]) or state
-    return waiting.ConditionState(True, _reached(working) or "the network has no processors")
+            return _find_blocked(control, [(item, state)]) or state
+    return waiting.ConditionState(
+        True, _summarize_statuses(working) or "the network has no processors"
+    )
 
 
 def _with_calls(
@@ -209,7 +211,7 @@ def _must_move(control: Control, processor: Processor) -> bool:
     return blocked.must_move(processor, deployments, fleet.agents(control))
 
 
-def _blocked(
+def _find_blocked(
     control: Control, missing: Sequence[tuple[Processor, waiting.ConditionState]]
 ) -> waiting.ConditionState | None:
     """Return the state of the first of these processors that cannot get further, with the obstacle."""
@@ -222,22 +224,22 @@ def _blocked(
         if not has_scheduler and (
             blocked.needs_scheduler(processor) or _must_move(control, processor)
         ):
-            return _blocked_by(findings.NO_SCHEDULER, state)
+            return _blocked_state(findings.NO_SCHEDULER, state)
         if is_full and blocked.lacks_room(processor):  # its sentence has the shortage
-            return _blocked_by(
+            return _blocked_state(
                 findings.missing_agent(agents) or findings.about(processor, "", why), state
             )
         own, now = control.store.fleet.deployments(*place), control.clock.now()
         if absent := blocked.absent_agent(own, agents, now, has_scheduler=has_scheduler):
-            return _blocked_by(absent, state)
+            return _blocked_state(absent, state)
         for worker in control.store.fleet.workers(*place):
             if worker.status is WorkerStatus.UNREACHABLE:
-                text = f"its worker cannot work: {gist(worker.reason)}"
-                return _blocked_by(findings.about(processor, text, why), state, _RECONNECT)
+                text = f"its worker cannot work: {first_line(worker.reason)}"
+                return _blocked_state(findings.about(processor, text, why), state, _RECONNECT)
     return None
 
 
-def _blocked_by(
+def _blocked_state(
     obstacle: Finding, state: waiting.ConditionState, grace: float = 0.0
 ) -> waiting.ConditionState:
     sentence = "; ".join(filter(None, (state.sentence, obstacle.text)))
@@ -253,15 +255,15 @@ def with_consumer(
         return state
     network, name = consumer_of(control, queue)
     if not name:
-        return _blocked_by(
+        return _blocked_state(
             findings.about_queue(queue, "", text, f"flowctl queue peek {queue}"), state
         )
     found = live(control, control.store.flows.processor(name, network))
     desired = check_desired(found)
     if found.closed or desired.done or found.status is ProcessorStatus.ERROR:
-        return _blocked_by(findings.about(found, text, f"flowctl why {name}"), state)
+        return _blocked_state(findings.about(found, text, f"flowctl why {name}"), state)
     both = structs.replace(state, sentence=f"{state.sentence}; {desired.sentence}")
-    return _blocked(control, [(found, both)]) or state
+    return _find_blocked(control, [(found, both)]) or state
 
 
 def _with_old_plugs(control: Control, found: Sequence[Processor]) -> list[str]:
@@ -277,12 +279,12 @@ def _with_old_plugs(control: Control, found: Sequence[Processor]) -> list[str]:
     return [name for network in names for name in reports.with_old_plugs(network, names[network])]
 
 
-def _reached(processors: Sequence[Processor]) -> str:
+def _summarize_statuses(processors: Sequence[Processor]) -> str:
     """Return the processors grouped by status, as text."""
     names = defaultdict[ProcessorStatus, list[str]](list)
     for processor in processors:
         names[processor.status].append(processor.name)
-    return "; ".join(f"{_some(those)}: {status}" for status, those in names.items())
+    return "; ".join(f"{_some(group)}: {status}" for status, group in names.items())
 
 
 def _some(names: Sequence[str]) -> str:
@@ -290,13 +292,15 @@ def _some(names: Sequence[str]) -> str:
     return ", ".join(names[:_SHOWN]) + more
 
 
-def reached(control: Control, network: str, name: str) -> waiting.ConditionState:
+def check_progress(control: Control, network: str, name: str) -> waiting.ConditionState:
     """Return the progress of a processor without waiting."""
     found = control.store.flows.processor(name, network)
     return check_desired(live(control, found))
 
 
-def _hindered(control: Control, missing: waiting.ConditionState) -> waiting.ConditionState:
+def _add_missing_daemon(
+    control: Control, missing: waiting.ConditionState
+) -> waiting.ConditionState:
     """Add a missing scheduler or agent to the sentence, if that is the cause."""
     absent = findings.missing_daemons(fleet.leader(control), fleet.agents(control))
     if not absent:
@@ -306,16 +310,16 @@ def _hindered(control: Control, missing: waiting.ConditionState) -> waiting.Cond
     )
 
 
-def unserved(control: Control, network: str, name: str) -> str:
+def unserved_reason(control: Control, network: str, name: str) -> str:
     """Return why the calls of a processor are not executed now; empty if they are."""
     found = live(control, control.store.flows.processor(name, network))
     if gate := findings.closed_gate(found):
         return gate.text
     standing = check_desired(found)
     is_resting = standing.done and found.spec.scale is not None
-    if (found.running_cpus and found.status is ProcessorStatus.RUNNING) or is_resting:
+    if (found.running_concurrency and found.status is ProcessorStatus.RUNNING) or is_resting:
         return ""
-    return _hindered(control, standing).sentence
+    return _add_missing_daemon(control, standing).sentence
 
 
 def consumer_of(control: Control, queue: str) -> tuple[str, str]:
@@ -333,7 +337,7 @@ def consumer_of(control: Control, queue: str) -> tuple[str, str]:
 def unserved_queue(control: Control, queue: str) -> str:
     """Return why the messages of a queue are not consumed now; empty if they are."""
     network, processor = consumer_of(control, queue)
-    return unserved(control, network, processor) if processor else f"{queue} has no consumer"
+    return unserved_reason(control, network, processor) if processor else f"{queue} has no consumer"
 
 
 def live(control: Control, processor: Processor, since: Before = NOTHING_BEFORE) -> Processor:
@@ -352,10 +356,10 @@ def live(control: Control, processor: Processor, since: Before = NOTHING_BEFORE)
         else item
         for item in control.store.fleet.deployments(*mine)
     ]
-    return _judged(processor, deployments, control.store.fleet.workers(*mine))
+    return _with_derived_status(processor, deployments, control.store.fleet.workers(*mine))
 
 
-def _judged(
+def _with_derived_status(
     processor: Processor, deployments: Sequence[Deployment], workers: Sequence[Worker]
 ) -> Processor:
     """Return a processor with the status derived from its deployments and workers.
@@ -369,8 +373,8 @@ def _judged(
         processor,
         status=seen.status,
         error=seen.error,
-        deployed_cpus=seen.deployed,
-        running_cpus=seen.running,
+        deployed_concurrency=seen.deployed,
+        running_concurrency=seen.running,
     )
 
 
@@ -402,17 +406,17 @@ def refuse_broken(processor: Processor) -> None:
     """Raise `Refused` if a processor has an error that needs to be fixed."""
     if processor.status is ProcessorStatus.ERROR and processor.requested_status not in HALTED:
         raise Refused(
-            f"processor {processor.name} is in error: {gist(processor.error)}",
+            f"processor {processor.name} is in error: {first_line(processor.error)}",
             remedy=f"flowctl show processor {processor.name}",
         )
 
 
-def gist(error: str) -> str:
+def first_line(error: str) -> str:
     """Return the first line of an error, without the details.
 
-    >>> gist("a.deploy1 on h1: ImportError: no x\\nTraceback ...")
+    >>> first_line("a.deploy1 on h1: ImportError: no x\\nTraceback ...")
     'a.deploy1 on h1: ImportError: no x'
-    >>> [gist(f"a.deploy1: {text}\\nbuild: no network") for text in KEEPS_RUNNING][1]
+    >>> [first_line(f"a.deploy1: {text}\\nbuild: no network") for text in KEEPS_RUNNING][1]
     'a.deploy1: the version before keeps serving: build: no network'
     """
     lines = [line.strip() for line in error.splitlines() if line.strip()]
@@ -422,7 +426,7 @@ def gist(error: str) -> str:
     return f"{lines[0]}: {lines[1]}".replace("::", ":") if goes_on else lines[0]
 
 
-def as_they_are(
+def with_live_status(
     control: Control, network: str, workers: Sequence[Worker] | None = None
 ) -> tuple[Processor, ...]:
     """Return the processors with their current status, also without a running scheduler."""
@@ -433,7 +437,7 @@ def as_they_are(
     for worker in workers:
         working[worker.network, worker.processor].append(worker)
     found = [
-        _judged(
+        _with_derived_status(
             processor,
             deployed[processor.network, processor.name],
             working[processor.network, processor.name],

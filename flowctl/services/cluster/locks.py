@@ -37,7 +37,7 @@ def lock(control: Control, kind: str, address: str, reason: str = "") -> Lock:
         locked_by=_author(control),
         locked_at=control.clock.now(),
     )
-    change_log.on_network(
+    change_log.record_network_change(
         control,
         network,
         "lock",
@@ -58,7 +58,7 @@ def unlock(control: Control, kind: str, address: str, *, force: bool = False) ->
     """
     network, name = _find(control, kind, address)
     control.may_write(Right.ADMINISTER if force and control.token else Right.OPERATE, network)
-    return change_log.on_network(
+    return change_log.record_network_change(
         control,
         network,
         "unlock",

@@ -27,7 +27,7 @@ def database(control: Control) -> Finding | None:
 def broker(control: Control) -> Finding | None:
     """Return why no message can be sent now; None if messages are accepted."""
     try:
-        reason = control.broker.blocked()
+        reason = control.broker.block_reason()
     except Denied:
         return None  # this user may not send; others may
     except BrokerUnavailable as error:

@@ -19,7 +19,7 @@ from flowctl.services.object_names import scope, split
 from flowctl.services.sources.latest_commits import restart_with_latest
 
 T = TypeVar("T")
-MOST_CPUS = 100_000
+MAX_CONCURRENCY = 100_000
 """The highest concurrency that is accepted; more is a typing error."""
 
 
@@ -41,12 +41,12 @@ def with_copies(control: Control, found: Processor) -> list[Processor]:
     return [found, *copies_of(control.store.flows.processors(found.network), found)]
 
 
-def listed(control: Control, network: str = "") -> list[Processor]:
+def list_processors(control: Control, network: str = "") -> list[Processor]:
     """Return the processors of a network, or of all."""
     return list(control.store.flows.processors(scope(control, network)))
 
 
-def request(control: Control, address: str, wanted: Desired) -> Processor:
+def request(control: Control, address: str, desired: Desired) -> Processor:
     """Request that a processor and its deployments are running, paused or stopped.
 
     Raises:
@@ -55,24 +55,24 @@ def request(control: Control, address: str, wanted: Desired) -> Processor:
     control.refuse_readonly()
     found = find(control, address)
     control.may_write(Right.OPERATE, found.network)
-    if wanted is Desired.RUNNING and not found.spec.enabled:
+    if desired is Desired.RUNNING and not found.spec.enabled:
         raise Refused(
             f"processor {found.name} is disabled: its recipe says `enabled: false`",
             remedy=f"flowctl edit processor/{found.name}",
         )
-    verb, flows = _VERBS[wanted], control.store.flows
+    verb, flows = _VERBS[desired], control.store.flows
     _, *copies = with_copies(control, found)
-    others = [copy.name for copy in copies if may_request(copy.requested_status, wanted)]
+    others = [copy.name for copy in copies if may_request(copy.requested_status, desired)]
 
     def act() -> Processor:
         for name in others:
-            flows.request(found.network, name, wanted)
-        return flows.request(found.network, found.name, wanted)
+            flows.request(found.network, name, desired)
+        return flows.request(found.network, found.name, desired)
 
-    return _logged(control, found, verb, "", act, [found.name, *others])
+    return _change_and_record(control, found, verb, "", act, [found.name, *others])
 
 
-def _logged(
+def _change_and_record(
     control: Control,
     found: Processor,
     verb: str,
@@ -83,14 +83,16 @@ def _logged(
     """Change a processor and write the entry; that of a copy, which no recipe contains, cannot be undone."""
     network, command = found.network, f"flowctl {verb} {found.network}/{found.name}{amount}"
     if found.spec.original is None:
-        return change_log.on_network(control, network, verb, command, act, changes=changes)
+        return change_log.record_network_change(
+            control, network, verb, command, act, changes=changes
+        )
 
     def work() -> T:
         value, objects = act(), (f"processor/{found.name}",)
         change_log.note(control, verb, command, objects, "done", network=network)
         return value
 
-    return control.store.journal.locked(work)
+    return control.store.journal.run_locked(work)
 
 
 def restart(control: Control, address: str) -> Processor:
@@ -105,13 +107,13 @@ def restart(control: Control, address: str) -> Processor:
             control.store.flows.restart(found.network, copy.name)
         return control.store.flows.restart(found.network, found.name)
 
-    def logged() -> Processor:
-        return change_log.on_network(
+    def restart_and_record() -> Processor:
+        return change_log.record_network_change(
             control, found.network, "restart", command, act, changes=(), restarted=found.name
         )
 
     command = f"flowctl restart {found.network}/{found.name}"
-    return restart_with_latest(control, [found], command, logged)
+    return restart_with_latest(control, [found], command, restart_and_record)
 
 
 def scale(control: Control, address: str, amount: str) -> Processor:
@@ -122,7 +124,7 @@ def scale(control: Control, address: str, amount: str) -> Processor:
     """
     control.refuse_readonly()
     # In one transaction, so that relative amounts of several users add up.
-    return control.store.journal.locked(lambda: _scale(control, address, amount))
+    return control.store.journal.run_locked(lambda: _scale(control, address, amount))
 
 
 def _scale(control: Control, address: str, amount: str) -> Processor:
@@ -134,12 +136,12 @@ def _scale(control: Control, address: str, amount: str) -> Processor:
             f"{found.name} is network {found.spec.network}, whose processors are scaled one by one",
             remedy=f"flowctl scale {found.network}/{names[0] if names else 'PROCESSOR'}=N",
         )
-    cpus = target_cpus(found.spec.cpus, amount)
-    _refuse_outside(control, found, cpus)
-    spec = msgspec.structs.replace(found.spec, cpus=cpus)
+    concurrency = resolve_concurrency(found.spec.concurrency, amount)
+    _refuse_outside(control, found, concurrency)
+    spec = msgspec.structs.replace(found.spec, concurrency=concurrency)
     changes = diff(_alone(found.network, found.spec), _alone(found.network, spec))
-    return _logged(
-        control, found, "scale", f"={cpus}", lambda: control.store.flows.replace_spec(found, spec),
+    return _change_and_record(
+        control, found, "scale", f"={concurrency}", lambda: control.store.flows.replace_spec(found, spec),
         changes,
     )  # fmt: skip
 
@@ -148,29 +150,29 @@ def _alone(network: str, spec: ProcessorSpec) -> NetworkSpec:
     return NetworkSpec(name=network, processors=(spec,))
 
 
-def _refuse_outside(control: Control, found: Processor, cpus: int) -> None:
+def _refuse_outside(control: Control, found: Processor, concurrency: int) -> None:
     """Refuse a concurrency that makes the recipe of the network invalid, so that it could not be edited."""
     scale, name = found.spec.scale, found.name
-    if scale and not scale.min <= cpus <= scale.max:
+    if scale and not scale.min <= concurrency <= scale.max:
         raise InvalidInput(
             f"{name} scales automatically, concurrency {scale.min} to {scale.max}",
             remedy=f"flowctl edit processor/{name} changes these bounds",
         )
-    if cpus >= found.spec.cpus:  # which was valid
+    if concurrency >= found.spec.concurrency:  # which was valid
         return
     claims = control.store.fleet.deployments(found.network, name)
-    fixed = sum(claim.cpus for claim in claims if claim.pinned)
-    if fixed > max(cpus, scale.max if scale else 0):
+    fixed = sum(claim.concurrency for claim in claims if claim.pinned)
+    if fixed > max(concurrency, scale.max if scale else 0):
         raise InvalidInput(
             f"deployments fix a concurrency of {fixed} for {name}",
             remedy=f"flowctl stop {name}, or delete a deployment: flowctl ls deployments",
         )
 
 
-def target_cpus(present: int, amount: str) -> int:
+def resolve_concurrency(present: int, amount: str) -> int:
     """Return the concurrency after changing `present` to `N`, or by `+N` or `-N`.
 
-    >>> target_cpus(4, "6"), target_cpus(4, "+2"), target_cpus(4, "-1")
+    >>> resolve_concurrency(4, "6"), resolve_concurrency(4, "+2"), resolve_concurrency(4, "-1")
     (6, 6, 3)
 
     Raises:
@@ -180,10 +182,12 @@ def target_cpus(present: int, amount: str) -> int:
         number = int(amount)
     except ValueError as error:
         raise InvalidInput(f'invalid concurrency "{amount}"', remedy="write 4, +2 or -1") from error
-    wanted = present + number if amount.strip()[0] in "+-" else number
-    if not 0 <= wanted <= MOST_CPUS:
-        raise InvalidInput(f"concurrency {wanted} is out of range", remedy=f"use 0 to {MOST_CPUS}")
-    return wanted
+    concurrency = present + number if amount.strip()[0] in "+-" else number
+    if not 0 <= concurrency <= MAX_CONCURRENCY:
+        raise InvalidInput(
+            f"concurrency {concurrency} is out of range", remedy=f"use 0 to {MAX_CONCURRENCY}"
+        )
+    return concurrency
 
 
 _VERBS = {

@@ -10,7 +10,7 @@ from flowctl.planning.free_capacity import FreeCapacity
 from flowctl.services.control import Control
 
 
-def unreserved(control: Control, agents: Iterable[Agent]) -> dict[str, Offer]:
+def unreserved_offers(control: Control, agents: Iterable[Agent]) -> dict[str, Offer]:
     """Return the memory and GPUs of these agents that no deployment has reserved."""
     fleet = control.store.fleet
     needs = fleet.reservations()

@@ -44,19 +44,21 @@ def describe(control: Control, kind: str, *names: str) -> str:
     if kind != "agent":
         return _of_workers(control, workers)
     # Workers of deleted and renamed networks have no record.
-    return _text([call for call in _running(control) if call.agent in names], workers)
+    return _text([call for call in _running_calls(control) if call.agent in names], workers)
 
 
 def _of_workers(control: Control, workers: Sequence[Worker]) -> str:
     names, networks = {w.name for w in workers}, sorted({w.network for w in workers})
-    calls = [call for network in networks for call in _running(control, network)]
+    calls = [call for network in networks for call in _running_calls(control, network)]
     return _text([call for call in calls if call.worker in names], workers)
 
 
-def _running(control: Control, network: str = "") -> list[Call]:
+def _running_calls(control: Control, network: str = "") -> list[Call]:
     running = (CallStatus.RUNNING,)
-    wanted = CallFilter(network=network, status=running, ascending=True, limit=_MOST_READ, most=1)
-    return control.store.traffic.calls.page(wanted)[0]
+    call_filter = CallFilter(
+        network=network, status=running, ascending=True, limit=_MOST_READ, most=1
+    )
+    return control.store.traffic.calls.page(call_filter)[0]
 
 
 def _text(calls: Sequence[Call], workers: Sequence[Worker]) -> str:
@@ -68,20 +70,20 @@ def _text(calls: Sequence[Call], workers: Sequence[Worker]) -> str:
     )
 
 
-def awaited(control: Control, verb: str, kind: str, name: str, *, force: bool) -> str:
+def describe_awaited(control: Control, verb: str, kind: str, name: str, *, force: bool) -> str:
     """Return a sentence about the calls that an operation waits for; empty if there are none."""
     if verb not in ENDING or (force and kind != "agent"):
         return ""
     if force:  # it reaches only workers with a record
         known = {worker.name for worker in workers_of(control, kind, name)}
-        others = [c for c in _running(control) if c.agent == name and c.worker not in known]
+        others = [c for c in _running_calls(control) if c.agent == name and c.worker not in known]
         calls, remedy = _text(others, ()), "to end them: flowctl cancel CALL"
     else:
         calls, remedy = describe(control, kind, name), "to interrupt, repeat with --force"
     return calls and f"{kind} {name} first finishes {calls}; {remedy}"
 
 
-def outliving(control: Control, kind: str, name: str) -> list[str]:
+def describe_outliving(control: Control, kind: str, name: str) -> list[str]:
     """Return a sentence about the calls that will continue after an object is deleted, if there are any."""
     calls = describe(control, kind, name) if kind in ("network", "processor") else ""
     return [f"its workers first finish {calls}; to end them: flowctl cancel CALL"] if calls else []
@@ -107,15 +109,15 @@ def of_ending_workers(control: Control, found: Sequence[Processor]) -> str:
 def beyond_concurrency(control: Control, processor: Processor) -> str:
     """Return a sentence about the calls of a processor if they exceed its concurrency."""
     workers = _alive(control, control.store.fleet.workers(processor.network, processor.name))
-    if sum(worker.busy for worker in workers) <= processor.spec.cpus:
+    if sum(worker.busy for worker in workers) <= processor.spec.concurrency:
         return ""
     return (
         f"{processor.name} has {_of_workers(control, workers)}, more than its concurrency of "
-        f"{processor.spec.cpus}; to end one: flowctl cancel CALL"
+        f"{processor.spec.concurrency}; to end one: flowctl cancel CALL"
     )
 
 
-def interrupting(control: Control, kind: str, name: str, end: Callable[[], T]) -> T:
+def run_and_interrupt(control: Control, kind: str, name: str, end: Callable[[], T]) -> T:
     """Call `end`, which stops or restarts an object, and have its workers interrupt their calls."""
 
     def work() -> T:
@@ -125,4 +127,4 @@ def interrupting(control: Control, kind: str, name: str, end: Callable[[], T]) -
 
     control.refuse_readonly()
     # In one transaction: an agent leaves no time to clean up unless the worker is to end anyway.
-    return control.store.journal.locked(work)
+    return control.store.journal.run_locked(work)

@@ -9,7 +9,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
 from flowctl.recipe.changes.copies import inner_plugs
-from flowctl.recipe.load.new_names import named, with_own_steps
+from flowctl.recipe.load.new_names import with_name, with_own_steps
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import network_edits, recipes
@@ -46,7 +46,7 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
     network = place.network if "/" in target else found.network
     control.may_write(Right.DEVELOP, network)
     source = control.store.flows.spec(found.network)
-    copy = named(found.spec, place.name)
+    copy = with_name(found.spec, place.name)
     renamed: dict[str, str] = {}
 
     def change(spec: NetworkSpec) -> NetworkSpec:
@@ -63,7 +63,7 @@ def copy_processor(control: Control, address: str, target: str) -> Copied:
 
     planned = network_edits.edit(control, network, change)
     recipes.apply(control, planned, "copy")
-    return _copied(control, network, place.name, (copy,), renamed)
+    return _copy_report(control, network, place.name, (copy,), renamed)
 
 
 def copy_network(control: Control, name: str, target: str) -> Copied:
@@ -84,13 +84,13 @@ def copy_network(control: Control, name: str, target: str) -> Copied:
     own = tuple(with_own_steps(spec, name) for spec in source.processors)
     inner = tuple(plug for plug in source.plugs if not links_networks(plug))
     links = tuple(plug_name(plug) for plug in source.plugs if links_networks(plug))
-    wanted = structs.replace(source, name=target, processors=own, plugs=inner, agents=())
-    planned = network_edits.edit(control, target, lambda _empty: wanted, may_create=True)
+    desired = structs.replace(source, name=target, processors=own, plugs=inner, agents=())
+    planned = network_edits.edit(control, target, lambda _empty: desired, may_create=True)
     recipes.apply(control, planned, "copy")
-    return structs.replace(_copied(control, target, "", wanted.processors, {}), links=links)
+    return structs.replace(_copy_report(control, target, "", desired.processors, {}), links=links)
 
 
-def _copied(
+def _copy_report(
     control: Control,
     network: str,
     name: str,
@@ -98,11 +98,11 @@ def _copied(
     plugs: dict[str, str],
 ) -> Copied:
     missing: list[str] = []
-    if wanted := {secret for spec in copies for secret in spec.secrets()}:
+    if secrets := {secret for spec in copies for secret in spec.secrets()}:
         from flowctl.services.access import secret_values  # loads `cryptography`
 
-        known = secret_values.missing(control, network)
-        missing = [secret for secret in known if secret.partition("/")[2] in wanted]
+        known = secret_values.missing_secrets(control, network)
+        missing = [secret for secret in known if secret.partition("/")[2] in secrets]
     return Copied(
         network=network,
         name=name,

@@ -8,7 +8,7 @@ from contextlib import suppress
 from flowctl.config.paths import expand
 from flowctl.errors import Conflict, InvalidInput, Misconfigured
 from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
-from flowctl.recipe.changes.change_text import described
+from flowctl.recipe.changes.change_text import describe_change
 from flowctl.recipe.changes.diff import diff, differences
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
@@ -29,8 +29,8 @@ def edit(draft: Draft, words: str, change: Edit) -> Draft:
     Raises:
         RecipeError: the resulting network is invalid.
     """
-    spec = network_edits.validated(draft.spec, change(draft.spec))
-    return draft if spec == draft.spec else drafted.edited(draft, spec, words)
+    spec = network_edits.validate(draft.spec, change(draft.spec))
+    return draft if spec == draft.spec else drafted.record_edit(draft, spec, words)
 
 
 def follow(drafts: DraftStore, present: NetworkSpec, revision: int) -> Draft | None:
@@ -43,7 +43,7 @@ def follow(drafts: DraftStore, present: NetworkSpec, revision: int) -> Draft | N
     if draft is None or revision <= draft.revision:
         return draft
     with suppress(Conflict, Misconfigured):
-        after = drafted.rebased(draft, present, revision)
+        after = drafted.rebase(draft, present, revision)
         if draft.steps and after.is_empty:
             drafts.discard(present.name)
         else:
@@ -51,11 +51,11 @@ def follow(drafts: DraftStore, present: NetworkSpec, revision: int) -> Draft | N
     return drafts.of(present.name)
 
 
-def merged(before: Draft | None, after: Draft | None) -> str:
+def describe_merge(before: Draft | None, after: Draft | None) -> str:
     """Return the changes of the network that `follow` merged into a draft; empty if there are none."""
     if before is None or after is None or before.revision == after.revision:
         return ""
-    return described(differences(diff(before.base, after.base)))
+    return describe_change(differences(diff(before.base, after.base)))
 
 
 def plan(control: Control, draft: Draft) -> Plan:
@@ -72,14 +72,14 @@ def plan(control: Control, draft: Draft) -> Plan:
 def _merge(control: Control, draft: Draft) -> Plan:
     if draft.names:
         present, revision = recipes.present(control, draft.network)
-        merged = drafted.rebased(draft, present, revision)
-        target = network_edits.validated(merged.start, merged.spec)
+        merged = drafted.rebase(draft, present, revision)
+        target = network_edits.validate(merged.start, merged.spec)
         since = merged.start, revision
         return recipes.plan(control, Recipe(spec=target, source=""), since, merged.names)
     return network_edits.edit(
         control,
         draft.network,
-        lambda present: drafted.rebased(draft, present, 0).spec,
+        lambda present: drafted.rebase(draft, present, 0).spec,
         may_create=not draft.revision,
     )
 

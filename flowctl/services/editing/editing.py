@@ -16,7 +16,7 @@ from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
-from flowctl.services.editing.editor import kept
+from flowctl.services.editing.editor import save_rejected
 from flowctl.services.networks import applying, network_edits, plugs, recipes, sockets
 from flowctl.services.networks.recipes import Plan
 
@@ -27,7 +27,7 @@ KINDS = ("network", "processor", "socket", "plug", "schedule", "task", "deployme
 
 
 @dataclass(frozen=True)
-class Draft:
+class TextDraft:
     """The text of an object while it is edited."""
 
     network: str
@@ -60,14 +60,14 @@ class Draft:
         moved = (replace(p, line=p.line + shift if p.line else 0) for p in self.problems)
         return [str(problem) for problem in moved]
 
-    def changed(self, page: str) -> Draft:
+    def with_page(self, page: str) -> TextDraft:
         """Return the draft with the text of an edited page."""
         lines = page.splitlines(keepends=True)
         text = "".join(line for line in lines if not line.startswith(_MARK.strip()))
         return replace(self, text=text, problems=())
 
 
-def draft(control: Control, kind: str, address: str) -> Draft:
+def draft(control: Control, kind: str, address: str) -> TextDraft:
     """Return the text of the processor that an object belongs to, or else of its network.
 
     Raises:
@@ -81,7 +81,7 @@ def draft(control: Control, kind: str, address: str) -> Draft:
     if processor and not _is_valid(live):
         # It refers to others, so only the whole network is a valid recipe.
         processor, live = "", _live(control, network)
-    return Draft(network, processor, live, dump(live))
+    return TextDraft(network, processor, live, dump(live))
 
 
 def _place(control: Control, kind: str, address: str) -> tuple[str, str]:
@@ -129,7 +129,7 @@ def _is_valid(spec: NetworkSpec) -> bool:
     return True
 
 
-def planned(control: Control, changed: Draft) -> Plan:
+def plan_edit(control: Control, changed: TextDraft) -> Plan:
     """Return the plan of an edited text.
 
     Raises:
@@ -137,7 +137,7 @@ def planned(control: Control, changed: Draft) -> Plan:
         Conflict: another user changed the object in the meantime.
         Refused: nothing would change.
     """
-    spec = recipes.parsed(changed.text, changed.name, Path.cwd()).spec
+    spec = recipes.parse_recipe(changed.text, changed.name, Path.cwd()).spec
     if spec.name != changed.network:
         raise RecipeError(
             (
@@ -157,24 +157,26 @@ def planned(control: Control, changed: Draft) -> Plan:
     if _live(control, changed.network, changed.processor) != changed.live:
         raise Conflict(
             f"another user changed {changed.name} in the meantime",
-            remedy=f"edit again; your text is in {kept(changed.text, '.yaml')}",
+            remedy=f"edit again; your text is in {save_rejected(changed.text, '.yaml')}",
         )
     if found.changes.is_empty and spec.comments == changed.live.comments:
         raise Refused("the text describes the current state: nothing was changed")
     return applying.with_warnings(control, [found])[0]
 
 
-def _with_processor(control: Control, changed: Draft, spec: NetworkSpec) -> Plan:
+def _with_processor(control: Control, changed: TextDraft, spec: NetworkSpec) -> Plan:
     names = [processor.name for processor in spec.processors]
     if names != [changed.processor] or spec.plugs or spec.deployments or spec.agents:
         what = f"this text can only contain processor {changed.processor}"
         raise RecipeError(
             (Problem(what, remedy=f"flowctl edit network/{changed.network}"),), source=changed.name
         )
-    return network_edits.edit(control, changed.network, lambda network: _exchanged(network, spec))
+    return network_edits.edit(
+        control, changed.network, lambda network: _replace_processor(network, spec)
+    )
 
 
-def _exchanged(network: NetworkSpec, edited: NetworkSpec) -> NetworkSpec:
+def _replace_processor(network: NetworkSpec, edited: NetworkSpec) -> NetworkSpec:
     """Return a network with its processor replaced by the edited one."""
     own = {processor.name: processor for processor in edited.processors}
     every = tuple(own.get(processor.name, processor) for processor in network.processors)
@@ -199,6 +201,6 @@ def apply(control: Control, found: Plan) -> str:
     try:
         return applying.apply(control, found, "edit").summary
     except Conflict as error:
-        place = kept(recipes.text(found.recipe), ".yaml")
+        place = save_rejected(recipes.text(found.recipe), ".yaml")
         error.remedy = f"edit again; the edited network is in {place}"
         raise

@@ -14,20 +14,20 @@ from flowctl.errors import InvalidInput, Refused
 from flowctl.text import texts
 
 
-def chosen(environ: Mapping[str, str] | None = None) -> str:
+def editor_command(environ: Mapping[str, str] | None = None) -> str:
     """Return the command of the editor in $VISUAL or $EDITOR; empty if the user has set none."""
     environ = os.environ if environ is None else environ
     return environ.get("VISUAL") or environ.get("EDITOR") or ""
 
 
-def edited(text: str, suffix: str, environ: Mapping[str, str] | None = None) -> str:
+def edit_text(text: str, suffix: str, environ: Mapping[str, str] | None = None) -> str:
     """Open a text in $VISUAL, $EDITOR or vi, and return the saved text.
 
     Raises:
         InvalidInput: the editor cannot be started.
         Refused: the editor failed, or the text is unchanged.
     """
-    named = chosen(environ)
+    named = editor_command(environ)
     if not named and not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise InvalidInput(
             "no terminal for an editor", remedy="set EDITOR to a program that needs none"
@@ -50,7 +50,7 @@ def edited(text: str, suffix: str, environ: Mapping[str, str] | None = None) -> 
     return after
 
 
-def kept(text: str, suffix: str) -> str:
+def save_rejected(text: str, suffix: str) -> str:
     """Save a text that could not be applied in a new file, and return its path."""
     descriptor, name = tempfile.mkstemp(prefix="flowctl-edit-", suffix=suffix)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:

@@ -34,7 +34,7 @@ _OWN = frozenset({"name", "library"})
 """Fields that `update` does not take from the library."""
 
 
-def listed(control: Control, text: str = "") -> list[LibraryEntry]:
+def list_entries(control: Control, text: str = "") -> list[LibraryEntry]:
     """Return the newest version of each entry; with a text those that contain all of its words."""
     newest: dict[str, LibraryEntry] = {}
     for entry in _all(control):
@@ -43,11 +43,11 @@ def listed(control: Control, text: str = "") -> list[LibraryEntry]:
     return [
         entry
         for _, entry in sorted(newest.items())
-        if all(word in _searched(entry) for word in words)
+        if all(word in _search_text(entry) for word in words)
     ]
 
 
-def _searched(entry: LibraryEntry) -> str:
+def _search_text(entry: LibraryEntry) -> str:
     own = (f"{item.name} {item.description} {item.source.code}" for item in entry.recipe.processors)
     return " ".join((entry.name, entry.description, *own)).lower()
 
@@ -86,7 +86,7 @@ def builtin() -> tuple[LibraryEntry, ...]:
     found = []
     for file in _FOLDER.glob("*.yaml"):
         name, _, version = file.stem.partition("@")
-        spec = recipes.parsed(file.read_text(), str(file), _FOLDER).spec
+        spec = recipes.parse_recipe(file.read_text(), str(file), _FOLDER).spec
         text = " ".join(item.description for item in spec.processors)
         entry = LibraryEntry(name=name, version=int(version), description=text, recipe=spec)
         found.append(entry)
@@ -165,12 +165,12 @@ def _last_used(control: Control, name: str) -> int:
 
 def _portable(spec: ProcessorSpec) -> ProcessorSpec:
     """Return a processor without what binds it to the hosts and the load of one cluster."""
-    cpus = _within(1, spec.scale) if spec.scale else spec.cpus
-    return replace(spec, cpus=cpus, host="", labels={}, run_as="", library="")
+    concurrency = _within(1, spec.scale) if spec.scale else spec.concurrency
+    return replace(spec, concurrency=concurrency, host="", labels={}, run_as="", library="")
 
 
-def _within(cpus: int, scale: Scale) -> int:
-    return min(max(cpus, scale.min), scale.max)
+def _within(concurrency: int, scale: Scale) -> int:
+    return min(max(concurrency, scale.min), scale.max)
 
 
 def _ends(plug: PlugSpec) -> set[str]:
@@ -204,11 +204,11 @@ def plan_insert(control: Control, address: str, network: str, new_name: str = ""
     Raises:
         Conflict: a processor has the new name.
     """
-    change = inserting(find(control, address), new_name)
+    change = insertion_edit(find(control, address), new_name)
     return network_edits.edit(control, network, change, may_create=True)
 
 
-def inserting(entry: LibraryEntry, new_name: str = "") -> Edit:
+def insertion_edit(entry: LibraryEntry, new_name: str = "") -> Edit:
     """Return the edit that adds the processors of an entry and their plugs, with names as in `plan_insert`."""
 
     def change(present: NetworkSpec) -> NetworkSpec:
@@ -216,13 +216,13 @@ def inserting(entry: LibraryEntry, new_name: str = "") -> Edit:
         names = _names([item.name for item in entry.recipe.processors], taken, new_name)
         inserted = [
             replace(
-                _renamed(item, names),
+                _rename(item, names),
                 library=str(Origin(entry.name, item.name, entry.version)),
             )
             for item in entry.recipe.processors
         ]
         used = {plug_name(plug) for plug in present.plugs}
-        plugs = [_replugged(plug, names, used) for plug in entry.recipe.plugs]
+        plugs = [_replug(plug, names, used) for plug in entry.recipe.plugs]
         return network_edits.with_parts(present, inserted, plugs)
 
     return change
@@ -236,8 +236,8 @@ def selecting_plugs(planned: Plan) -> list[str]:
 
 def to_adapt(inserted: Sequence[ProcessorSpec]) -> list[str]:
     """Return the processors of an entry whose code selects plugs by names that their new names changed."""
-    whence = {item.name: origin(item.library) for item in inserted}
-    if all(found and found.processor == name for name, found in whence.items()):
+    origins = {item.name: origin(item.library) for item in inserted}
+    if all(found and found.processor == name for name, found in origins.items()):
         return []
     return [item.name for item in inserted if _SELECTION.search(item.source.code)]
 
@@ -262,7 +262,7 @@ def _names(own: Sequence[str], taken: set[str], new_name: str) -> dict[str, str]
     return names
 
 
-def _renamed(spec: ProcessorSpec, names: Mapping[str, str]) -> ProcessorSpec:
+def _rename(spec: ProcessorSpec, names: Mapping[str, str]) -> ProcessorSpec:
     from flowctl.recipe.load import canvases
     from flowctl.recipe.load.nodes import is_without_code, no_source
     from flowctl.recipe.syntax import expression
@@ -271,12 +271,12 @@ def _renamed(spec: ProcessorSpec, names: Mapping[str, str]) -> ProcessorSpec:
     source = no_source(name) if is_without_code(spec) else spec.source
     canvas = spec.canvas
     if canvas:
-        sockets = {socket: _address(socket, names) for socket in canvases.called([spec])}
-        canvas = expression.write(canvases.renamed(expression.read(canvas), sockets))
+        sockets = {socket: _address(socket, names) for socket in canvases.called_sockets([spec])}
+        canvas = expression.write(canvases.rename_sockets(expression.read(canvas), sockets))
     return replace(spec, name=name, source=source, canvas=canvas)
 
 
-def _replugged(plug: PlugSpec, names: Mapping[str, str], used: set[str]) -> PlugSpec:
+def _replug(plug: PlugSpec, names: Mapping[str, str], used: set[str]) -> PlugSpec:
     """Return a plug with its new ends; a given name that is in use gets a number."""
     ends = {key: _address(getattr(plug, key), names) for key in ("source", "target", "gather")}
     numbered = (f"{plug.name}-{number}" for number in count(2))
@@ -289,18 +289,20 @@ def _address(socket: str, names: Mapping[str, str]) -> str:
     return f"{names.get(processor, processor)}{dot}{own}"
 
 
-def outdated(control: Control, found: Iterable[Processor] | None = None) -> list[Outdated]:
+def find_outdated(control: Control, found: Iterable[Processor] | None = None) -> list[Outdated]:
     """Return the processors (of all networks) that an older version of an entry was inserted for."""
     made = [
-        (item, whence)
-        for item in (processors.listed(control) if found is None else found)
-        if (whence := origin(item.spec.library))
+        (item, origins)
+        for item in (processors.list_processors(control) if found is None else found)
+        if (origins := origin(item.spec.library))
     ]
-    newest = {entry.name: entry.version for entry in (listed(control) if made else ())}
+    newest = {entry.name: entry.version for entry in (list_entries(control) if made else ())}
     return [
-        Outdated(address=f"{item.network}/{item.name}", origin=whence, newest=newest[whence.entry])
-        for item, whence in made
-        if newest.get(whence.entry, 0) > whence.version
+        Outdated(
+            address=f"{item.network}/{item.name}", origin=origins, newest=newest[origins.entry]
+        )
+        for item, origins in made
+        if newest.get(origins.entry, 0) > origins.version
     ]
 
 
@@ -313,37 +315,37 @@ def plan_update(control: Control, address: str, *, overwrite: bool = False) -> P
         Refused: it does not come from the library, or a setting was changed both here and in the library.
     """
     present = processors.find(control, address)
-    whence = origin(present.spec.library)
-    if whence is None:
+    origins = origin(present.spec.library)
+    if origins is None:
         raise Refused(
             f"processor {present.name} does not come from the library", remedy="flowctl library ls"
         )
-    entry = find(control, whence.entry)
-    new = _part(entry, whence, present.spec)
+    entry = find(control, origins.entry)
+    new = _part(entry, origins, present.spec)
     if not overwrite:
-        old = _part(find(control, f"{whence.entry}@{whence.version}"), whence, present.spec)
+        old = _part(find(control, f"{origins.entry}@{origins.version}"), origins, present.spec)
         # The commit that the plan gave a git source is no change by a user.
         source = replace(present.spec.source, commit=old.source.commit)
         is_same = source == old.source != new.source
-        new = _merged(replace(present.spec, source=source) if is_same else present.spec, old, new)
-    new = replace(new, library=str(replace(whence, version=entry.version)))
+        new = _merge(replace(present.spec, source=source) if is_same else present.spec, old, new)
+    new = replace(new, library=str(replace(origins, version=entry.version)))
     change = network_edits.with_processor_changed(present.spec, new)
     return network_edits.edit(control, present.network, change)
 
 
-def _part(entry: LibraryEntry, whence: Origin, present: ProcessorSpec) -> ProcessorSpec:
+def _part(entry: LibraryEntry, origins: Origin, present: ProcessorSpec) -> ProcessorSpec:
     """Return the processor of an entry, with the names that it has in the network."""
     for item in entry.recipe.processors:
-        if item.name == whence.processor:
-            found = _renamed(item, {item.name: present.name})
+        if item.name == origins.processor:
+            found = _rename(item, {item.name: present.name})
             if found.source.kind is present.source.kind is SourceKind.CODE:
                 source = replace(found.source, module=present.source.module)
                 found = replace(found, source=source)
             return found
-    raise NotFound("processor", f"{whence.processor} in {entry.address}")
+    raise NotFound("processor", f"{origins.processor} in {entry.address}")
 
 
-def _merged(mine: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> ProcessorSpec:
+def _merge(mine: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> ProcessorSpec:
     """Return the new version with the fields that were changed in the network.
 
     Raises:
@@ -357,8 +359,8 @@ def _merged(mine: ProcessorSpec, old: ProcessorSpec, new: ProcessorSpec) -> Proc
         for name in (field.name for field in fields(mine) if field.name not in _OWN)
     }
     if scale := values["scale"]:  # the load sets the concurrency
-        values["cpus"] = _within(mine.cpus, scale)
-        clashes = [field for field in clashes if field != "cpus"]
+        values["concurrency"] = _within(mine.concurrency, scale)
+        clashes = [field for field in clashes if field != "concurrency"]
     if clashes:
         raise Refused(
             f"{', '.join(clashes)} of processor {mine.name} changed here and in the library",

@@ -15,7 +15,7 @@ from flowctl.system.files import write_atomically
 FILE = "hosts.json"
 
 
-class Address(Struct, frozen=True, kw_only=True):
+class HostAddress(Struct, frozen=True, kw_only=True):
     """The SSH address of a host."""
 
     address: str
@@ -31,7 +31,7 @@ class Address(Struct, frozen=True, kw_only=True):
     def name(self) -> str:
         """The address without the user.
 
-        >>> Address(address="root@h1:2222").name
+        >>> HostAddress(address="root@h1:2222").name
         'h1:2222'
         """
         return self.address.rpartition("@")[2]
@@ -42,18 +42,18 @@ class Address(Struct, frozen=True, kw_only=True):
         return self.name.partition(":")[0]
 
 
-def known(settings: Settings) -> list[Address]:
+def known_addresses(settings: Settings) -> list[HostAddress]:
     """Return the hosts of this context that were installed from here."""
     return _read(settings).get(settings.context, [])
 
 
-def meant(settings: Settings, words: Sequence[str]) -> list[Address]:
+def resolve_addresses(settings: Settings, words: Sequence[str]) -> list[HostAddress]:
     """Return the addresses of hosts: the recorded ones, else as given.
 
     Raises:
         InvalidInput: one is given twice, or looks like an SSH option.
     """
-    on_record = known(settings)
+    on_record = known_addresses(settings)
     found = [resolve(word, on_record) for word in words]
     names = [address.name for address in found]
     for address in found:
@@ -65,15 +65,15 @@ def meant(settings: Settings, words: Sequence[str]) -> list[Address]:
     return found
 
 
-def resolve(word: str, on_record: Iterable[Address]) -> Address:
+def resolve(word: str, on_record: Iterable[HostAddress]) -> HostAddress:
     """Return the recorded address that a word means, else the word as an address."""
     for address in on_record:
         if word in (address.address, address.name, address.bare):
             return address
-    return Address(address=word)
+    return HostAddress(address=word)
 
 
-def note(settings: Settings, hosts: Iterable[Address], *, gone: Iterable[str] = ()) -> None:
+def note(settings: Settings, hosts: Iterable[HostAddress], *, gone: Iterable[str] = ()) -> None:
     """Record hosts, and remove those with the names in `gone`."""
     every = _read(settings)
     kept = {address.name: address for address in every.get(settings.context, [])}
@@ -83,8 +83,10 @@ def note(settings: Settings, hosts: Iterable[Address], *, gone: Iterable[str] = 
     write_atomically(settings.paths.data / FILE, msgspec.json.encode(every), is_durable=False)
 
 
-def _read(settings: Settings) -> dict[str, list[Address]]:
+def _read(settings: Settings) -> dict[str, list[HostAddress]]:
     try:
-        return decoding.decode((settings.paths.data / FILE).read_bytes(), dict[str, list[Address]])
+        return decoding.decode(
+            (settings.paths.data / FILE).read_bytes(), dict[str, list[HostAddress]]
+        )
     except (OSError, msgspec.MsgspecError):
         return {}

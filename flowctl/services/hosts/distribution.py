@@ -12,7 +12,7 @@ REINSTALL = "install it again from its checkout or wheel: pip install --force-re
 _PROGRAMS = frozenset({"flowctl", "agentd", "schedulerd"})
 
 
-def installed(name: str = NAME) -> Distribution | None:
+def find_installed(name: str = NAME) -> Distribution | None:
     """Return an installed distribution; None if there is none of this name."""
     try:
         return distribution(name)

@@ -74,13 +74,13 @@ def keep_startable(shell: Shell, python: str, folder: str, present: int) -> str:
             return f"migration {name.removesuffix('.sql')} of the database excludes it"
     if not release.is_exact or int(release.files[-1][:4]) == present:
         return ""
-    if present > schema.wanted():
+    if present > schema.required_version():
         return (
             f"the database has schema version {present}, which only a newer flowctl can add to it"
         )
     if missing := _texts([name for name in later if name not in release.files]):
-        shell.ask([python, "-c", _ADD, folder], msgspec.json.encode(missing))
-        shell.tell(f"the earlier version can now start on schema version {present}")
+        shell.run_with_secrets([python, "-c", _ADD, folder], msgspec.json.encode(missing))
+        shell.report(f"the earlier version can now start on schema version {present}")
     return ""
 
 

@@ -47,7 +47,7 @@ class Resident(Struct, frozen=True, kw_only=True):
     """0 if it is not running."""
     sentence: str
     """Its last status line."""
-    anew: bool = False
+    is_restarted: bool = msgspec.field(default=False, name="anew")
     """Whether it has just been started."""
     scheduler_error: str = ""
     """The last words of the scheduler, if the host should run one and does not."""
@@ -60,7 +60,7 @@ class RemovableFiles(Struct, frozen=True, kw_only=True):
     others: tuple[str, ...]
 
 
-def settle(clock: Clock) -> Resident:
+def activate(clock: Clock) -> Resident:
     """Activate this release, and run the daemons as configured in its order file.
 
     Raises:
@@ -83,12 +83,14 @@ def settle(clock: Clock) -> Resident:
     (release / host_install.ORDER).replace(place / host_install.ORDER)
     _point(place / host_install.CURRENT, release)
     if _by_systemd():
-        anew = _start_units(order, changed=changed, scheduled=bool(before and before.scheduler))
+        is_restarted = _start_units(
+            order, changed=changed, scheduled=bool(before and before.scheduler)
+        )
     else:
-        anew = _start_processes(order, place, clock, changed=changed)
+        is_restarted = _start_processes(order, place, clock, changed=changed)
     begun.unlink()
     _prune(place, {release, earlier})
-    return msgspec.structs.replace(look(), anew=anew)
+    return msgspec.structs.replace(look(), is_restarted=is_restarted)
 
 
 def look() -> Resident:
@@ -107,7 +109,7 @@ def look() -> Resident:
         )
         pid, sentence = unit.pid, unit.sentence or systemd_units.last_words("agentd")
     else:
-        members = local_daemons.recorded(_settings(order, release.parent).paths)
+        members = local_daemons.recorded_daemons(_settings(order, release.parent).paths)
         agent = next((member for member in members if member.program == "agentd"), None)
         pid = agent.pid if agent and local_daemons.is_alive(agent) else 0
         sentence = local_daemons.last_words(agent) if agent else "it has never been started"
@@ -124,7 +126,7 @@ def _scheduler_error(order: HostConfig, place: Path) -> str:
         name = systemd_units.unit_name("schedulerd")
         runs = any(unit.name == name and unit.active == "active" for unit in systemd_units.status())
         return "" if runs else systemd_units.last_words("schedulerd")
-    for member in local_daemons.recorded(_settings(order, place).paths):
+    for member in local_daemons.recorded_daemons(_settings(order, place).paths):
         if member.program == "schedulerd":
             return "" if local_daemons.is_alive(member) else local_daemons.last_words(member)
     return "it has never been started"
@@ -231,13 +233,17 @@ def _start_units(order: HostConfig, *, changed: bool, scheduled: bool) -> bool:
 def _start_processes(order: HostConfig, place: Path, clock: Clock, *, changed: bool) -> bool:
     settings = _settings(order, place)
     running = local_daemons.alive(settings.paths)
-    if running and not changed and len(running) == len(local_daemons.recorded(settings.paths)):
+    if (
+        running
+        and not changed
+        and len(running) == len(local_daemons.recorded_daemons(settings.paths))
+    ):
         return False
     local_daemons.stop(settings.paths, running, clock)
-    wanted = local_daemons.StartRequest(
+    request = local_daemons.StartRequest(
         agents=(settings.agent,), options=host_install.options(order), scheduler=order.scheduler
     )
-    local_daemons.start(settings, wanted, detached=True)
+    local_daemons.start(settings, request, detached=True)
     return True
 
 

@@ -21,7 +21,7 @@ ALL = "all"
 """The group of all hosts that were installed from here."""
 
 
-def declared(settings: Settings) -> dict[str, tuple[str, ...]]:
+def read_groups(settings: Settings) -> dict[str, tuple[str, ...]]:
     """Return the groups of `hosts.toml`.
 
     Raises:
@@ -49,7 +49,7 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
     """
     if not any(word.startswith("@") for word in words):
         return list(words)
-    groups, known = declared(control.settings), addresses.known(control.settings)
+    groups, known = read_groups(control.settings), addresses.known_addresses(control.settings)
     found: dict[str, str] = {}
     waiting, seen = list(words), set[str]()
     while waiting:
@@ -65,7 +65,7 @@ def members(control: Control, words: Sequence[str]) -> list[str]:
 def _hosts(control: Control, group: str, groups: Mapping[str, Sequence[str]]) -> Sequence[str]:
     if group in groups:
         return groups[group]
-    known = addresses.known(control.settings)
+    known = addresses.known_addresses(control.settings)
     if group == ALL and known:
         return [host.address for host in known]
     labels = {agent.name: agent.labels for agent in fleet.agents(control)}

@@ -25,7 +25,7 @@ from flowctl.services import waiting
 from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.hosts import wheels
-from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_daemons import RemovableFiles, Resident
 from flowctl.services.hosts.ssh import LONG, Shell, reach
 from flowctl.services.hosts.wheels import Wheel
@@ -33,12 +33,12 @@ from flowctl.text.formatting import plural
 
 AT_ONCE = 50
 """Hosts that are served at the same time."""
-PATIENCE = 60.0
+START_TIMEOUT = 60.0
 """Seconds for a started agent to register in the state database."""
 _LOOK = 5.0
 _LOCAL = ("localhost", "127.", "::1", "0.0.0.0")
 
-Tell = Callable[[str], None]
+Report = Callable[[str], None]
 
 
 @dataclass(frozen=True)
@@ -47,12 +47,12 @@ class HostOutcome:
 
     host: str
     done: str
-    """`installed`, `upgraded`, `changed`, `unchanged`, `removed` ..., or `failed`."""
+    """`require_installed`, `upgraded`, `changed`, `unchanged`, `removed` ..., or `failed`."""
     agent: str = ""
     status: str = ""
     release: str = ""
     keeper: str = ""
-    said: str = ""
+    message: str = ""
     error: FlowError | None = field(default=None, compare=False)
 
 
@@ -66,9 +66,9 @@ class WheelSet:
 
 
 def on_each(
-    hosts: Sequence[Address],
-    act: Callable[[Address], HostOutcome],
-    tell: Callable[[str, str], None],
+    hosts: Sequence[HostAddress],
+    act: Callable[[HostAddress], HostOutcome],
+    report: Callable[[str, str], None],
     ended: Callable[[str], None] = lambda _name: None,
 ) -> list[HostOutcome]:
     """Run an operation on many hosts in parallel; a failure on one does not affect the others.
@@ -78,12 +78,12 @@ def on_each(
     slots = threading.Semaphore(AT_ONCE)
     finished: queue.SimpleQueue[tuple[str, HostOutcome | Exception]] = queue.SimpleQueue()
 
-    def one(host: Address) -> None:
+    def one(host: HostAddress) -> None:
         with slots:
             try:
                 finished.put((host.name, act(host)))
             except FlowError as error:
-                finished.put((host.name, failure(host, error, tell)))
+                finished.put((host.name, failure(host, error, report)))
             except Exception as error:  # noqa: BLE001 - raised below, in the waiting thread
                 finished.put((host.name, error))
 
@@ -98,12 +98,12 @@ def on_each(
     return [_sound(found[host.name]) for host in hosts]
 
 
-def failure(host: Address, error: FlowError, tell: Callable[[str, str], None]) -> HostOutcome:
+def failure(host: HostAddress, error: FlowError, report: Callable[[str, str], None]) -> HostOutcome:
     """Report an error on a host, and return it as the outcome."""
-    tell(host.name, f"error: {error.message}")
+    report(host.name, f"error: {error.message}")
     if error.remedy:
-        tell(host.name, f"try: {error.remedy}")
-    return HostOutcome(host.name, "failed", said=error.message, error=error)
+        report(host.name, f"try: {error.remedy}")
+    return HostOutcome(host.name, "failed", message=error.message, error=error)
 
 
 def _sound(outcome: HostOutcome | Exception) -> HostOutcome:
@@ -112,7 +112,7 @@ def _sound(outcome: HostOutcome | Exception) -> HostOutcome:
     return outcome
 
 
-def check_shared(settings: Settings, hosts: Sequence[Address]) -> None:
+def check_shared(settings: Settings, hosts: Sequence[HostAddress]) -> None:
     """Check that other hosts can reach the servers, before anything is changed.
 
     Raises:
@@ -157,7 +157,7 @@ def check_name(found: HostFacts, agents: Sequence[Agent]) -> None:
 
 
 def install(
-    control: Control, host: Address, wish: RequestedOptions, sent: WheelSet, tell: Tell
+    control: Control, host: HostAddress, requested: RequestedOptions, sent: WheelSet, report: Report
 ) -> HostOutcome:
     """Install flowctl on a host, or change its installation, and wait until its agent has registered.
 
@@ -165,40 +165,40 @@ def install(
         Refused: the host cannot have it.
         TimedOut: the agent did not register in time.
     """
-    with reach(host.address, key=host.key, tell=tell) as shell:
+    with reach(host.address, key=host.key, report=report) as shell:
         found = examine(shell, host)
         check_name(found, fleet.agents(control))
         order = host_install.merge_config(
-            found.order, wish, state=control.settings.state, broker=control.settings.broker
+            found.order, requested, state=control.settings.state, broker=control.settings.broker
         )
         release = prepare(shell, found, host, sent)
         began, agent = activate(control, shell, found, release, order)
     done = (
         "installed" if not found.release else "upgraded" if release != found.release else "changed"
     )
-    return outcome(host, done if began.anew else "unchanged", began, agent)
+    return outcome(host, done if began.is_restarted else "unchanged", began, agent)
 
 
-def outcome(host: Address, done: str, began: Resident, agent: Agent) -> HostOutcome:
+def outcome(host: HostAddress, done: str, began: Resident, agent: Agent) -> HostOutcome:
     """Return the outcome on a host whose agent runs."""
     return HostOutcome(
         host.name, done, agent=agent.name, status=agent.status, release=began.release,
-        keeper=began.keeper, said=agent.sentence,
+        keeper=began.keeper, message=agent.sentence,
     )  # fmt: skip
 
 
-def examine(shell: Shell, host: Address) -> HostFacts:
+def examine(shell: Shell, host: HostAddress) -> HostFacts:
     """Return the facts about a host.
 
     Raises:
         Refused: its python is too old.
     """
-    found = _ask(shell, host)
+    found = _probe(shell, host)
     host_install.check_python(found)
     return found
 
 
-def prepare(shell: Shell, found: HostFacts, host: Address, sent: WheelSet) -> str:
+def prepare(shell: Shell, found: HostFacts, host: HostAddress, sent: WheelSet) -> str:
     """Install this version beside the active one, unless it is active; return the name of its release."""
     release = found.release
     if not host_install.same_release(release, sent.own.name):
@@ -222,12 +222,12 @@ def activate(
     folder = f"{found.path}/{release}"
     shell.send(msgspec.json.encode(order), f"{folder}/{host_install.ORDER}")
     fleet.recall_agents(control, [found.hostname])
-    settle = [f"{folder}/bin/flowctl", "resident", "settle"]
-    began = host_install.answer(shell.run(settle, timeout=LONG), Resident)
-    if began.anew:
-        shell.tell(f"agent {began.agent} started; waiting until it registers")
+    activate = [f"{folder}/bin/flowctl", "resident", "settle"]
+    began = host_install.answer(shell.run(activate, timeout=LONG), Resident)
+    if began.is_restarted:
+        shell.report(f"agent {began.agent} started; waiting until it registers")
     agent = _await_agent(control, shell, folder, began)
-    shell.tell(f"agent {agent.name} is {agent.status} with {plural(agent.cpus, 'slot')}")
+    shell.report(f"agent {agent.name} is {agent.status} with {plural(agent.slots, 'slot')}")
     return began, agent
 
 
@@ -237,69 +237,71 @@ def check_scheduler(shell: Shell, folder: str) -> None:
     Raises:
         Refused: it has ended.
     """
-    if said := _look(shell, folder).scheduler_error:
-        raise Refused(f"the scheduler ended: {said}", remedy="flowctl doctor on that host")
+    if scheduler_error := _look(shell, folder).scheduler_error:
+        raise Refused(
+            f"the scheduler ended: {scheduler_error}", remedy="flowctl doctor on that host"
+        )
 
 
-def status(control: Control, host: Address, tell: Tell) -> HostOutcome:
+def status(control: Control, host: HostAddress, report: Report) -> HostOutcome:
     """Return the state of flowctl on a host.
 
     Raises:
         NotFound: it is not installed there.
     """
-    with reach(host.address, key=host.key, tell=tell) as shell:
-        found = installed(shell, host)
+    with reach(host.address, key=host.key, report=report) as shell:
+        found = require_installed(shell, host)
         there = _look(shell, f"{found.path}/{host_install.CURRENT}")
     agent = _agent(control, there.agent)
     return HostOutcome(
         host.name, "runs" if there.pid else "ended",
         agent=there.agent, status=agent.status if agent else "unknown",
-        release=there.release, keeper=there.keeper, said=there.sentence,
+        release=there.release, keeper=there.keeper, message=there.sentence,
     )  # fmt: skip
 
 
-def remove(control: Control, host: Address, tell: Tell, *, purge: bool) -> HostOutcome:
+def remove(control: Control, host: HostAddress, report: Report, *, purge: bool) -> HostOutcome:
     """Remove flowctl from a host, after its work moved to other hosts; other files are kept.
 
     Raises:
         NotFound: it is not installed there.
     """
     control.may_write()
-    with reach(host.address, key=host.key, tell=tell) as shell:
-        found = installed(shell, host)
+    with reach(host.address, key=host.key, report=report) as shell:
+        found = require_installed(shell, host)
         current = f"{found.path}/{host_install.CURRENT}/bin/flowctl"
         there = _look(shell, f"{found.path}/{host_install.CURRENT}")
         if there.pid:
-            _empty(control, there.agent, tell)
+            _empty(control, there.agent, report)
         words = [current, "resident", "leave", *(["--purge"] if purge else [])]
         remains = host_install.answer(shell.run(words, timeout=LONG), RemovableFiles)
         shell.run(["rm", "-rf", "--", *remains.ours], timeout=LONG)
         if remains.others:
-            tell(f"not removed: {', '.join(remains.others)}")
+            report(f"not removed: {', '.join(remains.others)}")
         else:
             shell.run(["rmdir", "--", found.path])
-    said = ""
+    reason = ""
     try:
         if _agent(control, there.agent):
             fleet.remove_agent(control, there.agent)
     except Refused as error:
-        said = f"{error.message}; flowctl agent rm {there.agent} removes it"
-    return HostOutcome(host.name, "removed", agent=there.agent, said=said)
+        reason = f"{error.message}; flowctl agent rm {there.agent} removes it"
+    return HostOutcome(host.name, "removed", agent=there.agent, message=reason)
 
 
-def _ask(shell: Shell, host: Address) -> HostFacts:
+def _probe(shell: Shell, host: HostAddress) -> HostFacts:
     return host_install.answer(
         shell.run([host.python, "-c", host_install.PROBE, host.path]), HostFacts
     )
 
 
-def installed(shell: Shell, host: Address) -> HostFacts:
+def require_installed(shell: Shell, host: HostAddress) -> HostFacts:
     """Return the facts about a host that has flowctl.
 
     Raises:
         NotFound: it is not installed there.
     """
-    found = _ask(shell, host)
+    found = _probe(shell, host)
     if not found.release:
         raise NotFound(
             "flowctl",
@@ -309,7 +311,7 @@ def installed(shell: Shell, host: Address) -> HostFacts:
     return found
 
 
-def check_same(settings: Settings, host: Address, found: HostFacts) -> None:
+def check_same(settings: Settings, host: HostAddress, found: HostFacts) -> None:
     """Check that a host has an installation for this cluster.
 
     Raises:
@@ -330,12 +332,12 @@ def check_same(settings: Settings, host: Address, found: HostFacts) -> None:
 
 
 def _build(shell: Shell, found: HostFacts, folder: str, python: str, sent: WheelSet) -> None:
-    files = {parcel.file: parcel.content for parcel in (sent.own, sent.pip) if parcel}
+    files = {wheel.file: wheel.content for wheel in (sent.own, sent.pip) if wheel}
     pip = sent.pip.file if sent.pip else ""
     try:
         for step in host_install.build(found, folder, python=python, wheel=sent.own.file, pip=pip):
-            if step.says:
-                shell.tell(step.says)
+            if step.description:
+                shell.report(step.description)
             if step.send:
                 shell.send(files[step.send], step.to)
             else:
@@ -355,12 +357,12 @@ def _agent(control: Control, name: str) -> Agent | None:
 
 def _await_agent(control: Control, shell: Shell, folder: str, began: Resident) -> Agent:
     """Wait until the started process has registered in the state database."""
-    there, deadline = began, control.clock.monotonic() + PATIENCE
+    there, deadline = began, control.clock.monotonic() + START_TIMEOUT
 
     def look() -> waiting.ConditionState:
         agent = _agent(control, there.agent)
-        spoke = bool(agent and agent.pid == there.pid and agent.status not in GONE)
-        return waiting.ConditionState(spoke, there.sentence)
+        has_reported = bool(agent and agent.pid == there.pid and agent.status not in GONE)
+        return waiting.ConditionState(has_reported, there.sentence)
 
     while True:
         try:
@@ -369,19 +371,19 @@ def _await_agent(control: Control, shell: Shell, folder: str, began: Resident) -
         except TimedOut:
             there = _look(shell, folder)
         if not there.pid or control.clock.monotonic() > deadline:
-            how = "ended" if not there.pid else f"has not registered after {PATIENCE:g} s"
+            how = "ended" if not there.pid else f"has not registered after {START_TIMEOUT:g} s"
             raise TimedOut(
                 f"agent {there.agent} {how}: {there.sentence}",
                 remedy="flowctl doctor on that host",
             )
 
 
-def _empty(control: Control, name: str, tell: Tell) -> None:
+def _empty(control: Control, name: str, report: Report) -> None:
     """Stop an agent after its running calls; without any, wait only for a while."""
     if _agent(control, name) is None:
         return
     fleet.request_agent(control, name, Desired.STOPPED)
-    deadline = control.clock.monotonic() + PATIENCE
+    deadline = control.clock.monotonic() + START_TIMEOUT
 
     def look() -> waiting.ConditionState:
         nonlocal deadline
@@ -390,13 +392,13 @@ def _empty(control: Control, name: str, tell: Tell) -> None:
             return waiting.ConditionState(True, "")
         sentence = f"agent {name} finishes its running calls"
         calls = running_calls.describe(control, "agent", name)
-        if calls and (control.clock.now() - agent.heartbeat_at).total_seconds() < PATIENCE:
-            deadline = now + PATIENCE
+        if calls and (control.clock.now() - agent.heartbeat_at).total_seconds() < START_TIMEOUT:
+            deadline = now + START_TIMEOUT
             sentence = (
                 f"agent {name} finishes {calls}; to interrupt: flowctl agent stop {name} --force"
             )
         if now >= deadline:
-            tell(f"agent {name} did not stop within {PATIENCE:g} s and is terminated")
+            report(f"agent {name} did not stop within {START_TIMEOUT:g} s and is terminated")
         return waiting.ConditionState(now >= deadline, sentence)
 
-    waiting.until(look, control.clock, on_change=tell, longest=0.5)
+    waiting.until(look, control.clock, on_change=report, longest=0.5)

@@ -14,7 +14,7 @@ from pathlib import Path, PurePosixPath
 from flowctl.system import procfs
 
 
-def usable_cpus(proc: Path = procfs.SELF) -> int:
+def usable_cores(proc: Path = procfs.SELF) -> int:
     """Return the number of CPUs that this process may use, rounded up."""
     quotas = [_quota(_words(group / "cpu.max")) for group in _groups(proc, "")]
     for group in _groups(proc, "cpu"):

@@ -133,7 +133,7 @@ def _with_logins(urls: list[str], request: PasswordRequest, files: HostFiles) ->
     for url in filter(passwords.password_of, urls):
         login = passwords.login_of(url)
         if login in request.logins:
-            valid = passwords.password_of(passwords.renewed(files.passwords, url))
+            valid = passwords.password_of(passwords.renew_url(files.passwords, url))
             found.setdefault(login, set()).add(valid)
         if login.partition("@")[0] in users and login not in request.logins:
             raise Refused(

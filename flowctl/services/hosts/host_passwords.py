@@ -37,7 +37,7 @@ from flowctl.services import change_log
 from flowctl.services.access import accounts, contexts
 from flowctl.services.control import Control
 from flowctl.services.hosts import host_install, host_logins, local_daemons
-from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome
 from flowctl.services.hosts.host_logins import PasswordAnswer, PasswordRequest, PasswordStep
 from flowctl.services.hosts.ssh import reach
@@ -57,7 +57,7 @@ def check_complete(settings: Settings) -> None:
         Refused: their passwords may have been replaced on the servers.
     """
     urls = (settings.state, settings.broker)
-    if any(len(passwords.listed(settings.paths.passwords, url)) > 1 for url in urls):
+    if any(len(passwords.read_passwords(settings.paths.passwords, url)) > 1 for url in urls):
         raise Refused("a change of passwords was interrupted", remedy="flowctl host passwd")
 
 
@@ -67,13 +67,13 @@ class PasswordChange:
     def __init__(
         self,
         control: Control,
-        tell: Callable[[str, str], None],
+        report: Callable[[str, str], None],
         *,
         account: str = "",
         management: str = "",
     ) -> None:
         """`management` is the URL of the management API of RabbitMQ, if it is not the default one."""
-        self._control, self._tell, self._management = control, tell, management
+        self._control, self._report, self._management = control, report, management
         settings = control.settings
         self._file = settings.paths.passwords
         own = {"state": settings.state, "broker": settings.broker}
@@ -96,9 +96,9 @@ class PasswordChange:
     @property
     def is_interrupted(self) -> bool:
         """Whether an earlier run has chosen passwords, and did not end."""
-        return any(len(passwords.listed(self._file, url)) > 1 for url in self.urls.values())
+        return any(len(passwords.read_passwords(self._file, url)) > 1 for url in self.urls.values())
 
-    def check(self, hosts: Sequence[Address]) -> list[HostOutcome]:
+    def check(self, hosts: Sequence[HostAddress]) -> list[HostOutcome]:
         """Check the servers and return the state of each host; nothing is changed.
 
         Raises:
@@ -117,7 +117,7 @@ class PasswordChange:
             self._broker_users().tags_of(passwords.user_of(self.urls["broker"]))
         return self._on_hosts(hosts, PasswordStep.CHECK, dict.fromkeys(self.urls, ""))
 
-    def check_nobody_left(self, outcomes: Sequence[HostOutcome]) -> None:
+    def check_all_reached(self, outcomes: Sequence[HostOutcome]) -> None:
         """Check that the new passwords will reach all known daemons that use the present ones.
 
         Raises:
@@ -154,7 +154,7 @@ class PasswordChange:
             )
 
     def run(
-        self, hosts: Sequence[Address], checked: Sequence[HostOutcome], *, force: bool
+        self, hosts: Sequence[HostAddress], checked: Sequence[HostOutcome], *, force: bool
     ) -> list[HostOutcome]:
         """Change the passwords; with `force` also if hosts fail before the servers are changed.
 
@@ -227,7 +227,7 @@ class PasswordChange:
             if account in used if account else not used:
                 yield f"agent {agent.name}", agent.name
         lease = store.scheduling.lease()
-        own = {one.name for one in store.accounts.listed() if one.role is Role.SCHEDULER}
+        own = {one.name for one in store.accounts.list_accounts() if one.role is Role.SCHEDULER}
         is_user = own == {account} if account else not own
         if is_user and lease and lease.expires_at > self._control.clock.now():
             name = lease.holder.partition("#")[0]
@@ -247,7 +247,7 @@ class PasswordChange:
 
     def _choose(self, url: str) -> str:
         """Return the new password of a URL, after it is on disk."""
-        known = passwords.listed(self._file, url)
+        known = passwords.read_passwords(self._file, url)
         password = known[-1] if len(known) > 1 else secrets.token_urlsafe(24)
         passwords.add(self._file, url, password)
         return password
@@ -266,18 +266,18 @@ class PasswordChange:
             self.urls[name] = passwords.with_password(url, chosen[name])
 
     def _on_hosts(
-        self, hosts: Sequence[Address], step: PasswordStep, new: Mapping[str, str]
+        self, hosts: Sequence[HostAddress], step: PasswordStep, new: Mapping[str, str]
     ) -> list[HostOutcome]:
         logins = {passwords.login_of(self.urls[name]): text for name, text in new.items()}
         request = PasswordRequest(step=step, logins=logins)
-        return host_install.on_each(hosts, partial(self._on_host, request), self._tell)
+        return host_install.on_each(hosts, partial(self._on_host, request), self._report)
 
-    def _on_host(self, request: PasswordRequest, host: Address) -> HostOutcome:
-        with reach(host.address, key=host.key, tell=partial(self._tell, host.name)) as shell:
-            found = host_install.installed(shell, host)
+    def _on_host(self, request: PasswordRequest, host: HostAddress) -> HostOutcome:
+        with reach(host.address, key=host.key, report=partial(self._report, host.name)) as shell:
+            found = host_install.require_installed(shell, host)
             words = [f"{found.path}/{plans.CURRENT}/bin/flowctl", "resident", "passwd"]
             try:
-                text = shell.ask(words, msgspec.json.encode(request))
+                text = shell.run_with_secrets(words, msgspec.json.encode(request))
             except Refused as error:
                 if "passwd" not in error.message or "command" not in error.message:
                     raise
@@ -315,7 +315,7 @@ class PasswordChange:
             return
         url = self.urls["state"]
         # A new connection: it fails if another person has changed the password in the meantime.
-        known = partial(passwords.listed, self._file, url)
+        known = partial(passwords.read_passwords, self._file, url)
         with closing(open_store(url, passwords=known)) as store:
             store.accounts.set_own_password(password)
             try:
@@ -335,7 +335,7 @@ class PasswordChange:
         url, address = self._control.settings.broker, urlsplit(self._management)
         if address.username == urlsplit(url).username:  # its password may be the replaced one
             address = address._replace(netloc=address.netloc.rpartition("@")[2])
-        known = passwords.listed(self._file, url)
+        known = passwords.read_passwords(self._file, url)
         *earlier, last = [passwords.with_password(url, text) for text in known] or [url]
         for candidate in earlier:
             users = RabbitAccounts(candidate, address.geturl())
@@ -358,7 +358,7 @@ def update_settings(settings: Settings, environ: Mapping[str, str]) -> Iterator[
 
     Where that is impossible, `flowctl.config.passwords` continues to replace the old ones.
     """
-    renew = partial(passwords.renewed, settings.paths.passwords)
+    renew = partial(passwords.renew_url, settings.paths.passwords)
     variables = {f"FLOWCTL_{name.upper()}" for name in SERVERS}
     values = [environ.get(name, "") for name in sorted(variables)]
     for config in dict.fromkeys((settings.paths.config, settings.config)):

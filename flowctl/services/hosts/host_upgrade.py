@@ -19,8 +19,8 @@ from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOption
 from flowctl.services import waiting
 from flowctl.services.control import Control
 from flowctl.services.hosts import earlier_release, host_install
-from flowctl.services.hosts.addresses import Address
-from flowctl.services.hosts.host_install import HostOutcome, Tell, WheelSet
+from flowctl.services.hosts.addresses import HostAddress
+from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
 from flowctl.services.hosts.ssh import Shell, reach
 from flowctl.text.formatting import first_of
 
@@ -32,7 +32,7 @@ _HEALTHY = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 class PreparedHost:
     """A host with the new version installed, which still runs the old one."""
 
-    host: Address
+    host: HostAddress
     found: HostFacts
     release: str
     """The new release."""
@@ -44,14 +44,18 @@ class PreparedHost:
 class Upgrade:
     """The upgrade of some hosts to this version."""
 
-    def __init__(self, control: Control, sent: WheelSet, tell: Callable[[str, str], None]) -> None:
-        self._control, self._sent, self._tell = control, sent, tell
+    def __init__(
+        self, control: Control, sent: WheelSet, report: Callable[[str, str], None]
+    ) -> None:
+        self._control, self._sent, self._report = control, sent, report
         self._prepared: dict[str, PreparedHost] = {}
 
-    def run(self, hosts: Sequence[Address], ended: Callable[[str], None]) -> list[HostOutcome]:
+    def run(self, hosts: Sequence[HostAddress], ended: Callable[[str], None]) -> list[HostOutcome]:
         """Upgrade the hosts; `ended` is called with the name of each host that is finished."""
         schema, _ = self._control.store.schema()
-        outcomes = host_install.on_each(hosts, lambda host: self._prepare(host, schema), self._tell)
+        outcomes = host_install.on_each(
+            hosts, lambda host: self._prepare(host, schema), self._report
+        )
         failed = ""
         for index, host in sorted(enumerate(hosts), key=lambda item: self._has_scheduler(item[1])):
             if host.name in self._prepared:
@@ -60,11 +64,11 @@ class Upgrade:
             ended(host.name)
         return outcomes
 
-    def _has_scheduler(self, host: Address) -> bool:
+    def _has_scheduler(self, host: HostAddress) -> bool:
         return host.name in self._prepared and self._prepared[host.name].order.scheduler
 
-    def _prepare(self, host: Address, schema: int) -> HostOutcome:
-        with reach(host.address, key=host.key, tell=self._tells(host)) as shell:
+    def _prepare(self, host: HostAddress, schema: int) -> HostOutcome:
+        with reach(host.address, key=host.key, report=self._reporter(host)) as shell:
             found = host_install.examine(shell, host)
             settings = self._control.settings
             host_install.check_same(settings, host, found)
@@ -77,30 +81,32 @@ class Upgrade:
         self._prepared[host.name] = PreparedHost(host, found, release, order, obstacle)
         return HostOutcome(host.name, "prepared", release=release)
 
-    def _keep_startable(self, shell: Shell, host: Address, found: HostFacts, schema: int) -> str:
+    def _keep_startable(
+        self, shell: Shell, host: HostAddress, found: HostFacts, schema: int
+    ) -> str:
         folder = f"{found.path}/{found.release}"
         obstacle = earlier_release.keep_startable(shell, host.python, folder, schema)
         if obstacle:
-            self._tell(
+            self._report(
                 host.name,
                 f"warning: {found.release} cannot start again, so the host cannot return to it: {obstacle}",
             )
         return obstacle
 
-    def _tells(self, host: Address) -> Tell:
-        return lambda line: self._tell(host.name, line)
+    def _reporter(self, host: HostAddress) -> Report:
+        return lambda line: self._report(host.name, line)
 
     def _switch(self, prepared: PreparedHost, failed: str) -> HostOutcome:
         """Let a host run the new version, unless an earlier host failed."""
         host, found = prepared.host, prepared.found
         if failed:
-            said = f"not upgraded, because {failed} failed"
-            return HostOutcome(host.name, "skipped", release=found.release, said=said)
-        before = serving(self._control, found.hostname)
+            message = f"not upgraded, because {failed} failed"
+            return HostOutcome(host.name, "skipped", release=found.release, message=message)
+        before = served_deployments(self._control, found.hostname)
         try:
             return self._activate(prepared, prepared.release, before)
         except FlowError as error:
-            outcome = host_install.failure(host, error, self._tell)
+            outcome = host_install.failure(host, error, self._report)
             if prepared.release == found.release:
                 return outcome  # it ran this version before, so there is no earlier one
         return self._return(prepared, outcome)
@@ -109,35 +115,37 @@ class Upgrade:
         """Let a host run its earlier version again after the new one failed."""
         host, earlier = prepared.host, prepared.found.release
         if prepared.obstacle:
-            said = f"{outcome.said}; cannot return to {earlier}: {prepared.obstacle}"
-            return replace(outcome, said=said)
-        self._tell(host.name, f"returning to {earlier}")
+            message = f"{outcome.message}; cannot return to {earlier}: {prepared.obstacle}"
+            return replace(outcome, message=message)
+        self._report(host.name, f"returning to {earlier}")
         try:
             back = self._activate(prepared, earlier, frozenset())
             earlier_release.clear_worker_versions(self._control, back.agent)
         except FlowError as error:
-            host_install.failure(host, error, self._tell)
-            said = f"{outcome.said}; returning to {earlier} failed: {error.message}"
-            return replace(outcome, said=said)
-        said = f"returned to the earlier version: {outcome.said}"
-        return replace(back, done="failed", said=said, error=outcome.error)
+            host_install.failure(host, error, self._report)
+            message = f"{outcome.message}; returning to {earlier} failed: {error.message}"
+            return replace(outcome, message=message)
+        message = f"returned to the earlier version: {outcome.message}"
+        return replace(back, done="failed", message=message, error=outcome.error)
 
     def _activate(
         self, prepared: PreparedHost, release: str, before: frozenset[str]
     ) -> HostOutcome:
         host = prepared.host
-        with reach(host.address, key=host.key, tell=self._tells(host)) as shell:
+        with reach(host.address, key=host.key, report=self._reporter(host)) as shell:
             began, agent = host_install.activate(
                 self._control, shell, prepared.found, release, prepared.order
             )
-            if began.anew:
+            if began.is_restarted:
                 agent = await_health(self._control, agent, before)
             if prepared.order.scheduler:
                 host_install.check_scheduler(shell, f"{prepared.found.path}/{release}")
-        return host_install.outcome(host, "upgraded" if began.anew else "unchanged", began, agent)
+        return host_install.outcome(
+            host, "upgraded" if began.is_restarted else "unchanged", began, agent
+        )
 
 
-def serving(control: Control, agent: str) -> frozenset[str]:
+def served_deployments(control: Control, agent: str) -> frozenset[str]:
     """Return the names of the deployments that an agent serves."""
     found = control.store.fleet.deployments(agent=agent)
     return frozenset(item.name for item in found if item.status in _SERVING)
@@ -167,5 +175,5 @@ def await_health(control: Control, agent: Agent, before: frozenset[str]) -> Agen
             sentence = f"agent {agent.name} does not serve {first_of(idle)}" if idle else ""
         return waiting.ConditionState(not sentence, sentence, remedy="flowctl logs agentd")
 
-    waiting.until(look, control.clock, timeout=host_install.PATIENCE, longest=0.5)
+    waiting.until(look, control.clock, timeout=host_install.START_TIMEOUT, longest=0.5)
     return control.store.fleet.agent(agent.name)

@@ -29,11 +29,11 @@ from flowctl.model.states import ALIVE, Desired
 from flowctl.services import waiting
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.system import procfs
 from flowctl.system.files import write_atomically
 
-LEAST_CPUS = 8
+MIN_SLOTS = 8
 GRACE = 45.0
 """Seconds for a daemon to stop; for an agent, from its last heartbeat: it waits for running calls."""
 
@@ -55,12 +55,12 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     """The users and servers in its URLs, without passwords."""
 
 
-def offered() -> int:
+def default_slots() -> int:
     """Return the default number of slots of a local agent.
 
     It is higher than the number of cores, since waiting executors share a core well.
     """
-    return max(LEAST_CPUS, usable_cpus())
+    return max(MIN_SLOTS, usable_cores())
 
 
 class StartRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,7 +68,7 @@ class StartRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     agents: tuple[str, ...]
     """Names."""
-    cpus: int = 0
+    slots: int = 0
     """The slots of each agent; 0 means the default."""
     options: tuple[str, ...] = ("--stop-workers",)
     """Additional options of each agent."""
@@ -80,7 +80,7 @@ def record_file(paths: Paths) -> Path:
     return paths.run / "up.json"
 
 
-def recorded(paths: Paths) -> list[Member]:
+def recorded_daemons(paths: Paths) -> list[Member]:
     """Return all recorded daemons, running or not."""
     try:
         return decoding.decode(record_file(paths).read_bytes(), list[Member])
@@ -90,7 +90,7 @@ def recorded(paths: Paths) -> list[Member]:
 
 def alive(paths: Paths) -> list[Member]:
     """Return the running daemons."""
-    return [member for member in recorded(paths) if is_alive(member)]
+    return [member for member in recorded_daemons(paths) if is_alive(member)]
 
 
 def is_alive(member: Member) -> bool:
@@ -115,13 +115,13 @@ def start(settings: Settings, order: StartRequest, *, detached: bool) -> list[Me
     """
     settings.paths.make()
     running, gone = _running_and_missing(settings.paths, detached=detached)
-    wanted = gone if running else _ordered(order)
-    members = [_spawn(settings, member, detached=detached) for member in wanted]
+    to_start = gone if running else _plan_daemons(order)
+    members = [_spawn(settings, member, detached=detached) for member in to_start]
     _record(settings.paths, [*running, *members])
     return members
 
 
-def check_same_options(paths: Paths, agents: Sequence[str], cpus: int) -> None:
+def check_same_options(paths: Paths, agents: Sequence[str], slots: int) -> None:
     """Check that the running daemons match the requested names and slots, if given.
 
     Raises:
@@ -129,22 +129,22 @@ def check_same_options(paths: Paths, agents: Sequence[str], cpus: int) -> None:
     """
     if not (running := alive(paths)):
         return
-    before = [member for member in recorded(paths) if member.program == "agentd"]
+    before = [member for member in recorded_daemons(paths) if member.program == "agentd"]
     is_other = agents and {member.name for member in before} != set(agents)
-    if is_other or (cpus and any(member.options[-2:] != _offer(cpus) for member in before)):
+    if is_other or (slots and any(member.options[-2:] != _offer(slots) for member in before)):
         names = ", ".join(member.name for member in running)
         raise Conflict(f"already up with other options: {names}", remedy="flowctl down, then up")
 
 
-def _offer(cpus: int) -> tuple[str, ...]:
+def _offer(slots: int) -> tuple[str, ...]:
     """Return the options for the slots of an agent; they are the last ones."""
-    return ("--cpus", str(cpus)) if cpus else ()
+    return ("--cpus", str(slots)) if slots else ()
 
 
 def _running_and_missing(paths: Paths, *, detached: bool) -> tuple[list[Member], list[Member]]:
     """Return the running and the missing daemons; a second `up` in the foreground is refused."""
     running = alive(paths)
-    gone = [member for member in recorded(paths) if member not in running]
+    gone = [member for member in recorded_daemons(paths) if member not in running]
     if running and not detached:
         raise _already_running(running, gone)
     return running, gone
@@ -166,7 +166,7 @@ def recall(control: Control, order: StartRequest, *, detached: bool) -> None:
 
 def _await_leaving(control: Control, paths: Paths) -> None:
     """Wait until stopping agents have ended, since only then they can be started again."""
-    asked = {
+    requested = {
         agent.name
         for agent in control.store.fleet.agents()
         if agent.requested_status is Desired.STOPPED
@@ -174,7 +174,7 @@ def _await_leaving(control: Control, paths: Paths) -> None:
 
     def look() -> waiting.ConditionState:
         agents = [member for member in alive(paths) if member.program == "agentd"]
-        names = [m.name for m in agents if m.name in asked or _stop_marker(paths, m).exists()]
+        names = [m.name for m in agents if m.name in requested or _stop_marker(paths, m).exists()]
         sentence = f"agent {names[0]} is stopping" if names else ""
         return waiting.ConditionState(
             not names, sentence, remedy="flowctl ls calls --status running"
@@ -194,10 +194,10 @@ def _already_running(running: Sequence[Member], gone: Sequence[Member]) -> Confl
     )
 
 
-def _ordered(order: StartRequest) -> list[Member]:
+def _plan_daemons(order: StartRequest) -> list[Member]:
     """Return the daemons of an order, not started yet."""
     agents = [
-        _planned_daemon("agentd", name, "--name", name, *order.options, *_offer(order.cpus))
+        _planned_daemon("agentd", name, "--name", name, *order.options, *_offer(order.slots))
         for name in order.agents
     ]
     return [_planned_daemon("schedulerd", "scheduler"), *agents] if order.scheduler else agents

@@ -23,7 +23,7 @@ from flowctl.errors import Denied, FlowError, Misconfigured, Refused, TimedOut, 
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
-PATIENCE = 20.0
+CONNECT_TIMEOUT = 20.0
 """Seconds for a host to accept the login."""
 QUICK = 60.0
 """Seconds for a command that only reads."""
@@ -57,7 +57,7 @@ _OLD_KEY = re.compile(r"Offending .*key in (\S+):(\d+)")
 _ADDRESS = re.compile(r"(?:\[([^\]]+)\]|([^:]+))(?::(\d+))?")
 
 
-class _Session:
+class _SshProcess:
     """A process of `ssh` that runs one command, with the methods of a channel that fabric uses."""
 
     def __init__(self, program: Sequence[str]) -> None:
@@ -107,16 +107,16 @@ class _Session:
 
 
 class Shell:
-    """A connected host; `tell` is called with each line of its output on stderr."""
+    """A connected host; `report` is called with each line of its output on stderr."""
 
-    def __init__(self, program: Sequence[str], tell: Callable[[str], None]) -> None:
+    def __init__(self, program: Sequence[str], report: Callable[[str], None]) -> None:
         import fabric
 
         self._program = program
-        self.tell = tell
+        self.report = report
         # Without configuration files: fabric reads only a part of ~/.ssh/config, and `ssh` all of it.
         self._connection: Any = fabric.Connection("host", config=fabric.Config(lazy=True))
-        self._connection.create_session = lambda: _Session(program)
+        self._connection.create_session = lambda: _SshProcess(program)
 
     def run(self, words: Sequence[str], *, timeout: float = QUICK) -> str:
         """Run a command and return its output; lines on stderr are passed on immediately.
@@ -128,13 +128,13 @@ class Shell:
         from fabric.runners import Remote
         from invoke.exceptions import CommandTimedOut
 
-        heard, runner = _Lines(self.tell), Remote(self._connection)
+        stderr_lines, runner = _Lines(self.report), Remote(self._connection)
         runner.input_sleep = _POLL
         # Fixed umask: the daemons run as another user and must be able to read the programs.
         command = shlex.join(["sh", "-c", 'umask 022; exec "$@"', "sh", *words])
         try:
             done = runner.run(
-                command, hide="stdout", err_stream=heard, in_stream=False, warn=True,
+                command, hide="stdout", err_stream=stderr_lines, in_stream=False, warn=True,
                 encoding="utf-8", timeout=timeout,
             )  # fmt: skip
         except CommandTimedOut as error:
@@ -142,15 +142,15 @@ class Shell:
                 f"no result after {timeout:g} s: {shlex.join(words)[:80]}",
                 remedy="check the load and the disks of the host",
             ) from error
-        heard.close()
+        stderr_lines.close()
         if done.exited == _LOST:
-            raise _lost("\n".join(heard.lines))
+            raise _connection_error("\n".join(stderr_lines.lines))
         if done.exited:
-            message, remedy = reason(heard.lines, done.stdout, done.exited)
+            message, remedy = reason(stderr_lines.lines, done.stdout, done.exited)
             raise Refused(message, remedy=remedy)
         return str(done.stdout)
 
-    def ask(self, words: Sequence[str], content: bytes) -> str:
+    def run_with_secrets(self, words: Sequence[str], content: bytes) -> str:
         """Run a command with secrets on its stdin, and return its output.
 
         Raises:
@@ -166,7 +166,7 @@ class Shell:
             raise TimedOut(f"no result after {QUICK:g} s: {shlex.join(words)[:80]}") from error
         output, errors = (text.decode(errors="replace") for text in (done.stdout, done.stderr))
         if done.returncode == _LOST:
-            raise _lost(errors)
+            raise _connection_error(errors)
         if done.returncode:
             message, remedy = reason(errors.splitlines(), output, done.returncode)
             raise Refused(message, remedy=remedy)
@@ -186,15 +186,15 @@ class Shell:
         except subprocess.TimeoutExpired as error:
             raise TimedOut(f"{path} was not written within {LONG:g} s") from error
         if done.returncode == _LOST:
-            raise _lost(done.stderr.decode(errors="replace"))
+            raise _connection_error(done.stderr.decode(errors="replace"))
         if done.returncode:
-            said = done.stderr.decode(errors="replace").strip() or "incomplete"
-            raise Refused(f"cannot write {path}: {said}")
+            reason = done.stderr.decode(errors="replace").strip() or "incomplete"
+            raise Refused(f"cannot write {path}: {reason}")
 
 
-def _lost(said: str) -> FlowError:
+def _connection_error(stderr: str) -> FlowError:
     """Return the error for what `ssh` printed when it could not run a command."""
-    if "open refused by peer" in said:
+    if "open refused by peer" in stderr:
         return Refused(
             "its SSH server does not allow two sessions in a connection",
             remedy="set MaxSessions to 2 or more in its sshd_config",
@@ -210,18 +210,18 @@ def reason(errors: Sequence[str], output: str, code: int) -> tuple[str, str]:
     >>> reason(["working", "error: no such user", "try: useradd"], "", 1)
     ('no such user', 'useradd')
     """
-    said = [*output.strip().splitlines()[-1:], *errors[-1:]]
+    last_lines = [*output.strip().splitlines()[-1:], *errors[-1:]]
     message = next((line for line in reversed(errors) if line.startswith(_OWN[0])), "")
     remedy = next((line for line in reversed(errors) if line.startswith(_OWN[1])), "")
-    other = said[-1] if said else f"it failed with exit code {code}"
+    other = last_lines[-1] if last_lines else f"it failed with exit code {code}"
     return message.removeprefix(_OWN[0]) or other, remedy.removeprefix(_OWN[1])
 
 
 class _Lines:
     """A stream that passes on complete lines."""
 
-    def __init__(self, tell: Callable[[str], None]) -> None:
-        self._tell, self._rest = tell, ""
+    def __init__(self, report: Callable[[str], None]) -> None:
+        self._report, self._rest = report, ""
         self.lines: list[str] = []
 
     def write(self, text: str) -> None:
@@ -229,7 +229,7 @@ class _Lines:
         for line in filter(str.strip, lines):
             self.lines.append(line.strip())
             if not line.startswith(_OWN):  # they come back as the error that is raised
-                self._tell(line.rstrip())
+                self._report(line.rstrip())
 
     def flush(self) -> None:
         """Lines wait for their end, not for this."""
@@ -253,7 +253,7 @@ def arguments(address: str) -> list[str]:
 
 
 @contextmanager
-def reach(address: str, *, key: str = "", tell: Callable[[str], None]) -> Iterator[Shell]:
+def reach(address: str, *, key: str = "", report: Callable[[str], None]) -> Iterator[Shell]:
     """Connect to a host for a `with` block; `key` is a private key file to use instead of the others.
 
     Raises:
@@ -263,7 +263,7 @@ def reach(address: str, *, key: str = "", tell: Callable[[str], None]) -> Iterat
     given = ["-i", key, "-o", "IdentitiesOnly=yes"] if key else []
     place = [*given, *arguments(address)]
     if _is_connected(place):  # ControlMaster in ~/.ssh/config: the user logged in before
-        yield Shell(["ssh", *_OPTIONS, *place], tell)
+        yield Shell(["ssh", *_OPTIONS, *place], report)
         return
     # Not in TMPDIR, which may be long: the system limits the names of sockets to about 100 characters.
     with TemporaryDirectory(prefix="flowctl-ssh-", dir="/tmp") as folder:
@@ -274,7 +274,7 @@ def reach(address: str, *, key: str = "", tell: Callable[[str], None]) -> Iterat
         try:
             # If the connection is lost, a command fails instead of opening one of its own.
             alone = ["-o", "ControlMaster=no", "-o", "ProxyCommand=false"]
-            yield Shell(["ssh", *_OPTIONS, *shared, *alone, *place], tell)
+            yield Shell(["ssh", *_OPTIONS, *shared, *alone, *place], report)
         finally:
             _end(connection)
 
@@ -288,7 +288,11 @@ def _is_connected(place: Sequence[str]) -> bool:
     check = ["ssh", "-O", "check", *place]
     try:
         done = subprocess.run(
-            check, stdin=subprocess.DEVNULL, capture_output=True, check=False, timeout=PATIENCE
+            check,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            check=False,
+            timeout=CONNECT_TIMEOUT,
         )
     except FileNotFoundError as error:
         raise Misconfigured(
@@ -322,7 +326,7 @@ def _connect(command: Sequence[str], address: str) -> subprocess.Popen[bytes]:
 
 def _await_login(connection: subprocess.Popen[bytes]) -> str | None:
     """Return None when the host has accepted the login, else what `ssh` printed."""
-    timer = threading.Timer(PATIENCE, _kill, [connection])
+    timer = threading.Timer(CONNECT_TIMEOUT, _kill, [connection])
     timer.daemon = True
     timer.start()
     try:
@@ -330,8 +334,8 @@ def _await_login(connection: subprocess.Popen[bytes]) -> str | None:
         # Start-up files of the shell may print something first.
         if any(line.strip() == _READY for line in stdout):
             return None
-        _, said = connection.communicate()
-        return said.decode(errors="replace")
+        _, stderr = connection.communicate()
+        return stderr.decode(errors="replace")
     finally:
         timer.cancel()
 
@@ -355,27 +359,27 @@ def _end(connection: subprocess.Popen[bytes]) -> None:
             stream.close()
 
 
-def explain(said: str, address: str) -> FlowError:
+def explain(stderr: str, address: str) -> FlowError:
     """Return the error for what `ssh` printed when it failed to connect."""
     command = shlex.join(["ssh", *arguments(address)])
-    if "IDENTIFICATION HAS CHANGED" in said:
-        old = _OLD_KEY.search(said)
+    if "IDENTIFICATION HAS CHANGED" in stderr:
+        old = _OLD_KEY.search(stderr)
         place = f"line {old[2]} of {old[1]}" if old else "the old key from known_hosts"
         return Denied(
             f"{address}: the host key differs from the one in known_hosts: it may be another host",
             remedy=f"if the key was replaced, remove {place}",
         )
-    if "Host key verification failed" in said:
+    if "Host key verification failed" in stderr:
         return Denied(
             f"{address}: the host key is not in known_hosts",
             remedy=f"connect once and verify the key: {command}",
         )
-    if "Permission denied" in said or "Too many authentication failures" in said:
+    if "Permission denied" in stderr or "Too many authentication failures" in stderr:
         return Denied(
             f"{address} accepts none of the SSH keys",
             remedy=f"{command.replace('ssh', 'ssh-copy-id', 1)}; if your key has a passphrase: ssh-add",
         )
-    cause = _CAUSE.search(said)
-    last = cause[1] if cause else "".join(said.strip().splitlines()[-1:])
-    why = last.strip() or f"no login within {PATIENCE:g} s"
+    cause = _CAUSE.search(stderr)
+    last = cause[1] if cause else "".join(stderr.strip().splitlines()[-1:])
+    why = last.strip() or f"no login within {CONNECT_TIMEOUT:g} s"
     return Unavailable(f"cannot reach {address}: {why}", remedy=command)

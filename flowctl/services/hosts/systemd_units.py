@@ -100,14 +100,14 @@ def texts_of(
     """
     return {
         target: "".join(
-            f"{_placed(program, line, options, root)}\n"
+            f"{_adapt_line(program, line, options, root)}\n"
             for line in find_file(name).read_text().splitlines()
         )
         for target, name in files_of(program).items()
     }
 
 
-def _placed(program: str, line: str, options: Sequence[str], root: Path) -> str:
+def _adapt_line(program: str, line: str, options: Sequence[str], root: Path) -> str:
     key, equals, value = line.partition("=")
     if key == "ExecStart" and equals:
         command, *words = value.split()
@@ -116,11 +116,11 @@ def _placed(program: str, line: str, options: Sequence[str], root: Path) -> str:
         name = value.partition(":")[0]
         return f"{key}={name}:{credentials.file_for(program, name.partition('.')[2], root)}"
     if line == f"Environment={credentials.REQUIRED}=":
-        return line + ",".join(configured(program, root))
+        return line + ",".join(configured_servers(program, root))
     return line
 
 
-def configured(program: str, root: Path) -> tuple[str, ...]:
+def configured_servers(program: str, root: Path) -> tuple[str, ...]:
     """Return which servers a daemon of a machine is configured with, as root sees it.
 
     Raises:

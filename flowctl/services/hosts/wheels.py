@@ -37,28 +37,28 @@ def own() -> Wheel:
     Raises:
         Refused: it runs without being installed.
     """
-    found = distribution.installed()
+    found = distribution.find_installed()
     if found is None:
         raise Refused("this flowctl is not installed", remedy=distribution.REINSTALL)
     root = Path(flowctl.__file__).parents[1]
-    data = f"{_escaped(found)}-{flowctl.__version__}.data/data/share/flowctl/systemd"
+    data = f"{_escape_name(found)}-{flowctl.__version__}.data/data/share/flowctl/systemd"
     files = {name: text for room in _OWN for name, text in _tree(root, room)}
     for program in systemd_units.SERVICES:
         for name in systemd_units.files_of(program).values():
             files[f"{data}/{name}"] = systemd_units.find_file(name).read_bytes()
-    return _packed(found, flowctl.__version__, files)
+    return _pack(found, flowctl.__version__, files)
 
 
 def pip() -> Wheel | None:
     """Return a wheel of the pip that is installed here, if one is."""
-    found = distribution.installed("pip")
+    found = distribution.find_installed("pip")
     if found is None:
         return None
     root = Path(str(found.locate_file("")))
-    return _packed(found, found.version, dict(_tree(root, "pip")))
+    return _pack(found, found.version, dict(_tree(root, "pip")))
 
 
-def _escaped(found: Distribution) -> str:
+def _escape_name(found: Distribution) -> str:
     """Return the name of a distribution as it is written in the names of files."""
     return found.metadata["Name"].replace("-", "_")
 
@@ -69,8 +69,8 @@ def _tree(root: Path, room: str) -> Iterator[tuple[str, bytes]]:
             yield path.relative_to(root).as_posix(), path.read_bytes()
 
 
-def _packed(found: Distribution, version: str, files: dict[str, bytes]) -> Wheel:
-    name = _escaped(found)
+def _pack(found: Distribution, version: str, files: dict[str, bytes]) -> Wheel:
+    name = _escape_name(found)
     info = f"{name}-{version}.dist-info"
     # Editable installations have the older metadata file with the same content.
     about = found.read_text("METADATA") or found.read_text("PKG-INFO") or ""
@@ -82,12 +82,12 @@ def _packed(found: Distribution, version: str, files: dict[str, bytes]) -> Wheel
     with zipfile.ZipFile(stream, "w", zipfile.ZIP_DEFLATED) as archive:
         for path, content in files.items():
             archive.writestr(zipfile.ZipInfo(path), content, zipfile.ZIP_DEFLATED)
-    digest = hashlib.sha256(b"".join(_digested(files))).hexdigest()[:8]
+    digest = hashlib.sha256(b"".join(_digest_parts(files))).hexdigest()[:8]
     file = f"{name}-{version}-py3-none-any.whl"
     return Wheel(file=file, content=stream.getvalue(), name=f"{version}-{digest}")
 
 
-def _digested(files: dict[str, bytes]) -> Iterator[bytes]:
+def _digest_parts(files: dict[str, bytes]) -> Iterator[bytes]:
     for path, content in files.items():
         yield path.encode()
         yield hashlib.sha256(content).digest()

@@ -88,7 +88,7 @@ def execute(
         raise Refused(ending.trouble, remedy=ending.remedy)
     count = control.store.traffic.calls.run_count(run_id)
     seconds = control.clock.monotonic() - began
-    return run_recipe.harvest(control, recipe.spec, run_id, count, seconds, given), ending
+    return run_recipe.read_results(control, recipe.spec, run_id, count, seconds, given), ending
 
 
 def _begin(
@@ -143,7 +143,7 @@ def _serve(
         with os.fdopen(number, "wb") as stream:
             stream.write(write(order))
         if capture:
-            return _captured(control, file, timeout, capture)
+            return _run_captured(control, file, timeout, capture)
         status = _wait(control, file, timeout)
         if status == 130:
             raise KeyboardInterrupt
@@ -159,7 +159,7 @@ def _early_end(status: int) -> str:
     return f"the code of the flow ended the process {how}"
 
 
-def _captured(control: Control, file: Path, timeout: float, capture: Capture) -> Ending:
+def _run_captured(control: Control, file: Path, timeout: float, capture: Capture) -> Ending:
     """Run the process with its output in a file; return its ending, or why it ended early."""
     own = {"PYTHONUNBUFFERED": "1", "PYTHONBREAKPOINT": "0"}  # there is no terminal for a debugger
     with tempfile.TemporaryFile(dir=control.settings.paths.run) as printed:

@@ -30,7 +30,7 @@ from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.hosts import local_daemons
-from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import queues
 from flowctl.text import texts
@@ -114,7 +114,7 @@ def private_control(settings: Settings, name: str) -> Iterator[Control]:
 
 def sources(spec: NetworkSpec) -> list[str]:
     """Return the start sockets, which have no incoming plugs; without inputs they receive null."""
-    fed = {plug.target for plug in inner_plugs(spec)} | canvases.called(spec.processors)
+    fed = {plug.target for plug in inner_plugs(spec)} | canvases.called_sockets(spec.processors)
     fed |= {
         f"{processor_spec.name}.{COMPLETE}"
         for processor_spec in spec.processors
@@ -138,7 +138,7 @@ def sinks(spec: NetworkSpec, given: Sequence[SocketInputs] = ()) -> list[str]:
     feeding = {plug.source for plug in plugs if plug.kind is PlugKind.RESULT}
     patterns = [processor_spec.name for processor_spec in spec.processors if processor_spec.canvas]
     fed |= {f"{name}.{COMPLETE}" for name in patterns if f"{name}.{START}" in fed}
-    feeding |= canvases.called(spec.processors) - fed
+    feeding |= canvases.called_sockets(spec.processors) - fed
     feeding |= {f"{name}.{START}" for name in patterns}
     return [
         name
@@ -214,7 +214,7 @@ def execute(
         calls.send(control, target, feed.payloads, SendOptions(run_id=run_id))
     count = _await_end_of_run(control, recipe.spec, run_id, seeds, timeout, on_progress)
     seconds = control.clock.monotonic() - began
-    return harvest(control, recipe.spec, run_id, count, seconds, given)
+    return read_results(control, recipe.spec, run_id, count, seconds, given)
 
 
 def _await_end_of_run(
@@ -230,7 +230,7 @@ def _await_end_of_run(
     def look() -> waiting.ConditionState:
         count = control.store.traffic.calls.run_count(run_id)
         last[:] = [count]
-        sentence = _standing(control, spec, count)
+        sentence = _describe_run(control, spec, count)
         on_progress(Progress(count=count, seeds=seeds, sentence=sentence))
         state = waiting.ConditionState(bool(seeds) and count.is_quiet(seeds), sentence)
         return state if state.done or count.running else _with_consumers(control, spec, state)
@@ -252,12 +252,13 @@ def _with_consumers(
     names += [item.queue for item in flows.plugs(spec.name)]
     stalled = waiting.ConditionState(False, "the run cannot end")
     found = (
-        health.with_consumer(control, name, stalled) for name in queues.waiting(control, names)
+        health.with_consumer(control, name, stalled)
+        for name in queues.count_waiting(control, names)
     )
     return next((item for item in found if item.is_blocked), state)
 
 
-def _standing(control: Control, spec: NetworkSpec, count: RunCount) -> str:
+def _describe_run(control: Control, spec: NetworkSpec, count: RunCount) -> str:
     """Return the state of a run; raise an error if a processor cannot run."""
     found = control.store.flows.processors(spec.name)
     for processor in found:
@@ -268,7 +269,7 @@ def _standing(control: Control, spec: NetworkSpec, count: RunCount) -> str:
     return f"{count.calls} calls ended, {count.running} running"
 
 
-def harvest(
+def read_results(
     control: Control,
     spec: NetworkSpec,
     run_id: RunId,
@@ -298,15 +299,15 @@ def needed_slots(spec: NetworkSpec) -> int:
 
     All processors need slots, or the flow would stall; most of them are idle most of the time.
     """
-    wanted = sum(item.scale.max if item.scale else item.cpus for item in spec.processors)
-    return max(wanted, usable_cpus())
+    needed = sum(item.scale.max if item.scale else item.concurrency for item in spec.processors)
+    return max(needed, usable_cores())
 
 
 @contextmanager
-def running_daemons(settings: Settings, control: Control, *, cpus: int) -> Iterator[Control]:
-    """Run a scheduler and one agent that offers `cpus` for a `with` block."""
+def running_daemons(settings: Settings, control: Control, *, slots: int) -> Iterator[Control]:
+    """Run a scheduler and one agent that offers `slots` for a `with` block."""
     members = local_daemons.start(
-        settings, local_daemons.StartRequest(agents=("local",), cpus=cpus), detached=False
+        settings, local_daemons.StartRequest(agents=("local",), slots=slots), detached=False
     )
     force = False
     try:

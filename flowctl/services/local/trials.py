@@ -116,7 +116,7 @@ def input_of(control: Control, name: str) -> SocketInputs:
         Refused: its input is not recorded.
     """
     found = queued.find(control, name)
-    given = found.given or replays.given(control, found.call)
+    given = found.given or replays.read_input(control, found.call)
     return SocketInputs(socket=found.call.socket, payloads=(_payload(found.call, given),))
 
 
@@ -136,11 +136,11 @@ def known_inputs(control: Control, network: str, socket: str) -> list[KnownInput
         for plug in flows.plugs(network)
         if plug.spec.target == socket and not plug.spec.gather
     ]
-    waiting = [found for place in places for found in _waiting(control, *place)]
-    return [*waiting, *_recorded(control, network, socket)]
+    waiting = [found for place in places for found in _queued_inputs(control, *place)]
+    return [*waiting, *_recorded_inputs(control, network, socket)]
 
 
-def _waiting(control: Control, queue: str, argument: str) -> list[KnownInput]:
+def _queued_inputs(control: Control, queue: str, argument: str) -> list[KnownInput]:
     return [
         KnownInput(
             id=message.id,
@@ -155,10 +155,10 @@ def _waiting(control: Control, queue: str, argument: str) -> list[KnownInput]:
     ]
 
 
-def _recorded(control: Control, network: str, socket: str) -> list[KnownInput]:
-    wanted = CallFilter(network=network, socket=socket, limit=_LISTED)
+def _recorded_inputs(control: Control, network: str, socket: str) -> list[KnownInput]:
+    call_filter = CallFilter(network=network, socket=socket, limit=_LISTED)
     found = []
-    for call in calls.page(control, wanted)[0]:
+    for call in calls.page(control, call_filter)[0]:
         with suppress(StateDenied):  # an account may not be allowed to read payloads
             if given := control.store.traffic.calls.input(call.id):
                 payload = _payload(call, given)

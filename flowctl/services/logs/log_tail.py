@@ -47,9 +47,9 @@ class Piece(Struct, frozen=True, kw_only=True):
 class Tail:
     """Follows the logs of this machine. Not thread-safe."""
 
-    def __init__(self, wanted: Filter, most: int = MOST_LINES) -> None:
-        self._wanted, self._most = wanted, most
-        self._names = _named(wanted.names)
+    def __init__(self, log_filter: Filter, most: int = MOST_LINES) -> None:
+        self._filter, self._most = log_filter, most
+        self._names = _names_pattern(log_filter.names)
         self._offsets: dict[Path, int] = {}
         self._first = True
 
@@ -57,11 +57,11 @@ class Tail:
         """Return the lines since the last call; at first, the existing ones."""
         found: list[Line] = []
         dropped = 0
-        for file in logs.files(control.settings.paths.logs, self._wanted):
-            lines, left = self._grown(file)
+        for file in logs.files(control.settings.paths.logs, self._filter):
+            lines, left = self._read_new_lines(file)
             found += lines
             dropped += left
-        found = logs.in_order(line for line in found if self._is_wanted(line))
+        found = logs.in_order(line for line in found if self._matches(line))
         came = len(found) + dropped
         if len(found) > self._most:
             dropped += len(found) - self._most
@@ -75,7 +75,7 @@ class Tail:
             first=first,
         )
 
-    def _grown(self, file: Path) -> tuple[list[Line], int]:
+    def _read_new_lines(self, file: Path) -> tuple[list[Line], int]:
         """Return the new lines of a log, and the number of dropped lines."""
         try:
             with file.open("rb") as stream:
@@ -98,8 +98,8 @@ class Tail:
         raw = raw[raw.find(b"\n") + 1 if start != begin else 0 : whole]
         return logs.parse(logs.source_of(file), raw.decode(errors="replace"), changed), left
 
-    def _is_wanted(self, line: Line) -> bool:
-        since = self._wanted.since
+    def _matches(self, line: Line) -> bool:
+        since = self._filter.since
         if since is not None and line.at < since:
             return False
         return self._names is None or bool(self._names.search(f"{line.source} {line.text}"))
@@ -117,7 +117,7 @@ def _lines_between(stream: IO[bytes], begin: int, end: int) -> int:
     return count
 
 
-def _named(names: Sequence[str]) -> re.Pattern[str] | None:
+def _names_pattern(names: Sequence[str]) -> re.Pattern[str] | None:
     """Return a pattern that matches one of these names as a whole word; None without names."""
     known = "|".join(re.escape(name) for name in names if name)
     return re.compile(rf"(?<!\w)(?:{known})(?!\w)") if known else None

@@ -27,7 +27,7 @@ from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
 from flowctl.system.polling import poll
 from flowctl.text.formatting import first_of
-from flowctl.text.terminal_text import settled, without_sequences
+from flowctl.text.terminal_text import final_text, without_sequences
 
 MOST_BYTES = 4_000_000
 """The number of bytes read from the end of each file."""
@@ -73,7 +73,7 @@ class Filter(Struct, frozen=True, kw_only=True):
 
 
 def read(
-    control: Control, wanted: Filter, limit: int = 0, others: Sequence[Line] = ()
+    control: Control, log_filter: Filter, limit: int = 0, others: Sequence[Line] = ()
 ) -> list[Line]:
     """Return lines oldest first; with `limit` only the newest ones.
 
@@ -82,16 +82,18 @@ def read(
     Raises:
         InvalidInput: the expression cannot be read.
     """
-    matches = matcher(wanted)
-    streams = [*_tails(control.settings.paths.logs, wanted), list(others)]
-    told = {line.call_id for lines in streams for line in lines}
-    streams.append([line for line in _printed(control, wanted) if line.call_id not in told])
+    matches = matcher(log_filter)
+    streams = [*_tails(control.settings.paths.logs, log_filter), list(others)]
+    logged_calls = {line.call_id for lines in streams for line in lines}
+    streams.append(
+        [line for line in _printed_lines(control, log_filter) if line.call_id not in logged_calls]
+    )
     streams = [[line for line in lines if matches(line)] for lines in streams]
     lines = list(heapq.merge(*map(in_order, streams), key=_AT))
     return lines[-limit:] if limit else lines
 
 
-def permitted(control: Control, wanted: Filter) -> Filter:
+def restrict_filter(control: Control, log_filter: Filter) -> Filter:
     """Return a filter for the logs of one network if the user is limited to some.
 
     Raises:
@@ -99,15 +101,15 @@ def permitted(control: Control, wanted: Filter) -> Filter:
         InvalidInput: there are several, and none is selected.
     """
     if not control.networks:
-        return wanted
-    network = wanted.network or control.settings.network
+        return log_filter
+    network = log_filter.network or control.settings.network
     if not network:
         raise InvalidInput(
             f"there are several networks: {first_of(control.networks)}", remedy="add -n NETWORK"
         )
     if network not in control.networks:
         raise NotFound("network", network)
-    return replace(wanted, network=network)
+    return replace(log_filter, network=network)
 
 
 def visible(control: Control, lines: Iterable[Line]) -> list[Line]:
@@ -120,20 +122,20 @@ def visible(control: Control, lines: Iterable[Line]) -> list[Line]:
 
 
 def follow(
-    control: Control, wanted: Filter, others: Callable[[], Sequence[Line]] = tuple
+    control: Control, log_filter: Filter, others: Callable[[], Sequence[Line]] = tuple
 ) -> Iterator[list[Line]]:
     """Yield batches of new lines without end; `others` returns those of other hosts."""
-    matches = matcher(wanted)
+    matches = matcher(log_filter)
     folder = control.settings.paths.logs
-    offsets = {file: file.stat().st_size for file in files(folder, wanted)}
+    offsets = {file: file.stat().st_size for file in files(folder, log_filter)}
     seen: dict[str, None] = {}
     since = control.clock.now()
     for _ in poll(_PAUSE):
-        found = files(folder, wanted)
-        fresh = [line for file in found for line in _grown(file, offsets, wanted)]
+        found = files(folder, log_filter)
+        fresh = [line for file in found for line in _read_new_lines(file, offsets, log_filter)]
         fresh += others()
         seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
-        printed = _printed(control, Filter(names=wanted.names, since=since))
+        printed = _printed_lines(control, Filter(names=log_filter.names, since=since))
         fresh += [line for line in printed if line.call_id not in seen]
         seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
         if batch := in_order(line for line in fresh if matches(line)):
@@ -141,14 +143,14 @@ def follow(
         since = max(since, control.clock.now() - timedelta(seconds=30))
 
 
-def files(folder: Path, wanted: Filter) -> list[Path]:
+def files(folder: Path, log_filter: Filter) -> list[Path]:
     """Return the logs in a folder that a filter includes: those of daemons, and of workers of its network."""
     workers = [
         file
         for file in (folder / "workers").glob("*.log")
-        if wanted.network in ("", network_of(source_of(file)))
+        if log_filter.network in ("", network_of(source_of(file)))
     ]
-    return sorted([*([] if wanted.only_workers else folder.glob("*.log")), *workers])
+    return sorted([*([] if log_filter.only_workers else folder.glob("*.log")), *workers])
 
 
 def network_of(worker: str) -> str:
@@ -165,10 +167,10 @@ def source_of(file: Path) -> str:
     return unquote(file.stem)
 
 
-def _tails(folder: Path, wanted: Filter) -> Iterator[list[Line]]:
-    for file in files(folder, wanted):
-        if _may_tell(source_of(file), wanted.names):
-            yield _telling(_tail(file), wanted.names)
+def _tails(folder: Path, log_filter: Filter) -> Iterator[list[Line]]:
+    for file in files(folder, log_filter):
+        if _may_mention(source_of(file), log_filter.names):
+            yield _lines_about(_tail(file), log_filter.names)
 
 
 def _tail(file: Path) -> list[Line]:
@@ -177,13 +179,13 @@ def _tail(file: Path) -> list[Line]:
             size = stream.seek(0, 2)
             stream.seek(max(0, size - MOST_BYTES))
             text = stream.read().decode(errors="replace")
-            changed = _changed_at(stream)
+            changed = _modification_time(stream)
     except OSError:
         return []
     return parse(source_of(file), text, _first_moment(text) or changed)
 
 
-def _changed_at(stream: IO[bytes]) -> datetime:
+def _modification_time(stream: IO[bytes]) -> datetime:
     return datetime.fromtimestamp(os.fstat(stream.fileno()).st_mtime, UTC)
 
 
@@ -193,8 +195,8 @@ def _first_moment(text: str) -> datetime | None:
     return _moment(first.get("at"), _EARLIEST) if first else None
 
 
-def _grown(file: Path, offsets: dict[Path, int], wanted: Filter) -> list[Line]:
-    if not _may_tell(source_of(file), wanted.names):
+def _read_new_lines(file: Path, offsets: dict[Path, int], log_filter: Filter) -> list[Line]:
+    if not _may_mention(source_of(file), log_filter.names):
         return []
     try:
         with file.open("rb") as stream:
@@ -206,11 +208,11 @@ def _grown(file: Path, offsets: dict[Path, int], wanted: Filter) -> list[Line]:
             whole = raw.rfind(b"\n") + 1  # what is being written at this moment comes the next time
             text = raw[:whole].decode(errors="replace")
             offsets[file] = begin + whole
-            changed = _changed_at(stream)
+            changed = _modification_time(stream)
     except OSError:
         return []
     lines = parse(source_of(file), text, _first_moment(text) or changed)
-    return _telling(lines, wanted.names)
+    return _lines_about(lines, log_filter.names)
 
 
 def parse(source: str, text: str, at: datetime = _EARLIEST) -> list[Line]:
@@ -265,18 +267,18 @@ def _moment(text: object, before: datetime) -> datetime:
         return before
 
 
-def _printed(control: Control, wanted: Filter) -> Iterator[Line]:
+def _printed_lines(control: Control, log_filter: Filter) -> Iterator[Line]:
     """Return the recorded output of functions, with the end time of their calls."""
     # Filters of calls go by when they were received, which may be long before their end.
-    begin = wanted.since - _LONG if wanted.since else None
+    begin = log_filter.since - _LONG if log_filter.since else None
     found, _ = control.store.traffic.calls.page(
         CallFilter(network=control.settings.network, since=begin, limit=_MOST_CALLS, most=0)
     )
     for listed in found:
         ended = listed.finished_at
-        if ended is None or (wanted.since is not None and ended < wanted.since):
+        if ended is None or (log_filter.since is not None and ended < log_filter.since):
             continue
-        if _is_named(f"{listed.socket} {listed.worker}", wanted.names):
+        if _is_named(f"{listed.socket} {listed.worker}", log_filter.names):
             yield from _output(control.store.traffic.calls.get(listed.id))
 
 
@@ -284,7 +286,7 @@ def _output(call: Call) -> list[Line]:
     at = call.finished_at or _EARLIEST
     return [
         Line(at=at, source=call.socket, level="print", text=text, call_id=call.id)
-        for text in settled(call.output).splitlines()
+        for text in final_text(call.output).splitlines()
     ]
 
 
@@ -297,7 +299,7 @@ def _is_named(source: str, names: Sequence[str]) -> bool:
     return not names or any(re.search(rf"(?<!\w){re.escape(name)}(?!\w)", source) for name in names)
 
 
-def _may_tell(source: str, names: Sequence[str]) -> bool:
+def _may_mention(source: str, names: Sequence[str]) -> bool:
     """Return whether a log may contain lines about these names; daemons log about all objects.
 
     The log of a worker contains the output of all sockets of its processor.
@@ -306,19 +308,21 @@ def _may_tell(source: str, names: Sequence[str]) -> bool:
     return source.startswith(_DAEMONS) or _is_named(source, [*names, *owners])
 
 
-def _telling(lines: list[Line], names: Sequence[str]) -> list[Line]:
+def _lines_about(lines: list[Line], names: Sequence[str]) -> list[Line]:
     """Return the lines from or about one of these names."""
     return [line for line in lines if _is_named(f"{line.source} {line.text}", names)]
 
 
-def missing(control: Control, names: Sequence[str], found: Sequence[Line]) -> NotFound | None:
+def unknown_name_error(
+    control: Control, names: Sequence[str], found: Sequence[Line]
+) -> NotFound | None:
     """Return an error for a name without an object and without lines, else None.
 
     Deleted objects may have lines, so these are searched first.
     """
-    told = [f"{line.source} {line.text}" for line in found]
-    unmatched = [name for name in names if not any(_is_named(text, [name]) for text in told)]
-    known = _known(control) if unmatched else []
+    texts = [f"{line.source} {line.text}" for line in found]
+    unmatched = [name for name in names if not any(_is_named(text, [name]) for text in texts)]
+    known = _known_names(control) if unmatched else []
     for name in unmatched:
         if not any(_is_named(other, [name]) for other in known):
             near = nearest(name, known)
@@ -326,7 +330,7 @@ def missing(control: Control, names: Sequence[str], found: Sequence[Line]) -> No
     return None
 
 
-def _known(control: Control) -> list[str]:
+def _known_names(control: Control) -> list[str]:
     """Return the names that lines may be about."""
     flows, fleet, network = control.store.flows, control.store.fleet, control.settings.network
     return [
@@ -340,8 +344,8 @@ def _known(control: Control) -> list[str]:
 
 
 class _Matcher:
-    def __init__(self, wanted: Filter, pattern: re.Pattern[str] | None) -> None:
-        self.since, self.until, self.pattern = wanted.since, wanted.until, pattern
+    def __init__(self, log_filter: Filter, pattern: re.Pattern[str] | None) -> None:
+        self.since, self.until, self.pattern = log_filter.since, log_filter.until, pattern
 
     def __call__(self, line: Line) -> bool:
         is_within = self.since is None or line.at >= self.since
@@ -349,14 +353,14 @@ class _Matcher:
         return is_within and (self.pattern is None or bool(self.pattern.search(line.text)))
 
 
-def matcher(wanted: Filter) -> _Matcher:
+def matcher(log_filter: Filter) -> _Matcher:
     """Return a function that tests the time and the text of a line.
 
     Raises:
         InvalidInput: the expression cannot be read.
     """
     try:
-        pattern = re.compile(wanted.grep) if wanted.grep else None
+        pattern = re.compile(log_filter.grep) if log_filter.grep else None
     except re.error as error:
-        raise InvalidInput(f"--grep {wanted.grep!r}: {error}") from error
-    return _Matcher(wanted, pattern)
+        raise InvalidInput(f"--grep {log_filter.grep!r}: {error}") from error
+    return _Matcher(log_filter, pattern)

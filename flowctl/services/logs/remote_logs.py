@@ -69,8 +69,8 @@ class LogResponse:
     def __init__(self, request: Request, agent: str, folder: Path) -> None:
         self._request_id = request.id
         self._agent = agent
-        self._wanted = _FILTER.decode(request.body)
-        self._tail = Tail(self._wanted)
+        self._filter = _FILTER.decode(request.body)
+        self._tail = Tail(self._filter)
         self._place = place(folder)
         self._same = request.requester == self._place
         self._sent_at = -SIGN
@@ -88,7 +88,7 @@ class LogResponse:
         if self._same:
             yield Report(agent=self._agent, place=self._place, same=True)
             return
-        piece, matches = self._tail.poll(control), matcher(self._wanted)
+        piece, matches = self._tail.poll(control), matcher(self._filter)
         lines = [line for line in piece.lines if matches(line)]
         for begin in range(0, max(1, len(lines)), _LETTER_LINES):
             is_last = begin + _LETTER_LINES >= len(lines)
@@ -102,12 +102,12 @@ class LogResponse:
             )
 
 
-class Hosts:
-    """The responses of the agents of other hosts; created by `ask`. Not thread-safe."""
+class HostLogs:
+    """The responses of the agents of other hosts; created by `request_logs`. Not thread-safe."""
 
     def __init__(self, request: OpenRequest[Report], expected: Sequence[str], now: float) -> None:
         self._request, self._is_sent = request, bool(expected)
-        self._heard = dict.fromkeys(expected, now)
+        self._last_answer_at = dict.fromkeys(expected, now)
         """When each agent last responded."""
         self._speakers: dict[str, str] = {}
         """The agent whose reports are used, by folder."""
@@ -116,14 +116,14 @@ class Hosts:
     def take(self, control: Control) -> Piece:
         """Return the new lines, and the delay of the slowest host."""
         now = control.clock.monotonic()
-        if self._heard and now >= self._renewed_at + _RENEW:
+        if self._last_answer_at and now >= self._renewed_at + _RENEW:
             self._renewed_at = now
             self._request.renew()
-        return self._piece(self._request.take() if self._heard else [], now)
+        return self._piece(self._request.take() if self._last_answer_at else [], now)
 
     def _piece(self, reports: list[Report], now: float) -> Piece:
         reports = [report for report in reports if self._is_news(report, now)]
-        quiet = max((now - at for at in self._heard.values()), default=0.0)
+        quiet = max((now - at for at in self._last_answer_at.values()), default=0.0)
         return Piece(
             lines=tuple(in_order(line for report in reports for line in report.lines)),
             came=sum(report.came for report in reports),
@@ -135,25 +135,25 @@ class Hosts:
     def _is_news(self, report: Report, now: float) -> bool:
         """Record the report; return whether no other agent sends the same folder."""
         if report.same:
-            self._heard.pop(report.agent, None)
+            self._last_answer_at.pop(report.agent, None)
             return False
-        speaker = self._speakers.setdefault(report.place, report.agent)
-        if now - self._heard.get(speaker, 0.0) > QUIET:
-            speaker = self._speakers[report.place] = report.agent
-        self._heard[report.agent] = now
-        return speaker == report.agent
+        reporter = self._speakers.setdefault(report.place, report.agent)
+        if now - self._last_answer_at.get(reporter, 0.0) > QUIET:
+            reporter = self._speakers[report.place] = report.agent
+        self._last_answer_at[report.agent] = now
+        return reporter == report.agent
 
     def gather(self, control: Control, seconds: float) -> tuple[list[Line], list[str]]:
         """Return the logs of all agents, and the agents that did not respond in time."""
-        if not self._heard:
+        if not self._last_answer_at:
             return [], []
-        reports = self._request.wait(lambda reports: not self._missing(reports), seconds)
-        missing = self._missing(reports)
+        reports = self._request.wait(lambda reports: not self._incomplete_agents(reports), seconds)
+        missing = self._incomplete_agents(reports)
         return list(self._piece(reports, control.clock.monotonic()).lines), missing
 
-    def _missing(self, reports: list[Report]) -> list[str]:
+    def _incomplete_agents(self, reports: list[Report]) -> list[str]:
         """Return the agents that have not sent all their existing lines."""
-        agents = {*self._heard, *(report.agent for report in reports)}
+        agents = {*self._last_answer_at, *(report.agent for report in reports)}
         return sorted(agents - {report.agent for report in reports if report.whole})
 
     def end(self) -> None:
@@ -162,7 +162,7 @@ class Hosts:
             self._request.end()
 
 
-def ask(control: Control, wanted: Filter) -> Hosts:
+def request_logs(control: Control, log_filter: Filter) -> HostLogs:
     """Request the logs of all other hosts; the request expires if it is not renewed.
 
     With SQLite, all logs are on this machine, so no request is made.
@@ -174,18 +174,18 @@ def ask(control: Control, wanted: Filter) -> Hosts:
         control.store,
         control.clock,
         RequestKind.LOGS,
-        wanted,
+        log_filter,
         Report,
         lifetime=LIFETIME,
         requester=place(control.settings.paths.logs),
     )
-    expected = [] if control.settings.state.startswith("sqlite:") else _running(control)
+    expected = [] if control.settings.state.startswith("sqlite:") else _running_agents(control)
     if expected:
         request.send()
-    return Hosts(request, expected, control.clock.monotonic())
+    return HostLogs(request, expected, control.clock.monotonic())
 
 
-def _running(control: Control) -> list[str]:
+def _running_agents(control: Control) -> list[str]:
     agents = control.store.fleet.agents()
     return [agent.name for agent in agents if agent.status is AgentStatus.RUNNING]
 
@@ -193,15 +193,15 @@ def _running(control: Control) -> list[str]:
 class MergedLogs:
     """Follows the logs of all hosts, merged. Not thread-safe."""
 
-    def __init__(self, wanted: Filter) -> None:
-        self._wanted, self._tail = wanted, Tail(wanted)
-        self._hosts: Hosts | None = None
+    def __init__(self, log_filter: Filter) -> None:
+        self._filter, self._tail = log_filter, Tail(log_filter)
+        self._hosts: HostLogs | None = None
 
     def poll(self, control: Control) -> Piece:
         """Return new lines; the first call returns the existing lines of this host."""
         if self._hosts is None:
-            wanted = logs.permitted(control, self._wanted)
-            self._tail, self._hosts = Tail(wanted), ask(control, wanted)
+            log_filter = logs.restrict_filter(control, self._filter)
+            self._tail, self._hosts = Tail(log_filter), request_logs(control, log_filter)
         here, there = self._tail.poll(control), self._hosts.take(control)
         return msgspec.structs.replace(
             here,

@@ -43,9 +43,9 @@ from flowctl.state.requests.sent_messages import LEASE
 from flowctl.text import texts
 from flowctl.text.formatting import plural, size
 
-SETTLED = 3.0
+QUIET_PERIOD = 3.0
 """Seconds after which a call that a worker has received is recorded as running, or back in its queue."""
-PATIENCE = 900.0
+CALLS_TIMEOUT = 900.0
 """Seconds to wait for running calls; a worker stores the message of a call after five minutes."""
 _SKEW = timedelta(seconds=5)
 """Maximum difference between the clocks of hosts."""
@@ -132,7 +132,7 @@ def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> 
     if control.settings.broker.startswith("embedded:"):
         return  # its file also contains what workers have received
     workers = WorkerSurvey(control, report)
-    workers.ask()
+    workers.request_reports()
     if not workers.have_all_answered():
         _wait_for_calls(control, messages, report)
     report("reading queues again")
@@ -175,17 +175,17 @@ def _copy(
 def _wait_for_calls(control: Control, messages: MessageSpool, report: Progress) -> None:
     """Wait until the message of each call that a worker runs is in the database, or in `messages`."""
     received = control.clock.now() + _SKEW
-    settled = control.clock.monotonic() + SETTLED
+    quiet_at = control.clock.monotonic() + QUIET_PERIOD
 
     def look() -> ConditionState:
         running = control.store.sent_messages.running_elsewhere(received)
         left = [call_id for call_id in running if not messages.contains(call_id)]
-        said = f"waiting for {plural(len(left), 'running call')}, for at most five minutes"
-        report(said)
+        message = f"waiting for {plural(len(left), 'running call')}, for at most five minutes"
+        report(message)
         remedy = "set FLOWCTL_CLAIM_AFTER of the agents to a shorter time, and repeat the backup"
-        return ConditionState(not left and control.clock.monotonic() >= settled, said, remedy)
+        return ConditionState(not left and control.clock.monotonic() >= quiet_at, message, remedy)
 
-    until(look, control.clock, timeout=PATIENCE, longest=0.5)
+    until(look, control.clock, timeout=CALLS_TIMEOUT, longest=0.5)
 
 
 def restore(
@@ -207,14 +207,14 @@ def restore(
         former = _queues(control) if replace else []
 
     def check() -> None:
-        if not replace and (left := _waiting(control)):
+        if not replace and (left := _count_waiting(control)):
             raise Refused(
                 f"the broker is not empty: {plural(left.total(), 'message')} in {', '.join(left)}",
                 remedy="use another broker, or add --replace to delete them",
             )
 
     with closing(lines(stream, name)) as read:
-        counted = _counted(read, report)
+        counted = _count_lines(read, report)
         loaded = control.store.dumps.restore(counted, name, replace=replace, check=check)
     if replace:
         # After the database: until then, the former messages can still be needed.
@@ -223,7 +223,7 @@ def restore(
     return loaded
 
 
-def _counted(read: Iterator[str], report: Progress) -> Iterator[str]:
+def _count_lines(read: Iterator[str], report: Progress) -> Iterator[str]:
     """Yield lines, and report how many there were."""
     for number, line in enumerate(read):
         if not number % 1000:
@@ -242,13 +242,13 @@ def content(control: Control) -> str:
     _refuse_daemons(control)  # their workers get no messages while queues are read
     networks = plural(len(control.store.flows.networks()), "network")
     calls = plural(control.store.traffic.calls.count(CallFilter()), "call")
-    messages = _waiting(control).total() + sum(
+    messages = _count_waiting(control).total() + sum(
         control.store.timers.counts(_queues(control)).values()
     )
     return f"{networks}, {calls} and {plural(messages, 'message')}"
 
 
-def _waiting(control: Control) -> Counter[str]:
+def _count_waiting(control: Control) -> Counter[str]:
     """Return the number of messages in each queue of the broker."""
     found: Counter[str] = Counter()
     control.broker.export(_queues(control), lambda some: found.update(copy.queue for copy in some))

@@ -20,7 +20,7 @@ from msgspec import Struct
 from flowctl.config.addresses import nodes_of
 from flowctl.config.settings import Settings
 
-PATIENCE = 5.0
+CONNECT_TIMEOUT = 5.0
 """Seconds for a server to respond."""
 _REQUEST_TLS = struct.pack(">II", 8, 80877103)
 """The message with which clients of Postgres begin TLS."""
@@ -112,7 +112,7 @@ def _of_server(
     # The certificate is only read: an expired one must not end the handshake.
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
-        with socket.create_connection((host, port), PATIENCE) as plain:
+        with socket.create_connection((host, port), CONNECT_TIMEOUT) as plain:
             if first:
                 plain.sendall(first)
                 if plain.recv(1) != b"S":

@@ -50,16 +50,16 @@ def examine(control: Control, management: str | None = None) -> list[Finding]:
     """
     found: list[Finding] = []
     for check in (*_CHECKS, *(() if management is None else _management_checks(management))):
-        if not check.needs & _failed(found):
+        if not check.needs & _failure_reasons(found):
             found += _run(check, control)
-    failed = _failed(found)
+    failed = _failure_reasons(found)
     if "database" not in failed:
         cluster = partial(_cluster, with_broker="broker" not in failed)
         found += _run(_Check("daemons", cluster), control)
     return checks.distinct(found)
 
 
-def _failed(found: Iterable[Finding]) -> set[str]:
+def _failure_reasons(found: Iterable[Finding]) -> set[str]:
     return {finding.check for finding in found if finding.severity is Severity.CRITICAL}
 
 
@@ -147,10 +147,10 @@ def _disk(control: Control) -> Iterator[Finding]:
 
 
 def _database(control: Control) -> Iterator[Finding]:
-    found, wanted = control.store.schema()
-    if found != wanted:
-        text = f"schema {found}, this flowctl needs {wanted}"
-        remedy = "flowctl db migrate" if found < wanted else "upgrade flowctl on this host"
+    found, required = control.store.schema()
+    if found != required:
+        text = f"schema {found}, this flowctl needs {required}"
+        remedy = "flowctl db migrate" if found < required else "upgrade flowctl on this host"
         yield Finding("database", Severity.CRITICAL, text, remedy)
     else:
         yield _release("database", f"{control.store.check()}, schema {found}")
@@ -192,7 +192,7 @@ def _isolation(control: Control, management: str) -> Iterator[Finding]:
     own = control.store.accounts.current()
     if not control.settings.shared or (own is not None and not own.may(Right.ADMINISTER)):
         return
-    if not (accounts := control.store.accounts.listed()):
+    if not (accounts := control.store.accounts.list_accounts()):
         return
     try:
         found = shared_broker.exposure(control, accounts, management)
@@ -256,7 +256,7 @@ def _pair(control: Control) -> Iterator[Finding]:
 def _local_daemons(control: Control) -> Iterator[Finding]:
     gone = [
         member.name
-        for member in local_daemons.recorded(control.settings.paths)
+        for member in local_daemons.recorded_daemons(control.settings.paths)
         if not local_daemons.is_alive(member)
     ]
     if gone:

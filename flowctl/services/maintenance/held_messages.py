@@ -27,7 +27,7 @@ from flowctl.text.formatting import plural
 
 ANSWER = 120.0
 """Seconds to wait for workers; longer than a worker that died with its agent counts as running."""
-PATIENCE = 900.0
+REQUEST_LIFETIME = 900.0
 """Seconds after which queues are not read again."""
 RETURNED_WITHIN = 1.0
 """Seconds after which a message that a worker has returned is ready in its queue."""
@@ -42,7 +42,7 @@ class WorkerSurvey:
         """The queues of each process that answered the last request."""
         self._request = self._new_request()
 
-    def ask(self) -> tuple[dict[str, str], set[str]]:
+    def request_reports(self) -> tuple[dict[str, str], set[str]]:
         """Have all workers store their messages, and return what happened since the last request.
 
         That is the queue by ID of returned messages, and the queues to which unknown ones may have returned.
@@ -79,7 +79,7 @@ class WorkerSurvey:
         read: Callable[[Collection[str]], None],
         is_copied: Callable[[str], bool],
     ) -> None:
-        """Read queues again until no message can be missing; they were read once since the last `ask`.
+        """Read queues again until no message can be missing; they were read once since the last `request_reports`.
 
         Raises:
             TimedOut: a worker does not answer, or workers keep ending or returning the same messages.
@@ -88,7 +88,7 @@ class WorkerSurvey:
 
         def look() -> ConditionState:
             nonlocal unsure, missing
-            returned, unknown = self.ask()
+            returned, unknown = self.request_reports()
             # Other messages arrived after the backup began, or are in it.
             suspect = {
                 name for name, queue in returned.items() if queue in unsure or name in missing
@@ -104,7 +104,7 @@ class WorkerSurvey:
                 "see `flowctl status`; stop their processors, and repeat the backup",
             )
 
-        until(look, self._control.clock, timeout=PATIENCE)
+        until(look, self._control.clock, timeout=REQUEST_LIFETIME)
 
     def _pause(self) -> None:
         clock = self._control.clock

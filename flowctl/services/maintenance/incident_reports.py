@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 _MOST_LINES = 20_000
 """Log lines of this host, and of the others together."""
-_PATIENCE = 5.0
+_LOGS_TIMEOUT = 5.0
 """Seconds to wait for the logs of other hosts."""
 
 
@@ -76,7 +76,7 @@ class _Report:
     def __init__(
         self,
         control: Control,
-        archive: report_archive.Writer,
+        archive: report_archive.ArchiveWriter,
         request: ReportRequest,
         folder: Path,
     ) -> None:
@@ -183,16 +183,16 @@ class _Report:
                 },
             )
         with self._part("depths of the queues"):
-            rows = msgspec.json.encode(queues.counted(self._control))
+            rows = msgspec.json.encode(queues.list_with_orphans(self._control))
             (self._folder / QUEUES).write_bytes(rows)
             self._archive.add(QUEUES, [rows])
 
     def _write_logs(self, *, only_here: bool) -> None:
-        wanted = Filter(since=self._request.since)
-        found = list(Tail(wanted, _MOST_LINES).poll(self._control).lines)
+        log_filter = Filter(since=self._request.since)
+        found = list(Tail(log_filter, _MOST_LINES).poll(self._control).lines)
         if not only_here:
             with self._part("logs of other hosts"):
-                found += self._other_logs(wanted)
+                found += self._other_logs(log_filter)
         texts: dict[str, list[str]] = defaultdict(list)
         for line in logs.in_order(found):
             if line.level != "print" or self._request.payloads:
@@ -203,10 +203,10 @@ class _Report:
             with self._part(name):
                 self._archive.add(name, (line.encode() for line in lines))
 
-    def _other_logs(self, wanted: Filter) -> list[Line]:
-        hosts = remote_logs.ask(self._control, wanted)
+    def _other_logs(self, log_filter: Filter) -> list[Line]:
+        hosts = remote_logs.request_logs(self._control, log_filter)
         try:
-            found, silent = hosts.gather(self._control, _PATIENCE)
+            found, silent = hosts.gather(self._control, _LOGS_TIMEOUT)
         finally:
             hosts.end()
         if silent:
@@ -230,13 +230,13 @@ class _Report:
 
 
 def _picture(control: Control, network: str) -> str:
-    from flowctl.graph.picture import Options
+    from flowctl.graph.picture import PictureOptions
     from flowctl.graph.wrap import lines, sheets
 
     topology = networks.topology(control, network)
     shape = flow_graphs.graph(topology, flow_graphs.GraphSelection())
     overlay = flow_graphs.measure(control, topology).overlay
-    return "".join(f"{line}\n" for line in lines(sheets(shape, Options(live=True)), overlay))
+    return "".join(f"{line}\n" for line in lines(sheets(shape, PictureOptions(live=True)), overlay))
 
 
 def _record(line: Line, redactor: Redactor) -> str:

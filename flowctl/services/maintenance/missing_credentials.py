@@ -19,7 +19,7 @@ def warnings(control: Control) -> list[str]:
 
 def passwords(control: Control) -> Iterator[Finding]:
     """Yield a finding if restored accounts have no password yet."""
-    if accounts := control.store.accounts.listed():
+    if accounts := control.store.accounts.list_accounts():
         with suppress(Denied):
             lacking = control.store.dumps.accounts_without_password()
             if names := sorted(account.name for account in accounts if account.name in lacking):
@@ -34,7 +34,7 @@ def passwords(control: Control) -> Iterator[Finding]:
 def keys(control: Control) -> Iterator[Finding]:
     """Yield a finding if this host cannot decrypt some secrets."""
     with suppress(Denied):
-        if secrets := control.store.secrets.listed():
+        if secrets := control.store.secrets.list_secrets():
             file = control.settings.secret_keys
             known: Collection[str] = ()
             with suppress(Misconfigured):  # an unreadable file has no keys

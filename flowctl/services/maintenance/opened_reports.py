@@ -72,7 +72,7 @@ class RecordedBroker:
         """Return the names of the recorded queues."""
         return sorted(self._depths)
 
-    def blocked(self) -> str:
+    def block_reason(self) -> str:
         """Return that nothing is known to be blocked."""
         return ""
 
@@ -99,11 +99,11 @@ class OpenedReport(Struct, frozen=True, kw_only=True):
     def control(self) -> Iterator[Control]:
         """Open its state, as `open_control` does for a cluster."""
         with open_control(self.settings, clock=self.clock) as control:
-            yield replace(control, door=LazyBroker(lambda: _broker(self.folder)))
+            yield replace(control, lazy_broker=LazyBroker(lambda: _broker(self.folder)))
 
 
 @contextmanager
-def opened(settings: Settings, file: Path) -> Iterator[OpenedReport]:
+def open_report(settings: Settings, file: Path) -> Iterator[OpenedReport]:
     """Open a report for a `with` block; `settings` are those of the user.
 
     Raises:
@@ -117,17 +117,17 @@ def opened(settings: Settings, file: Path) -> Iterator[OpenedReport]:
             about = decoding.decode((folder / ABOUT).read_bytes(), About)
         except (OSError, msgspec.MsgspecError) as error:
             raise InvalidInput(f"{file} is not a report of flowctl: no {ABOUT}") from error
-        yield _loaded(settings, folder, about)
+        yield _load(settings, folder, about)
 
 
 @contextmanager
 def open_copy(settings: Settings, folder: Path, at: datetime) -> Iterator[Control]:
     """Open the copy of a database in a folder."""
-    with _loaded(settings, folder, About(at)).control() as control:
+    with _load(settings, folder, About(at)).control() as control:
         yield control
 
 
-def _loaded(settings: Settings, folder: Path, about: About) -> OpenedReport:
+def _load(settings: Settings, folder: Path, about: About) -> OpenedReport:
     report = OpenedReport(about=about, settings=_settings(settings, folder), folder=folder)
     with open_control(report.settings) as control:
         if (folder / STATE).exists():

@@ -181,7 +181,7 @@ def of_machine(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
         parts = urlsplit(adaptor)
         if parts.netloc and parts.path.strip("/"):
             yield parts.netloc.rpartition("@")[2] + parts.path
-    for context in contexts.listed(settings):
+    for context in contexts.list_contexts(settings):
         known += [context.state, context.broker]
     for name, value in environ.items():
         if _SECRET_NAME.search(name) and value.lower() not in _SWITCHES:
@@ -202,7 +202,7 @@ def of_cluster(control: Control) -> Iterator[str]:
         values = [item for item in processor.spec.env.values() if isinstance(item, str)]
         yield from (value for value in values if len(value) >= _SHORTEST_VARIABLE)
     keys = secret_keys.PrivateKeys(control.settings.secret_keys)
-    for secret in control.store.secrets.listed():
+    for secret in control.store.secrets.list_secrets():
         try:
             yield keys.decrypt(secret)
         except FlowError:

@@ -29,7 +29,7 @@ _METHODS = frozenset({zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED})
 _CHUNK = 1 << 20
 
 
-class Writer:
+class ArchiveWriter:
     """Writes members one after the other, without exceeding the maximum size."""
 
     def __init__(self, archive: zipfile.ZipFile) -> None:
@@ -56,7 +56,7 @@ class Writer:
 
 
 @contextmanager
-def create(file: Path) -> Iterator[Writer]:
+def create(file: Path) -> Iterator[ArchiveWriter]:
     """Create a report that only its owner can read; it is removed if the `with` block fails.
 
     Raises:
@@ -74,7 +74,7 @@ def create(file: Path) -> Iterator[Writer]:
             os.fdopen(number, "w+b") as stream,
             zipfile.ZipFile(stream, "w", zipfile.ZIP_DEFLATED) as archive,
         ):
-            yield Writer(archive)
+            yield ArchiveWriter(archive)
     except OSError as error:
         file.unlink(missing_ok=True)
         raise InvalidInput(f"cannot write {file}: {error.strerror or error}") from error

@@ -40,7 +40,7 @@ class Release(Struct, frozen=True, kw_only=True):
     def range(self) -> str:
         """Return the supported releases, as text."""
         support = PRODUCTS[self.product]
-        oldest, tested = _written(support.oldest), _written(support.tested)
+        oldest, tested = _format_version(support.oldest), _format_version(support.tested)
         return f"supported from {oldest}, tested up to {tested}"
 
 
@@ -58,6 +58,6 @@ def find_release(text: str) -> Release | None:
     return Release(product=found[1], version=(int(found[2]), int(found[3] or 0)))
 
 
-def _written(version: tuple[int, int]) -> str:
+def _format_version(version: tuple[int, int]) -> str:
     major, minor = version
     return f"{major}.{minor}" if minor or major < 10 else str(major)

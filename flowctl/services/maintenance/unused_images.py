@@ -19,12 +19,12 @@ KIND = "images"
 LEAST_AGE = 2 * 3600.0
 """Seconds for which unused images are kept: agents that share a host mark those they need each hour,
 and an environment may still be built with one."""
-PATIENCE = 60.0
+ANSWER_TIMEOUT = 60.0
 """Seconds to wait for the agents, which remove the images meanwhile."""
 _ANSWERING = frozenset({AgentStatus.RUNNING, AgentStatus.DRAINING})
 
 
-class Answer(Struct, frozen=True, kw_only=True):
+class ImagesAnswer(Struct, frozen=True, kw_only=True):
     """The answer of one agent."""
 
     agent: str
@@ -59,24 +59,26 @@ def collect(control: Control, age: float, *, is_dry_run: bool = False) -> Unused
     Raises:
         Denied: the user may not do this on all hosts.
     """
-    asked = agents(control)
-    if not asked:
+    queried = agents(control)
+    if not queried:
         return Unused()
     age = max(age, LEAST_AGE)
     kind, query = RequestKind.UNUSED_IMAGES, ImageQuery(age)
-    request = OpenRequest(control.store, control.clock, kind, query, Answer, lifetime=2 * PATIENCE)
+    request = OpenRequest(
+        control.store, control.clock, kind, query, ImagesAnswer, lifetime=2 * ANSWER_TIMEOUT
+    )
     if not is_dry_run:
         control.may_write()
         order = Age(kind=_order(request.id), seconds=age, who=control.who or "unknown")
-        control.store.retention.say(order)
+        control.store.retention.set_age(order)
     try:
-        answers = from_agents(request, asked, PATIENCE)
+        answers = from_agents(request, queried, ANSWER_TIMEOUT)
     finally:
         if not is_dry_run:
             control.store.retention.take_back(_order(request.id))
     known = [answer for answer in answers if answer.images is not None]
     found = {(answer.place, image) for answer in known for image in answer.images or ()}
-    silent = asked - {answer.agent for answer in known}
+    silent = queried - {answer.agent for answer in known}
     return Unused(count=len(found), silent=tuple(sorted(silent)))
 
 

@@ -10,7 +10,7 @@ from flowctl.services.control import Control
 from flowctl.services.object_names import scope
 
 
-def listed(control: Control, network: str = "") -> list[Alert]:
+def list_alerts(control: Control, network: str = "") -> list[Alert]:
     """Return the active alerts of a network and of the hosts, or all."""
     chosen = scope(control, network)
     return [
@@ -42,7 +42,7 @@ def text(control: Control) -> str:
     return control.store.alerts.rulebook()
 
 
-def write(control: Control, wanted: str, file: str = FILE) -> tuple[Rule, ...]:
+def write(control: Control, rules_text: str, file: str = FILE) -> tuple[Rule, ...]:
     """Replace the custom rules, and return the rules now in effect.
 
     Raises:
@@ -50,10 +50,10 @@ def write(control: Control, wanted: str, file: str = FILE) -> tuple[Rule, ...]:
     """
     control.may_write()
     try:
-        found = rules_of(wanted, file)
+        found = rules_of(rules_text, file)
     except Misconfigured as error:
         raise Malformed(error.message, remedy=error.remedy) from error
-    control.store.alerts.write(wanted)
-    changed = "the default rules" if not wanted.strip() else f"{len(found)} rules"
+    control.store.alerts.write(rules_text)
+    changed = "the default rules" if not rules_text.strip() else f"{len(found)} rules"
     change_log.note(control, "alerts", "flowctl alerts set", ("alerts",), changed)
     return found

@@ -37,7 +37,7 @@ def obstacle(processor: Processor) -> Finding | None:
     return next(iter(findings.of_processor(processor)), None) or rate_limit(processor)
 
 
-def explained(
+def explain_queues(
     control: Control,
     rows: Sequence[QueueRow],
     network: str = "",
@@ -53,7 +53,7 @@ def explained(
     ]
     known = {
         (processor.network, processor.name): processor
-        for processor in processors or health.as_they_are(control, network)
+        for processor in processors or health.with_live_status(control, network)
     }
     readers = {end.queue: known.get((end.network, _reader(end))) for end in ends}
     limits = {end.queue: end.spec.queue.max_length for end in ends}
@@ -81,7 +81,7 @@ def reason(control: Control, queue: str) -> str:
         return ""
     rows = [row for row in queues.rows_of(control) if row.name == queue]
     row = rows[0] if rows else QueueRow(queue, "", LEFT, queue)
-    return explained(control, [replace(row, ready=depth.ready, consumers=depth.consumers)])[
+    return explain_queues(control, [replace(row, ready=depth.ready, consumers=depth.consumers)])[
         0
     ].reason
 

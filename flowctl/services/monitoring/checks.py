@@ -26,7 +26,7 @@ from flowctl.planning.alert_rules import CHECKED_RULES
 from flowctl.services.cluster import fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.monitoring import alerts, blocked_messages
-from flowctl.services.object_names import scope, unknown
+from flowctl.services.object_names import scope, unknown_network_error
 from flowctl.services.queues import queues
 from flowctl.text.formatting import age, duration
 
@@ -59,7 +59,7 @@ def observe(
     """Read a network, or all. Only with `may_write` is the database probed by a write without effect."""
     network = scope(control, network)
     workers = control.store.fleet.workers(network=network)
-    processors = health.as_they_are(control, network, workers)
+    processors = health.with_live_status(control, network, workers)
     database = obstacles.database(control) if may_write else None
     rows, broker = _read_queues(control, network, processors) if with_broker else (None, None)
     return Observation(
@@ -78,10 +78,12 @@ def _read_queues(
     control: Control, network: str, processors: Sequence[Processor]
 ) -> tuple[list[QueueRow] | None, Finding | None]:
     try:
-        rows = queues.counted(control, network)
+        rows = queues.list_with_orphans(control, network)
     except BrokerUnavailable as error:
         return None, findings.blocked_broker(error.message, error.remedy)
-    return blocked_messages.explained(control, rows, network, processors), obstacles.broker(control)
+    return blocked_messages.explain_queues(control, rows, network, processors), obstacles.broker(
+        control
+    )
 
 
 def run(seen: Observation) -> list[Finding]:
@@ -102,7 +104,7 @@ def distinct(found: Iterable[Finding]) -> list[Finding]:
 
 
 def _network(seen: Observation) -> Iterator[Finding]:
-    if error := unknown(seen.control, seen.network):
+    if error := unknown_network_error(seen.control, seen.network):
         yield Finding("network", Severity.ERROR, error.message, error.remedy)
 
 
@@ -155,7 +157,7 @@ def _library(seen: Observation) -> Iterator[Finding]:
     if processors:
         from flowctl.services.editing import library  # loads the recipe parser
 
-        for outdated in library.outdated(seen.control, processors.values()):
+        for outdated in library.find_outdated(seen.control, processors.values()):
             yield findings.about(processors[outdated.address], outdated.text, outdated.remedy)
 
 
@@ -180,7 +182,7 @@ def _clocks(seen: Observation) -> Iterator[Finding]:
 
 
 def _transactions(seen: Observation) -> Iterator[Finding]:
-    since = seen.control.store.events.held_since()
+    since = seen.control.store.events.first_held_at()
     seconds = (seen.control.clock.now() - since).total_seconds() if since else 0.0
     if seconds >= _LONG_TRANSACTION:
         text = (
@@ -193,7 +195,7 @@ def _transactions(seen: Observation) -> Iterator[Finding]:
 
 def _alerts(seen: Observation) -> Iterator[Finding]:
     """Yield the active alerts about what only the scheduler measures."""
-    for alert in alerts.listed(seen.control, seen.network):
+    for alert in alerts.list_alerts(seen.control, seen.network):
         if alert.rule in CHECKED_RULES:
             continue
         severity = Severity.WARNING if alert.severity == "critical" else Severity.NOTICE

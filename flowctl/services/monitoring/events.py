@@ -24,12 +24,12 @@ class EventQuery(Struct, frozen=True, kw_only=True):
 
 def newest(control: Control, which: EventQuery, limit: int = 100) -> list[Event]:
     """Return the newest events, oldest of them first."""
-    return _listed(control, which, limit=limit, newest=True)
+    return _list_events(control, which, limit=limit, newest=True)
 
 
 def after(control: Control, which: EventQuery, last: int, limit: int = 500) -> Sequence[Event]:
     """Return the events recorded after the one with id `last`."""
-    return _listed(control, which, since_id=last, limit=limit)
+    return _list_events(control, which, since_id=last, limit=limit)
 
 
 def pages(control: Control, which: EventQuery, rows: int = 500) -> Iterator[Sequence[Event]]:
@@ -41,7 +41,7 @@ def pages(control: Control, which: EventQuery, rows: int = 500) -> Iterator[Sequ
         yield [event for event in found if event.id <= end]
 
 
-def _listed(control: Control, which: EventQuery, **page: Any) -> list[Event]:
+def _list_events(control: Control, which: EventQuery, **page: Any) -> list[Event]:
     return control.store.events.list(
         kind=which.kind,
         object=which.object,

@@ -14,7 +14,7 @@ from typing import TypeVar
 
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
-from flowctl.graph.bottleneck import Limit, PlugRate, ProcessorLoad, limiting
+from flowctl.graph.bottleneck import Limit, PlugRate, ProcessorLoad, find_limit
 from flowctl.graph.build import Graph, VertexKind, around, build
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.model.calls.call_queries import InputRate
@@ -29,7 +29,7 @@ from flowctl.planning import findings, rates
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.recipe.syntax import expression
 from flowctl.services.control import Control
-from flowctl.services.monitoring.folded_graphs import folded, totals
+from flowctl.services.monitoring.folded_graphs import fold_copies, totals
 
 T = TypeVar("T")
 K = TypeVar("K", bound=Hashable)
@@ -49,7 +49,7 @@ class GraphSelection:
     hops: int = 1
 
 
-def graph(topology: Topology, wanted: GraphSelection) -> Graph:
+def graph(topology: Topology, selection: GraphSelection) -> Graph:
     """Return the graph of a network, or of the surroundings of one vertex.
 
     A network that is used as a processor is one vertex.
@@ -57,20 +57,20 @@ def graph(topology: Topology, wanted: GraphSelection) -> Graph:
     Raises:
         NotFound: there is no such vertex.
     """
-    topology = folded(topology)
-    whole = build(topology, wanted.grain, rows=wanted.rows, calls=_called(topology))
-    if not wanted.focus:
+    topology = fold_copies(topology)
+    whole = build(topology, selection.grain, rows=selection.rows, calls=_called_sockets(topology))
+    if not selection.focus:
         return whole
-    if wanted.hops < 0:
+    if selection.hops < 0:
         raise InvalidInput("the number of hops must be 0 or more")
     names = [vertex.name for vertex in whole.vertices]
-    near = [v.name for v in whole.vertices if wanted.focus in (v.name, v.processor)]
+    near = [v.name for v in whole.vertices if selection.focus in (v.name, v.processor)]
     if not near:
-        raise NotFound(wanted.grain, wanted.focus, near=nearest(wanted.focus, names))
-    return around(whole, near, wanted.hops)
+        raise NotFound(selection.grain, selection.focus, near=nearest(selection.focus, names))
+    return around(whole, near, selection.hops)
 
 
-def _called(topology: Topology) -> dict[str, list[str]]:
+def _called_sockets(topology: Topology) -> dict[str, list[str]]:
     """Return the sockets that each canvas of a network calls, by its first socket."""
     mine = f"{topology.network.name}/"
     return {
@@ -100,7 +100,7 @@ def measure(control: Control, topology: Topology) -> Reading:
     """Return the current numbers."""
     name, now = topology.network.name, control.clock.now()
     since = now - timedelta(seconds=SPAN)
-    meter = Meter(
+    meter = FlowMeter(
         topology=topology,
         paces=control.store.traffic.calls.pace(name, since),
         depths=_depths(control, topology),
@@ -156,7 +156,7 @@ def _depth_at(since: datetime, series: Sequence[Sequence[Sample]]) -> tuple[date
 
 
 @dataclass(frozen=True)
-class Meter:
+class FlowMeter:
     """The data that was read, and numbers derived from it."""
 
     topology: Topology
@@ -173,7 +173,7 @@ class Meter:
         """Return the overlay and the bottleneck."""
         plugs = {plug.name: self._plug(plug) for plug in self.topology.plugs}
         stages = [self._stage(processor, plugs) for processor in self.topology.processors]
-        limit = limiting(stages, self._flows(plugs))
+        limit = find_limit(stages, self._flows(plugs))
         processors = {
             stage.name: self._processor(processor, stage, limit)
             for processor, stage in zip(self.topology.processors, stages, strict=True)
@@ -223,31 +223,31 @@ class Meter:
     @cached_property
     def _ran(self) -> dict[str, list[InputRate]]:
         """The calls of each processor."""
-        return grouped(self.paces, lambda pace: _owner(pace.socket))
+        return group_by(self.paces, lambda pace: _owner(pace.socket))
 
     @cached_property
     def _came(self) -> dict[str, list[InputRate]]:
         """The calls that came over each plug."""
-        return grouped(self.paces, lambda pace: pace.plug)
+        return group_by(self.paces, lambda pace: pace.plug)
 
     @cached_property
     def _direct(self) -> dict[str, list[InputRate]]:
         """The calls that came over no plug of this network, by socket."""
         own = {plug.name for plug in self.topology.plugs}
         sent = [pace for pace in self.paces if pace.plug not in own]
-        return grouped(sent, lambda pace: pace.socket)
+        return group_by(sent, lambda pace: pace.socket)
 
     @cached_property
     def _entries(self) -> dict[str, list[Socket]]:
-        return grouped(self.topology.sockets, lambda socket: socket.processor)
+        return group_by(self.topology.sockets, lambda socket: socket.processor)
 
     @cached_property
     def _inbound(self) -> dict[str, list[Plug]]:
-        return grouped(self.topology.plugs, lambda plug: _owner(plug.spec.target))
+        return group_by(self.topology.plugs, lambda plug: _owner(plug.spec.target))
 
     @cached_property
     def _serving(self) -> dict[str, list[Worker]]:
-        return grouped(self.workers, lambda worker: worker.processor)
+        return group_by(self.workers, lambda worker: worker.processor)
 
     def _rate(self, paces: Sequence[InputRate]) -> float:
         return rates.departure_rate(paces, self._span)
@@ -272,16 +272,16 @@ class Meter:
         waiting = sum(self._depth(socket.queue) or 0 for socket in entries)
         return ProcessorLoad(
             name=name,
-            cpus=processor.running_cpus,
+            concurrency=processor.running_concurrency,
             utilisation=self._utilisation(processor),
             done=self._rate(self._ran.get(name, ())),
             direct=rates.arrival_rate(self._rate(sent), direct),
             depth=waiting + sum(plugs[plug.name].depth or 0 for plug in carried),
             serves=processor.spec.enabled and processor.requested_status is Desired.RUNNING,
-            rate=self._allowed(processor),
+            rate=self._allowed_rate(processor),
         )
 
-    def _allowed(self, processor: Processor) -> float:
+    def _allowed_rate(self, processor: Processor) -> float:
         """Return the calls a second that the rate limit of a processor allows; 0 without one."""
         rate = processor.spec.rate
         if rate is None:
@@ -292,9 +292,9 @@ class Meter:
     def _utilisation(self, processor: Processor) -> float | None:
         """Return the utilisation of a processor, from the duration of its calls or the state of its workers."""
         ran = self._ran.get(processor.name, ())
-        if processor.running_cpus and sum(pace.calls for pace in ran) >= 10:
+        if processor.running_concurrency and sum(pace.calls for pace in ran) >= 10:
             spent = sum(pace.seconds for pace in ran)
-            return min(1.0, spent / (self._span * processor.running_cpus))
+            return min(1.0, spent / (self._span * processor.running_concurrency))
         mine = self._serving.get(processor.name, ())
         executors = sum(worker.executors for worker in mine)
         # Executors that are being replaced finish their calls, and are busy but not counted.
@@ -316,8 +316,8 @@ class Meter:
         ran = self._ran.get(processor.name, ())
         failed = [pace.calls for pace in ran if pace.status is CallStatus.FAILED]
         return ProcessorLive(
-            wanted=target_concurrency(processor),
-            running=processor.running_cpus,
+            desired=target_concurrency(processor),
+            running=processor.running_concurrency,
             utilisation=stage.utilisation,
             failures=sum(failed),
             status=str(processor.status),
@@ -327,7 +327,7 @@ class Meter:
         )
 
 
-def grouped(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
+def group_by(things: Iterable[T], key: Callable[[T], K]) -> dict[K, list[T]]:
     """Return things by what `key` says of each."""
     found: dict[K, list[T]] = {}
     for thing in things:

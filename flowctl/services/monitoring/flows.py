@@ -14,7 +14,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 
 
-def listed(control: Control, network: str = "") -> list[NetworkRow]:
+def list_flows(control: Control, network: str = "") -> list[NetworkRow]:
     """Return a row for each network; numbers of the broker are None while it is unavailable."""
     store = control.store
     depths = _depths(control, network)
@@ -33,8 +33,8 @@ def listed(control: Control, network: str = "") -> list[NetworkRow]:
                 status=_status(own, is_ready=not wrong),
                 processors=len(own),
                 plugs=sum(plug.network == record.name for plug in plugs),
-                cpus=sum(item.spec.cpus for item in own),
-                running_cpus=sum(item.running_cpus for item in own),
+                concurrency=sum(item.spec.concurrency for item in own),
+                running_concurrency=sum(item.running_concurrency for item in own),
                 workers=sum(worker.network == record.name for worker in workers),
                 ready=ready,
                 dead=dead,
@@ -63,7 +63,7 @@ def _depths(control: Control, network: str) -> dict[str, tuple[int, int]] | None
     """Return the number of waiting messages and dead letters by network; None if the broker is unavailable."""
     rows = queues.rows_of(control, network)
     try:
-        held = queues.waiting(control, [row.name for row in rows])
+        held = queues.count_waiting(control, [row.name for row in rows])
     except BrokerUnavailable:
         return None
     found: dict[str, tuple[int, int]] = {}

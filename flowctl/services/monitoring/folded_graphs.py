@@ -12,7 +12,7 @@ from flowctl.model.networks.flow import NetworkSpec, Plug, PlugSpec, Topology
 from flowctl.model.networks.naming import plug_name
 
 
-def folded(topology: Topology) -> Topology:
+def fold_copies(topology: Topology) -> Topology:
     """Return a network without the copies of others: their plugs end at the processors that users declared."""
     users = {
         processor.name: processor.spec.original.user
@@ -30,7 +30,7 @@ def folded(topology: Topology) -> Topology:
         if source is None and target is None:
             found.append(plug)
         elif source != target:
-            found.append(structs.replace(plug, spec=_declared(plug, declared, users)))
+            found.append(structs.replace(plug, spec=_declared_plug(plug, declared, users)))
     return structs.replace(
         topology,
         processors=tuple(
@@ -43,7 +43,9 @@ def folded(topology: Topology) -> Topology:
     )
 
 
-def _declared(plug: Plug, declared: Mapping[str, PlugSpec], users: Mapping[str, str]) -> PlugSpec:
+def _declared_plug(
+    plug: Plug, declared: Mapping[str, PlugSpec], users: Mapping[str, str]
+) -> PlugSpec:
     """Return the plug of the recipe that a plug of a copy belongs to."""
     if plug.name in declared:
         return declared[plug.name]
@@ -84,8 +86,8 @@ def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, 
             continue
         busy = [part.utilisation for part in parts if part.utilisation is not None]
         made[user.name] = ProcessorLive(
-            wanted=sum(part.wanted for part in parts),
-            running=user.running_cpus,
+            desired=sum(part.desired for part in parts),
+            running=user.running_concurrency,
             utilisation=max(busy, default=None),
             failures=sum(part.failures for part in parts),
             status=str(user.status),

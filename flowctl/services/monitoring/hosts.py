@@ -15,16 +15,16 @@ _POINTS = 45
 _ENDED = frozenset({DeploymentStatus.STOPPED, DeploymentStatus.LOST})
 
 
-def listed(control: Control) -> list[HostRow]:
+def list_hosts(control: Control) -> list[HostRow]:
     """Return a row for each host."""
     nodes = {node.name: node.hostname for node in fleet.nodes(control)}
     workers = Counter(worker.agent for worker in control.store.fleet.workers())
     given: Counter[str] = Counter()
     for deployment in control.store.fleet.deployments():
         if deployment.status not in _ENDED:
-            given[deployment.agent] += deployment.cpus
+            given[deployment.agent] += deployment.concurrency
     agents = fleet.agents(control)
-    unreserved = reserved.unreserved(control, agents)
+    unreserved = reserved.unreserved_offers(control, agents)
     return [
         HostRow(
             agent=agent,

@@ -60,15 +60,17 @@ def of(
         for sample in control.store.scheduling.samples(kind, name, "", begin - _HELD):
             value = TimedValue(sample.at.timestamp(), sample.value)
             steps.setdefault(sample.metric, []).append(value)
-        if kind == "processor" and (waiting := _waiting(control, name, begin - _HELD)):
+        if kind == "processor" and (waiting := _waiting_series(control, name, begin - _HELD)):
             steps["waiting"] = waiting
         return {
-            metric: tuple(resampled(found, begin.timestamp(), end.timestamp(), points))
+            metric: tuple(resample(found, begin.timestamp(), end.timestamp(), points))
             for metric, found in sorted(steps.items())
         }
 
     if kind == "processor":
-        found = _of_processor([read(address) for address in _working(control, name)], points)
+        found = _of_processor(
+            [read(address) for address in _working_processors(control, name)], points
+        )
     else:
         found = read(name)
     return {
@@ -77,7 +79,7 @@ def of(
     }
 
 
-def _working(control: Control, address: str) -> list[str]:
+def _working_processors(control: Control, address: str) -> list[str]:
     """Return a processor, or its copies if it stands for a network."""
     network, _, name = address.partition("/")
     try:
@@ -114,7 +116,7 @@ def _mean(durations: Values, rates: Values) -> float | None:
     return fmean(values, weights if any(weights) else None) if known else None
 
 
-def _waiting(control: Control, address: str, since: datetime) -> list[TimedValue]:
+def _waiting_series(control: Control, address: str, since: datetime) -> list[TimedValue]:
     """Return the number of messages that waited in all queues of a processor, each time it changed."""
     network, _, processor = address.partition("/")
     names = [
@@ -148,12 +150,12 @@ class TimedValue(NamedTuple):
     value: float
 
 
-def resampled(
+def resample(
     steps: Sequence[TimedValue], begin: float, end: float, number: int
 ) -> list[float | None]:
     """Return the value at the end of each of `number` equal spans; None before the first value.
 
-    >>> resampled([TimedValue(0, 1.0), TimedValue(5, 3.0)], -2, 10, 4)
+    >>> resample([TimedValue(0, 1.0), TimedValue(5, 3.0)], -2, 10, 4)
     [1.0, 1.0, 3.0, 3.0]
     """
     found: list[float | None] = []

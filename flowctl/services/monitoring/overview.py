@@ -12,14 +12,14 @@ _POINTS = 60
 def read(control: Control, network: str = "") -> Overview:
     """Return the overview of one network, or of all if `network` is empty."""
     seen = checks.observe(control, network, may_write=False)  # it is read every few seconds
-    numbers = queue_rates.measured(control, seen.network)
+    numbers = queue_rates.measure(control, seen.network)
     queues = queue_rates.with_rates([row for row in seen.queues or () if row.held], numbers)
     calls = metrics.of(control, "cluster", "all", minutes=metrics.RECENT, points=_POINTS)
     return Overview(
         at=control.clock.now(),
         leader=seen.leader,
         findings=(*checks.run(seen), *queue_rates.bottlenecks(numbers)),
-        flows=tuple(flows.listed(control, seen.network)),
+        flows=tuple(flows.list_flows(control, seen.network)),
         agents=tuple(seen.agents),
         processors=tuple(seen.processors),
         cpu={agent.name: metrics.recent_cpu(control, agent.name, _POINTS) for agent in seen.agents},

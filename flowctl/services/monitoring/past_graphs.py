@@ -24,7 +24,7 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring.flow_graphs import (
     SPAN,
     UNCHANGED,
-    Meter,
+    FlowMeter,
     Reading,
     Recorded,
     depths_at,
@@ -70,12 +70,16 @@ def measure(control: Control, network: str, moment: datetime) -> PastGraph:
     records = _Records(control, network, names, moment, kept, (now - moment).total_seconds())
     spec, version = records.recipe()
     topology = topology_of(structs.replace(spec, name=records.former), moment)
-    observed = tuple(map(records.observed, topology.processors))
+    observed = tuple(map(records.with_observations, topology.processors))
     topology = structs.replace(topology, processors=observed)
-    reading = records.reading(topology)
+    reading = records.to_reading(topology)
     topology = structs.replace(topology, network=structs.replace(topology.network, name=network))
     return PastGraph(
-        moment, version, topology, reading, tuple(records.unknown()) if topology.processors else ()
+        moment,
+        version,
+        topology,
+        reading,
+        tuple(records.list_gaps()) if topology.processors else (),
     )
 
 
@@ -141,13 +145,13 @@ class _Records:
             spec, version = versions.spec_at(self.control, self.network, self.moment)
         except NotFound as error:
             held = duration(self.kept["journal"])
-            said = (
+            message = (
                 f"the recipe of {self.network} at {at} is not recorded: changes are kept for {held}"
             )
-            raise NotFound("version", self.network, message=said, remedy=remedy) from error
+            raise NotFound("version", self.network, message=message, remedy=remedy) from error
         if spec is None:
-            said = f"network {self.network} did not exist at {at}"
-            raise NotFound("network", self.network, message=said, remedy=remedy)
+            message = f"network {self.network} did not exist at {at}"
+            raise NotFound("network", self.network, message=message, remedy=remedy)
         return spec, version
 
     @cached_property
@@ -200,23 +204,23 @@ class _Records:
             if all(series[-1].at >= oldest for series in metrics.values())
         }
 
-    def observed(self, processor: Processor) -> Processor:
+    def with_observations(self, processor: Processor) -> Processor:
         """Return the record of a processor with what was observed."""
         status = self.statuses.get(processor.name, ProcessorStatus.RUNNING)
         measured = self.concurrency.get(processor.name, {})
         # Autoscaling changes the concurrency without a new version.
-        cpus = measured.get("wanted") or processor.spec.cpus
+        concurrency = measured.get("wanted") or processor.spec.concurrency
         return structs.replace(
             processor,
-            spec=structs.replace(processor.spec, cpus=cpus),
+            spec=structs.replace(processor.spec, concurrency=concurrency),
             status=status,
             requested_status=_REQUESTED.get(status, Desired.RUNNING),
-            running_cpus=measured.get("running", 0),
+            running_concurrency=measured.get("running", 0),
         )
 
-    def reading(self, topology: Topology) -> Reading:
+    def to_reading(self, topology: Topology) -> Reading:
         """Return the numbers of the network, computed as for the present."""
-        found = Meter(
+        found = FlowMeter(
             topology=topology,
             paces=self.control.store.traffic.calls.pace(self.former, self.since, self.moment),
             depths=self.depths,
@@ -227,21 +231,23 @@ class _Records:
         ).read()
         limit = found.limit if self.is_measured and self.has("calls") else None
         processors = {
-            name: self._known(name, numbers if limit else structs.replace(numbers, limiting=""))
+            name: self._recorded_numbers(
+                name, numbers if limit else structs.replace(numbers, limiting="")
+            )
             for name, numbers in found.overlay.processors.items()
         }
         return replace(
             found, overlay=Overlay(plugs=found.overlay.plugs, processors=processors), limit=limit
         )
 
-    def _known(self, name: str, numbers: ProcessorLive) -> ProcessorLive:
+    def _recorded_numbers(self, name: str, numbers: ProcessorLive) -> ProcessorLive:
         """Return the numbers of a processor without those that are not recorded."""
         numbers = structs.replace(numbers, finding="")
         if name not in self.concurrency:
             numbers = structs.replace(numbers, running=None, utilisation=None)
         return numbers if name in self.statuses else structs.replace(numbers, status="")
 
-    def unknown(self) -> Iterator[str]:
+    def list_gaps(self) -> Iterator[str]:
         """Yield what is not recorded, with the reason."""
         if not self.is_measured:
             held = f"metrics are kept for {duration(self.kept['samples'])}"

@@ -20,7 +20,7 @@ Measured = Sequence[tuple[Topology, flow_graphs.Reading]]
 """Networks with their current numbers."""
 
 
-def measured(control: Control, network: str = "") -> Measured:
+def measure(control: Control, network: str = "") -> Measured:
     """Return the current numbers of a network, or of all."""
     chosen = scope(control, network)
     names = [found.name for found in control.store.flows.networks() if chosen in ("", found.name)]
@@ -28,10 +28,12 @@ def measured(control: Control, network: str = "") -> Measured:
     return [(topology, flow_graphs.measure(control, topology)) for topology in found]
 
 
-def listed(control: Control, network: str = "") -> list[QueueRates]:
+def list_rates(control: Control, network: str = "") -> list[QueueRates]:
     """Return the queues of a network, or of all, with their rates."""
-    numbers, rows = measured(control, network), queues.listed(control, network)
-    return with_rates(blocked_messages.explained(control, rows, scope(control, network)), numbers)
+    numbers, rows = measure(control, network), queues.list_queues(control, network)
+    return with_rates(
+        blocked_messages.explain_queues(control, rows, scope(control, network)), numbers
+    )
 
 
 def with_rates(rows: Iterable[QueueRow], numbers: Measured) -> list[QueueRates]:

@@ -22,7 +22,8 @@ def loads(control: Control, found: Iterable[QueueRates]) -> list[ProcessorLoad]:
         if level.role in ("socket", "plug"):
             queues[level.network, level.reader].append(level)
     keys = [
-        ((processor.network, processor.name), processor) for processor in processors.listed(control)
+        ((processor.network, processor.name), processor)
+        for processor in processors.list_processors(control)
     ]
     return [_load(processor, workers[key], queues[key]) for key, processor in keys]
 

@@ -10,7 +10,7 @@ from flowctl import decoding
 from flowctl.errors import StateDenied
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.monitoring.metrics import Series, TimedValue, resampled
+from flowctl.services.monitoring.metrics import Series, TimedValue, resample
 from flowctl.services.networks import sockets
 
 _CALLS = 2000
@@ -50,7 +50,7 @@ def of(
     return {
         title: Series(
             kind="result", object=address, metric=title, begin=begin, end=end,
-            values=tuple(resampled(sorted(steps[title]), begin.timestamp(), end.timestamp(), points)),
+            values=tuple(resample(sorted(steps[title]), begin.timestamp(), end.timestamp(), points)),
         )
         for title in sorted(steps)[:_SERIES]
     }  # fmt: skip

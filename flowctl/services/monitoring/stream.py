@@ -12,7 +12,7 @@ from flowctl.model.calls.call_events import Mark
 from flowctl.model.cluster.event_documents import CHANNELS, EventDocument, documents, is_on
 from flowctl.model.networks.naming import nearest
 from flowctl.services.control import Control
-from flowctl.services.object_names import scope, unknown
+from flowctl.services.object_names import scope, unknown_network_error
 from flowctl.system.polling import poll
 
 _PAUSE = 0.25
@@ -41,13 +41,15 @@ class EventFilter(Struct, frozen=True, kw_only=True):
         return name.startswith(self.name) and is_on(document, self.channels)
 
 
-def unknown_names(control: Control, wanted: EventFilter) -> list[NotFound]:
+def unknown_names(control: Control, event_filter: EventFilter) -> list[NotFound]:
     """Return errors for selected networks and processors that do not exist."""
-    network = scope(control, wanted.network)
-    if missing := unknown(control, network):
+    network = scope(control, event_filter.network)
+    if missing := unknown_network_error(control, network):
         return [missing]
-    heads = [channel.partition(".")[0] for channel in wanted.channels if channel not in _SHARED]
-    named = [name for name in (*heads, wanted.processor) if name and _WIDE.isdisjoint(name)]
+    heads = [
+        channel.partition(".")[0] for channel in event_filter.channels if channel not in _SHARED
+    ]
+    named = [name for name in (*heads, event_filter.processor) if name and _WIDE.isdisjoint(name)]
     known = (
         [processor.name for processor in control.store.flows.processors(network)] if named else []
     )
@@ -59,35 +61,35 @@ def unknown_names(control: Control, wanted: EventFilter) -> list[NotFound]:
 
 
 def read(
-    control: Control, after: Mark, wanted: EventFilter, *, limit: int = _PAGE
+    control: Control, after: Mark, event_filter: EventFilter, *, limit: int = _PAGE
 ) -> tuple[list[tuple[Mark, EventDocument]], Mark]:
     """Return the documents after a mark, and the mark to continue from.
 
     `limit` counts events; one event contains all calls that were committed together.
     """
     begin = after._replace(id=after.id - 1) if after.nth else after
-    network = scope(control, wanted.network)
+    network = scope(control, event_filter.network)
     found = control.store.events.stream(begin, network=network, limit=limit)
     selected = [
         (place, document)
         for mark, event in found
         for place, document in documents(mark, event)
-        if place > after and wanted.takes(document)
+        if place > after and event_filter.takes(document)
     ]
     return selected, found[-1][0] if found else after
 
 
 def newest(
-    control: Control, wanted: EventFilter, limit: int
+    control: Control, event_filter: EventFilter, limit: int
 ) -> tuple[list[tuple[Mark, EventDocument]], Mark]:
     """Return the newest documents, oldest first, and the mark to continue from."""
-    network = scope(control, wanted.network)
+    network = scope(control, event_filter.network)
     found = control.store.events.stream(Mark(), network=network, limit=_PAGE, newest=True)
     selected = [
         (place, document)
         for mark, event in found
         for place, document in documents(mark, event)
-        if wanted.takes(document)
+        if event_filter.takes(document)
     ]
     return selected[-limit:], found[-1][0] if found else Mark()
 
@@ -97,11 +99,13 @@ def begin(control: Control, since: datetime | None) -> Mark:
     return control.store.events.mark(since)
 
 
-def follow(control: Control, after: Mark, wanted: EventFilter) -> Iterator[Sequence[EventDocument]]:
+def follow(
+    control: Control, after: Mark, event_filter: EventFilter
+) -> Iterator[Sequence[EventDocument]]:
     """Yield the documents after a mark as they arrive, without end."""
     for _ in poll(_PAUSE):
-        found, after = read(control, after, wanted)
+        found, after = read(control, after, event_filter)
         while found:
             yield [document for _, document in found]
-            found, after = read(control, after, wanted)
+            found, after = read(control, after, event_filter)
         yield []

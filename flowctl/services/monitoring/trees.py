@@ -23,12 +23,11 @@ KINDS = ("network", "processor", "socket", "plug", "queue", "task", "worker", "a
 """The kinds that have a tree."""
 
 
-def grown(control: Control, network: str = "") -> list[TreeItem]:
+def network_tree(control: Control, network: str = "") -> list[TreeItem]:
     """Return a network as a tree, or all."""
     hosts = _hosts(control)
     return [
-        _NetworkTree(*measured, hosts).whole()
-        for measured in queue_rates.measured(control, network)
+        _NetworkTree(*measured, hosts).whole() for measured in queue_rates.measure(control, network)
     ]
 
 
@@ -41,19 +40,19 @@ def of(control: Control, kind: str, address: str) -> list[TreeItem]:
     """
     if kind == "network":
         networks.topology(control, address)
-        return grown(control, address)
+        return network_tree(control, address)
     if kind in ("agent", "node"):
         return _of_host(control, kind, address)
     place = _place(control, kind, address)
-    grove = _network_tree(control, place.network)
+    tree = _network_tree(control, place.network)
     if kind == "worker":
-        return [grove.worker(fleet.worker(control, address))]
+        return [tree.worker(fleet.worker(control, address))]
     if place.socket:
-        return [grove.socket(grove.sockets[place.socket])]
-    return [grove.processor(grove.processors[place.processor])]
+        return [tree.socket(tree.sockets[place.socket])]
+    return [tree.processor(tree.processors[place.processor])]
 
 
-def leading(control: Control, kind: str, address: str) -> list[TreeItem]:
+def upstream_tree(control: Control, kind: str, address: str) -> list[TreeItem]:
     """Return the upstream tree of a processor, socket or queue.
 
     Raises:
@@ -66,17 +65,17 @@ def leading(control: Control, kind: str, address: str) -> list[TreeItem]:
         raise InvalidInput("nothing uses a network", remedy=f"flowctl tree network/{address}")
     if kind == "plug":
         plug = plugs.find(control, address)
-        grove = _network_tree(control, plug.network)
-        return [grove.upstream_plug(grove.plugs[plug.name], set())]
+        tree = _network_tree(control, plug.network)
+        return [tree.upstream_plug(tree.plugs[plug.name], set())]
     place = _place(control, kind, address)
-    grove = _network_tree(control, place.network)
+    tree = _network_tree(control, place.network)
     if place.socket:
-        return [grove.upstream(grove.sockets[place.socket], set())]
-    return [grove.upstream_processor(grove.processors[place.processor])]
+        return [tree.upstream(tree.sockets[place.socket], set())]
+    return [tree.upstream_processor(tree.processors[place.processor])]
 
 
 @dataclass(frozen=True)
-class _Place:
+class _TreePosition:
     """The position of an object in its network."""
 
     network: str
@@ -84,26 +83,26 @@ class _Place:
     socket: str = ""
 
 
-def _place(control: Control, kind: str, address: str) -> _Place:
+def _place(control: Control, kind: str, address: str) -> _TreePosition:
     if kind == "processor":
         found = processors.find(control, address)
-        return _Place(found.network, found.name)
+        return _TreePosition(found.network, found.name)
     if kind == "worker":
         worker = fleet.worker(control, address)
-        return _Place(worker.network, worker.processor)
+        return _TreePosition(worker.network, worker.processor)
     if kind == "task":
         task, users = sockets.task(control, address)
-        return _Place(users[0].network, task.processor)
+        return _TreePosition(users[0].network, task.processor)
     if kind == "plug":
         plug = plugs.find(control, address)
         network, target = target_place(plug.network, plug.spec)
-        return _Place(network, target.partition(".")[0], target)
+        return _TreePosition(network, target.partition(".")[0], target)
     if kind == "queue":
         address = _owner(control, queues.find(control, address))
     elif kind != "socket":
         raise InvalidInput(f"there is no tree for a {kind}", remedy="one of " + ", ".join(KINDS))
     socket = sockets.find(control, address)
-    return _Place(socket.network, socket.processor, socket.name)
+    return _TreePosition(socket.network, socket.processor, socket.name)
 
 
 def _owner(control: Control, queue: str) -> str:
@@ -123,7 +122,7 @@ def _network_tree(control: Control, network: str) -> _NetworkTree:
 
 
 @dataclass(frozen=True)
-class _Hosts:
+class _FleetTree:
     """Agents and workers."""
 
     agents: Mapping[str, Agent]
@@ -131,10 +130,10 @@ class _Hosts:
     """By network and processor."""
 
 
-def _hosts(control: Control) -> _Hosts:
-    return _Hosts(
+def _hosts(control: Control) -> _FleetTree:
+    return _FleetTree(
         {agent.name: agent for agent in fleet.agents(control)},
-        flow_graphs.grouped(
+        flow_graphs.group_by(
             control.store.fleet.workers(), lambda worker: (worker.network, worker.processor)
         ),
     )
@@ -147,7 +146,7 @@ def _of_host(control: Control, kind: str, name: str) -> list[TreeItem]:
         node = fleet.node(control, name)
         named = [agent for agent in hosts.agents.values() if agent.node == node.name]
     every = [worker for workers in hosts.workers.values() for worker in workers]
-    served = flow_graphs.grouped(every, lambda worker: worker.agent)
+    served = flow_graphs.group_by(every, lambda worker: worker.agent)
     known = {worker.network for agent in named for worker in served.get(agent.name, ())}
     groves = {network: _network_tree(control, network) for network in known}
     return [
@@ -161,13 +160,13 @@ def _of_host(control: Control, kind: str, name: str) -> list[TreeItem]:
 
 def _agent(agent: Agent, below: tuple[TreeItem, ...] = ()) -> TreeItem:
     return TreeItem(
-        kind="agent", name=agent.name, cpus=str(agent.cpus), note=agent.sentence,
+        kind="agent", name=agent.name, concurrency=str(agent.slots), note=agent.sentence,
         document={
             "status": str(agent.status), "requested_status": str(agent.requested_status),
-            "cpus": agent.cpus, "busy": agent.resources.cpu_percent,
+            "cpus": agent.slots, "busy": agent.resources.cpu_percent,
             "memory": agent.resources.memory_total - agent.resources.memory_available,
         },
-        twigs=below,
+        children=below,
     )  # fmt: skip
 
 
@@ -177,7 +176,7 @@ class _NetworkTree:
 
     topology: Topology
     reading: flow_graphs.Reading
-    hosts: _Hosts
+    hosts: _FleetTree
 
     @property
     def network(self) -> str:
@@ -197,36 +196,36 @@ class _NetworkTree:
 
     @cached_property
     def _entries(self) -> Mapping[str, Sequence[Socket]]:
-        return flow_graphs.grouped(self.topology.sockets, lambda socket: socket.processor)
+        return flow_graphs.group_by(self.topology.sockets, lambda socket: socket.processor)
 
     @cached_property
     def _leaving(self) -> Mapping[str, Sequence[Plug]]:
-        return flow_graphs.grouped(self.topology.plugs, lambda plug: plug.spec.source)
+        return flow_graphs.group_by(self.topology.plugs, lambda plug: plug.spec.source)
 
     @cached_property
     def _arriving(self) -> Mapping[str, Sequence[Plug]]:
-        return flow_graphs.grouped(self.topology.plugs, lambda plug: plug.spec.target)
+        return flow_graphs.group_by(self.topology.plugs, lambda plug: plug.spec.target)
 
     # Down: what is in it
 
     def whole(self) -> TreeItem:
         """Return the network."""
         below = tuple(self.processor(processor) for processor in self.topology.processors)
-        wanted, running = (
-            sum(int(twig.document[key]) for twig in below) for key in ("cpus", "running_cpus")
+        desired, running = (
+            sum(int(child.document[key]) for child in below) for key in ("cpus", "running_cpus")
         )
         held = [plug.depth for plug in self.reading.overlay.plugs.values()]
         held += [socket.depth for socket in self.reading.sockets.values()]
         depth = None if None in held else sum(number or 0 for number in held)
         lock = self.topology.network.lock
         return TreeItem(
-            kind="network", name=self.network, cpus=f"{running}/{wanted}",
+            kind="network", name=self.network, concurrency=f"{running}/{desired}",
             note=lock.sentence if lock else "",
             document={
-                "status": _together([str(twig.document["status"]) for twig in below]),
-                "cpus": wanted, "running_cpus": running, "depth": depth,
+                "status": _together([str(child.document["status"]) for child in below]),
+                "cpus": desired, "running_cpus": running, "depth": depth,
             },
-            twigs=below,
+            children=below,
         )  # fmt: skip
 
     def processor(self, found: Processor, below: tuple[TreeItem, ...] | None = None) -> TreeItem:
@@ -234,7 +233,7 @@ class _NetworkTree:
         numbers = self.reading.overlay.processors[found.name]
         document = {
             "status": str(found.status), "requested_status": str(found.requested_status),
-            "cpus": found.spec.cpus, "running_cpus": found.running_cpus, "error": found.error,
+            "cpus": found.spec.concurrency, "running_cpus": found.running_concurrency, "error": found.error,
             "failures": numbers.failures, "limiting": numbers.limiting,
         }  # fmt: skip
         if found.lock:
@@ -250,16 +249,18 @@ class _NetworkTree:
                 *(self.socket(socket) for socket in self._entries.get(found.name, ())),
                 *(self.worker(worker) for worker in served),
             )
-        cpus = f"{found.running_cpus}/{found.spec.cpus}"
-        return TreeItem("processor", found.name, self.network, "", cpus, note, document, below)
+        concurrency = f"{found.running_concurrency}/{found.spec.concurrency}"
+        return TreeItem(
+            "processor", found.name, self.network, "", concurrency, note, document, below
+        )
 
     def socket(self, found: Socket, below: tuple[TreeItem, ...] | None = None) -> TreeItem:
         """Return a socket with the plugs that leave it; its depth is that of direct calls."""
         if below is None:
             below = tuple(self.plug(plug) for plug in self._leaving.get(found.name, ()))
         live = self.reading.sockets[found.name]
-        document = _carried(live) | {"queue": found.queue, "ready": live.depth}
-        note = schedule_text(found.spec.schedule) or _outlook(live)
+        document = _traffic_document(live) | {"queue": found.queue, "ready": live.depth}
+        note = schedule_text(found.spec.schedule) or _forecast(live)
         return TreeItem("socket", found.name, self.network, "", "", note, document, below)
 
     def plug(self, found: Plug) -> TreeItem:
@@ -271,12 +272,12 @@ class _NetworkTree:
         notes = (
             "on error" if found.spec.kind is PlugKind.ERROR else "",
             f"argument {found.spec.argument}" if found.spec.argument else "",
-            _outlook(live),
+            _forecast(live),
         )
         return TreeItem(
             kind="plug", name=found.name, network=self.network, label=label,
             note=", ".join(note for note in notes if note),
-            document=_carried(live) | {"queue": found.queue, "ready": live.depth}, twigs=below,
+            document=_traffic_document(live) | {"queue": found.queue, "ready": live.depth}, children=below,
         )  # fmt: skip
 
     def worker(self, found: Worker, *, serving: bool = False) -> TreeItem:
@@ -291,13 +292,13 @@ class _NetworkTree:
         return TreeItem(
             kind="worker", name=found.name, network=self.network,
             label=f"worker.{found.name.rpartition('.')[2]} on {found.agent}",
-            cpus=str(found.executors), note=found.reason,
+            concurrency=str(found.executors), note=found.reason,
             document={
                 "status": str(found.status), "cpus": found.executors, "busy": share,
                 "memory": found.memory, "pid": found.pid, "agent": found.agent,
                 "processor": found.processor, "deployment": found.deployment,
             },
-            twigs=below,
+            children=below,
         )  # fmt: skip
 
     # Up: what leads to it
@@ -331,14 +332,14 @@ def _together(statuses: Sequence[str]) -> str:
 _WORST_FIRST = ("error", "pending", "starting", "stopping", "paused", "stopped", "running")
 
 
-def _carried(live: PlugLive) -> dict[str, object]:
+def _traffic_document(live: PlugLive) -> dict[str, object]:
     found: dict[str, object] = {"depth": live.depth}
     if live.in_rate is not None:
         found |= {"in": live.in_rate, "out": live.out_rate}
     return found
 
 
-def _outlook(live: PlugLive) -> str:
+def _forecast(live: PlugLive) -> str:
     """Return when a queue will be empty or full at the current rate."""
     seconds = live.fills_in or live.drains_in
     if not (seconds and live.depth):

@@ -31,7 +31,7 @@ def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
     """
     recorded = processors.find(control, address)
     seen = checks.observe(control, recorded.network)
-    numbers = queue_rates.measured(control, seen.network) if seen.queues is not None else ()
+    numbers = queue_rates.measure(control, seen.network) if seen.queues is not None else ()
     general = [*checks.run(seen), *queue_rates.bottlenecks(numbers)]
     every = locks.with_locks(control, seen.processors)
     processor = next((item for item in every if item.id == recorded.id), recorded)
@@ -52,7 +52,7 @@ def _explain(seen: Observation, general: Sequence[Finding], processor: Processor
         *_ending(control, processor),
         *_errors(control, processor),
         *_code(control, processor),
-        *_waiting(seen, processor),
+        *_waiting_reasons(seen, processor),
         *(finding for finding in general if finding.processor == processor.name),
     ]
     if not any(finding.kind == "call" for finding in found):
@@ -108,7 +108,7 @@ def _errors(control: Control, processor: Processor) -> Iterator[Finding]:
 def _code(control: Control, processor: Processor) -> Iterator[Finding]:
     """Yield how the code that runs differs from the code on its hosts."""
     restart = f"flowctl restart {processor.name}"
-    code = edited_files.ask(control, processor.network, [processor.spec])
+    code = edited_files.find_edited(control, processor.network, [processor.spec])
     for paths in code.files.values():
         yield findings.about(processor, f"{first_of(paths)} changed since it was loaded", restart)
     for warning in code.warnings():
@@ -122,7 +122,7 @@ def _code(control: Control, processor: Processor) -> Iterator[Finding]:
         yield findings.about(processor, text, restart)
 
 
-def _waiting(seen: Observation, processor: Processor) -> Iterator[Finding]:
+def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Finding]:
     """Yield all waiting messages of a processor, with a remedy where more concurrency would help."""
     name = processor.name
     rows = [

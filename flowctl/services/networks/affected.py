@@ -17,10 +17,10 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queue_contents, queues
 
 
-def left_behind(control: Control, changes: Changes, target: NetworkSpec) -> dict[str, int]:
+def count_left_behind(control: Control, changes: Changes, target: NetworkSpec) -> dict[str, int]:
     """Return the number of messages in each queue that has no consumer after these changes."""
-    names = left(_with_copies(control, changes), target)
-    return queues.waiting(control, names) if names else {}
+    names = abandoned_queues(_with_copies(control, changes), target)
+    return queues.count_waiting(control, names) if names else {}
 
 
 def _with_copies(control: Control, changes: Changes) -> Changes:
@@ -30,10 +30,12 @@ def _with_copies(control: Control, changes: Changes) -> Changes:
     return changes
 
 
-def left(changes: Changes, target: NetworkSpec) -> list[str]:
+def abandoned_queues(changes: Changes, target: NetworkSpec) -> list[str]:
     """Return the queues that have no consumer after these changes."""
     renamed = {f"{changes.network}.{name}" for name in renames(changes, target)}
-    names = [name for change in changes.changes for name in _abandoned(changes.network, change)]
+    names = [
+        name for change in changes.changes for name in _queues_abandoned_by(changes.network, change)
+    ]
     return [_present_queue(changes, name) for name in names if name not in renamed]
 
 
@@ -48,7 +50,7 @@ def _present_name(changes: Changes, processor: str) -> str:
     return next((old for old, new in changes.names.items() if new == processor), processor)
 
 
-def _abandoned(network: str, change: Change) -> list[str]:
+def _queues_abandoned_by(network: str, change: Change) -> list[str]:
     before, after = change.before, change.after
     if isinstance(before, PlugSpec) and not leaves_network(before):
         old = plug_queue(network, before)
@@ -72,7 +74,7 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
         for change in changes.of("processor")
         if change.action == "remove" or change.restarts
     }
-    waiting = _waiting(control, changes.network) if actions else {}
+    waiting = _count_waiting(control, changes.network) if actions else {}
     found = [
         AffectedWork(
             processor=name,
@@ -87,7 +89,7 @@ def work(control: Control, changes: Changes) -> tuple[AffectedWork, ...]:
     return tuple(item for item in found if item.calls or item.messages)
 
 
-def _waiting(control: Control, network: str) -> dict[str, int]:
+def _count_waiting(control: Control, network: str) -> dict[str, int]:
     """Return the number of messages that wait for each processor of a network."""
     flows = control.store.flows
     owners = {socket.queue: socket.processor for socket in flows.sockets(network)}

@@ -82,15 +82,15 @@ def _with_edited_code(control: Control, planned: Plan) -> Plan:
     if planned.revision is None:
         return planned
     spec = planned.recipe.spec
-    edited = edited_files.ask(control, spec.name, spec.processors)
+    edited = edited_files.find_edited(control, spec.name, spec.processors)
     return replace(
         planned,
         changes=with_edited(planned.changes, spec, edited.files),
-        warnings=(*planned.warnings, *edited.warnings(), *_overridden(control, spec)),
+        warnings=(*planned.warnings, *edited.warnings(), *_overridden_sockets(control, spec)),
     )
 
 
-def _overridden(control: Control, spec: NetworkSpec) -> Iterator[str]:
+def _overridden_sockets(control: Control, spec: NetworkSpec) -> Iterator[str]:
     names = {processor.name for processor in spec.processors}
     for socket in control.store.flows.sockets(spec.name):
         if socket.task and socket.task.code and socket.processor in names:
@@ -176,7 +176,7 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
     if any(spec.network or spec.secrets() for spec in planned.recipe.spec.processors):
         from flowctl.services.access import secret_values  # loads `cryptography`
 
-        for secret in secret_values.missing(control, planned.changes.network):
+        for secret in secret_values.missing_secrets(control, planned.changes.network):
             yield f"secret {secret} has no value: flowctl secret set {secret}"
     for change in planned.changes.changes:
         if change.edited:

@@ -33,7 +33,7 @@ def update(control: Control, spec: NetworkSpec, action: str, command: str) -> bo
             change_log.note(control, action, command, objects, result, network=spec.name)
         return bool(objects)
 
-    return control.store.journal.locked(work)
+    return control.store.journal.run_locked(work)
 
 
 def _replace(control: Control, spec: NetworkSpec) -> tuple[str, ...]:

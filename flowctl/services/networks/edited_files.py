@@ -17,7 +17,7 @@ from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest, from_agents
 from flowctl.text.formatting import first_of
 
-PATIENCE = 5.0
+ANSWER_TIMEOUT = 5.0
 """Seconds to wait for the answers of agents."""
 _MUTABLE = frozenset({SourceKind.PATH, SourceKind.COMMAND})
 
@@ -57,22 +57,22 @@ class Edited(Struct, frozen=True, kw_only=True):
             yield f"{first_of(self.silent)} did not report whether code files were edited"
 
 
-def ask(control: Control, network: str, processors: Iterable[ProcessorSpec]) -> Edited:
+def find_edited(control: Control, network: str, processors: Iterable[ProcessorSpec]) -> Edited:
     """Return which code files of these processors changed after executors loaded them."""
     names = {processor.name for processor in processors if processor.source.kind in _MUTABLE}
-    agents = _serving(control, network, names) if names else set()
+    agents = _serving_agents(control, network, names) if names else set()
     if not agents:
         return Edited()
     kind, query = RequestKind.EDITED_CODE, CodeQuery(network)
     request = OpenRequest(
-        control.store, control.clock, kind, query, AgentResponse, lifetime=2 * PATIENCE
+        control.store, control.clock, kind, query, AgentResponse, lifetime=2 * ANSWER_TIMEOUT
     )
-    answers = from_agents(request, agents, PATIENCE)
+    answers = from_agents(request, agents, ANSWER_TIMEOUT)
     silent = agents - {answer.agent for answer in answers}
     return _summarize(answers, names, silent)
 
 
-def _serving(control: Control, network: str, names: set[str]) -> set[str]:
+def _serving_agents(control: Control, network: str, names: set[str]) -> set[str]:
     """Return the running agents that have workers of these processors."""
     workers = [found for found in control.store.fleet.workers(network) if found.processor in names]
     agents = control.store.fleet.agents() if workers else []

@@ -45,7 +45,7 @@ def _entry(control: Control, user: Processor, name: str) -> Socket | None:
     return socket if is_alone else EntrySocket(**structs.asdict(socket), exits=exits)
 
 
-def entered(control: Control, call: Call) -> EntrySocket | None:
+def find_entry_socket(control: Control, call: Call) -> EntrySocket | None:
     """Return the socket of a recorded call if its value entered a network that is used as a processor.
 
     None if the result of the call is that of its own function.
@@ -90,8 +90,8 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
     exits = renames.with_present(control, socket.network, socket.exits)
     if exits != socket.exits:  # they were renamed in the meantime
         return outcome(control, structs.replace(socket, exits=exits), ids)
-    wanted = CallFilter(run_id=run_id, status=_FAILED, limit=_MOST_FAILURES, ascending=True)
-    for call in traffic.calls.page(wanted)[0]:
+    call_filter = CallFilter(run_id=run_id, status=_FAILED, limit=_MOST_FAILURES, ascending=True)
+    for call in traffic.calls.page(call_filter)[0]:
         if call.failure is None or call.failure.type != SKIPPED.type:
             return Answer(id=call.id, socket=call.socket, status=call.status, failure=call.failure)
     if count.waiting:

@@ -11,7 +11,7 @@ from msgspec import structs
 from flowctl.errors import NotFound, RecipeError
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.load.embedding import Networks, entry, expanded, with_copies
+from flowctl.recipe.load.embedding import Networks, entry, expand_networks, with_copies
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.services.control import Control
@@ -29,35 +29,35 @@ def check(control: Control, found: Sequence[Recipe]) -> None:
         RecipeError: a network does not exist, or has no such open socket.
     """
     together = {recipe.spec.name: recipe.spec for recipe in found}
-    networks = with_copies(lambda name: together.get(name) or _applied(control, name))
+    networks = with_copies(lambda name: together.get(name) or _applied_spec(control, name))
     for recipe in found:
         if not any(processor.network for processor in recipe.spec.processors):
             continue
         if recipe.text:
             parse(recipe.text, source=recipe.source, networks=networks)
         else:
-            _expanded(recipe, networks)
+            _expand(recipe, networks)
 
 
-def used(control: Control, spec: NetworkSpec) -> dict[str, NetworkSpec]:
+def used_networks(control: Control, spec: NetworkSpec) -> dict[str, NetworkSpec]:
     """Return the applied networks that one uses as processors, with their copies of others."""
-    find = with_copies(lambda name: _applied(control, name))
+    find = with_copies(lambda name: _applied_spec(control, name))
     names = {processor.network for processor in spec.processors if processor.network}
     return {name: found for name in sorted(names) if (found := find(name))}
 
 
-def _applied(control: Control, name: str) -> NetworkSpec | None:
+def _applied_spec(control: Control, name: str) -> NetworkSpec | None:
     try:
         return control.store.flows.spec(name)
     except NotFound:
         return None
 
 
-def _expanded(recipe: Recipe, networks: Networks) -> NetworkSpec:
+def _expand(recipe: Recipe, networks: Networks) -> NetworkSpec:
     notes = Notes()
-    found = expanded(recipe.spec, networks, notes)
+    found = expand_networks(recipe.spec, networks, notes)
     if notes.problems:
-        raise RecipeError(notes.sorted(), source=recipe.source)
+        raise RecipeError(notes.in_order(), source=recipe.source)
     return found
 
 
@@ -74,18 +74,18 @@ def whole(
     """
     if not any(processor.network for processor in recipe.spec.processors):
         return recipe, list(given)
-    found = _expanded(recipe, with_copies(_declared(recipe.source, opening)))
+    found = _expand(recipe, with_copies(_network_finder(recipe.source, opening)))
     inputs = [structs.replace(feed, socket=_entry(found, feed.socket)) for feed in given]
     return structs.replace(recipe, spec=_alone(found)), inputs
 
 
-def _declared(source: str, opening: Opening) -> Networks:
+def _network_finder(source: str, opening: Opening) -> Networks:
     def find(name: str) -> NetworkSpec | None:
         file = Path(source).parent / f"{name}.yaml"
         if source and file.is_file() and (spec := recipes.read(str(file))[0].spec).name == name:
             return spec
         with opening() as control:
-            return _applied(control, name)
+            return _applied_spec(control, name)
 
     return find
 

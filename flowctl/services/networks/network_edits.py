@@ -50,12 +50,12 @@ def edit(
         if not may_create:
             raise
     present = since[0] or NetworkSpec(name=network)
-    target = validated(present, change(present))
+    target = validate(present, change(present))
     # Compared with the network that was edited, so that the plan does not revert changes of others.
     return recipes.plan(control, recipes.Recipe(spec=target, source=""), since, origin=origin)
 
 
-def validated(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
+def validate(present: NetworkSpec, target: NetworkSpec) -> NetworkSpec:
     """Return `target` as its recipe would be read, validated against the code on this host.
 
     Raises:
@@ -125,7 +125,7 @@ def with_processor(spec: ProcessorSpec) -> Edit:
     def change(network: NetworkSpec) -> NetworkSpec:
         if any(item.name == spec.name for item in network.processors):
             raise Conflict(f'processor "{spec.name}" exists', remedy="flowctl update processor")
-        return replace(network, processors=_sorted([*network.processors, spec]))
+        return replace(network, processors=_sort_by_name([*network.processors, spec]))
 
     return change
 
@@ -136,7 +136,7 @@ def with_processor_changed(was: ProcessorSpec, spec: ProcessorSpec) -> Edit:
     def change(network: NetworkSpec) -> NetworkSpec:
         _refuse_other(was, _processor(network, was.name))
         rest = [item for item in network.processors if item.name != was.name]
-        return replace(network, processors=_sorted([*rest, spec]))
+        return replace(network, processors=_sort_by_name([*rest, spec]))
 
     return change
 
@@ -151,7 +151,7 @@ def with_processor_restored(spec: ProcessorSpec) -> Edit:
 
     def change(network: NetworkSpec) -> NetworkSpec:
         rest = [item for item in network.processors if item.name != spec.name]
-        return replace(network, processors=_sorted([*rest, spec]))
+        return replace(network, processors=_sort_by_name([*rest, spec]))
 
     return change
 
@@ -162,7 +162,7 @@ def with_parts(
     """Return a network with further processors and plugs."""
     return replace(
         network,
-        processors=_sorted([*network.processors, *processors]),
+        processors=_sort_by_name([*network.processors, *processors]),
         plugs=_plugs([*network.plugs, *plugs]),
     )
 
@@ -181,9 +181,9 @@ def with_socket(processor: str, socket: SocketSpec, *, was: SocketSpec | None = 
             _refuse_other(was, present)
         elif present is not None:
             raise Conflict(f'socket "{name}" exists', remedy="flowctl update socket")
-        grown = replace(owner, sockets=_sorted([*others, socket]))
+        grown = replace(owner, sockets=_sort_by_name([*others, socket]))
         rest = [item for item in network.processors if item.name != processor]
-        return replace(network, processors=_sorted([*rest, grown]))
+        return replace(network, processors=_sort_by_name([*rest, grown]))
 
     return change
 
@@ -210,7 +210,7 @@ def with_deployment(deployment: DeploymentSpec) -> Edit:
     def change(network: NetworkSpec) -> NetworkSpec:
         if any(item.name == deployment.name for item in network.deployments):
             raise Conflict(f'deployment "{deployment.name}" exists')
-        return replace(network, deployments=_sorted([*network.deployments, deployment]))
+        return replace(network, deployments=_sort_by_name([*network.deployments, deployment]))
 
     return change
 
@@ -241,7 +241,7 @@ def without_socket(name: str) -> Edit:
         others = [item for item in network.processors if item.name != processor]
         return replace(
             network,
-            processors=_sorted([*others, replace(owner, sockets=rest)]),
+            processors=_sort_by_name([*others, replace(owner, sockets=rest)]),
             plugs=tuple(item for item in network.plugs if name not in (item.source, item.target)),
         )
 
@@ -300,7 +300,7 @@ def _refuse_copy(network: NetworkSpec, name: str) -> None:
             )
 
 
-def _sorted(items: list[T]) -> tuple[T, ...]:
+def _sort_by_name(items: list[T]) -> tuple[T, ...]:
     return tuple(sorted(items, key=lambda item: item.name))
 
 

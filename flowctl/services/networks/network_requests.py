@@ -16,7 +16,7 @@ from flowctl.services.control import Control
 from flowctl.services.sources.latest_commits import restart_with_latest
 from flowctl.text.formatting import plural
 
-_WANTED = {
+_DESIRED = {
     "start": Desired.RUNNING,
     "resume": Desired.RUNNING,
     "pause": Desired.PAUSED,
@@ -34,10 +34,10 @@ class Requested:
 
     def sentence(self, network: str, verb: str) -> str:
         """Return what was requested for how many processors, and which were left as they are."""
-        said = (
+        message = (
             f"network {network}: {verb} requested for {plural(len(self.processors), 'processor')}"
         )
-        return f"{said}; unchanged: {_with_states(self.left)}" if self.left else said
+        return f"{message}; unchanged: {_with_states(self.left)}" if self.left else message
 
 
 def request(control: Control, network: str, verb: str) -> Requested:
@@ -49,7 +49,7 @@ def request(control: Control, network: str, verb: str) -> Requested:
         NotFound: there is no such network.
         Refused: it fits none of its processors.
     """
-    members, wanted = _members(control, network), _WANTED[verb]
+    members, desired = _members(control, network), _DESIRED[verb]
     found = [item for item in members if _fits(item, verb)]
     left = [item for item in members if item not in found]
     if not found:
@@ -58,12 +58,12 @@ def request(control: Control, network: str, verb: str) -> Requested:
             remedy=f"flowctl start network {network}",
         )
     names, flows = [item.name for item in found], control.store.flows
-    changed = change_log.on_network(
+    changed = change_log.record_network_change(
         control,
         network,
         "start" if verb == "resume" else verb,
         f"flowctl {verb} network {network}",
-        lambda: [flows.request(network, name, wanted) for name in names],
+        lambda: [flows.request(network, name, desired) for name in names],
         changes=names,
     )
     return Requested(changed, left)
@@ -75,7 +75,7 @@ def _fits(item: Processor, verb: str) -> bool:
         return False
     if verb == "resume" and present is Desired.STOPPED:
         return False
-    return may_request(present, _WANTED[verb])
+    return may_request(present, _DESIRED[verb])
 
 
 def _with_states(found: list[Processor]) -> str:

@@ -14,7 +14,7 @@ from flowctl.services.queues import orphaned_queues, queues
 from flowctl.text.formatting import plural
 
 
-def listed(control: Control) -> list[Network]:
+def list_networks(control: Control) -> list[Network]:
     """Return all networks."""
     return list(control.store.flows.networks())
 
@@ -67,18 +67,18 @@ def delete(
             control.store.journal.check_locks(entry)
         control.store.flows.refuse_needed(name)
         orphans = [row.name for row in orphaned_queues.rows(control, name, names)]
-        names += queues.waiting(control, orphans)
+        names += queues.count_waiting(control, orphans)
         # First, because this can be undone: if the command is interrupted here, the network still exists.
         queues.throw_all(control, names)
     elif not force:
         refuse_while_waiting(
-            queues.waiting(control, names),
+            queues.count_waiting(control, names),
             name,
             "add --purge to drop them, or --force to leave them in their queues",
         )
 
     def act() -> dict[str, int]:
-        return change_log.on_network(
+        return change_log.record_network_change(
             control,
             name,
             "delete",
@@ -87,18 +87,18 @@ def delete(
             changes=diff(control.store.flows.spec(name), None),
         )
 
-    gone = control.store.journal.locked(act)
+    gone = control.store.journal.run_locked(act)
     if purge:
         gone = gone | {"queue": queues.delete_all(control, names)}
     elif force:
-        orphaned_queues.record(control, _filled(control, names))
+        orphaned_queues.record(control, _nonempty_queues(control, names))
     return gone
 
 
-def _filled(control: Control, names: Sequence[str]) -> Sequence[str]:
+def _nonempty_queues(control: Control, names: Sequence[str]) -> Sequence[str]:
     """Return the queues that contain messages, or all of them if the broker is unavailable."""
     try:
-        return list(queues.waiting(control, names))
+        return list(queues.count_waiting(control, names))
     except BrokerUnavailable:
         return names
 

@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
-from flowctl.planning.desired_concurrency import bounded
+from flowctl.planning.desired_concurrency import clamp_concurrency
 from flowctl.services import change_log
 from flowctl.services.control import Control
 
@@ -28,12 +28,14 @@ def keep(
     `resumed` are the sockets whose recipe has `paused: false`.
     """
     known = {processor.name: processor for processor in present.processors}
-    unmentioned = (_scheduled(present, paused=True) & _scheduled(spec, paused=False)) - {*resumed}
-    paused = unmentioned - _paused_by_recipe(control, spec.name, unmentioned)
+    unmentioned = (
+        _scheduled_sockets(present, paused=True) & _scheduled_sockets(spec, paused=False)
+    ) - {*resumed}
+    paused = unmentioned - _recipe_pauses(control, spec.name, unmentioned)
     processors = tuple(
         replace(
             processor,
-            cpus=_concurrency(processor, known.get(processor.name)),
+            concurrency=_concurrency(processor, known.get(processor.name)),
             sockets=tuple(_with_pauses(processor, paused)),
         )
         for processor in spec.processors
@@ -47,11 +49,13 @@ def keep(
 
 def _concurrency(spec: ProcessorSpec, present: ProcessorSpec | None) -> int:
     return (
-        bounded(present.cpus, spec.scale) if spec.scale and present and present.scale else spec.cpus
+        clamp_concurrency(present.concurrency, spec.scale)
+        if spec.scale and present and present.scale
+        else spec.concurrency
     )
 
 
-def _scheduled(spec: NetworkSpec, *, paused: bool) -> set[str]:
+def _scheduled_sockets(spec: NetworkSpec, *, paused: bool) -> set[str]:
     return {
         f"{processor.name}.{socket.name}"
         for processor in spec.processors
@@ -68,7 +72,7 @@ def _with_pauses(spec: ProcessorSpec, paused: set[str]) -> Iterator[SocketSpec]:
             yield socket
 
 
-def _paused_by_recipe(control: Control, network: str, sockets: set[str]) -> set[str]:
+def _recipe_pauses(control: Control, network: str, sockets: set[str]) -> set[str]:
     """Return those of these paused sockets whose pause came from a recipe, so that it ends with it."""
     actions: dict[str, str] = {}
     pages = change_log.pages(control, network)

@@ -17,7 +17,7 @@ def find(control: Control, address: str) -> Plug:
     return control.store.flows.plug(name, network)
 
 
-def listed(control: Control, network: str = "") -> list[Plug]:
+def list_plugs(control: Control, network: str = "") -> list[Plug]:
     """Return the plugs of a network, or of all."""
     return list(control.store.flows.plugs(scope(control, network)))
 

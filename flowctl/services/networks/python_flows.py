@@ -24,7 +24,7 @@ def load(place: str) -> Recipe:
     module_name, colon, name = place.partition(":")
     if not (module_name and colon and name):
         raise InvalidInput(f'"{place}" does not name a class', remedy="write module:Class")
-    module = _imported(module_name)
+    module = _import_module(module_name)
     found = getattr(module, name, None)
     if not isinstance(found, type):
         known = [key for key, value in vars(module).items() if isinstance(value, type)]
@@ -44,13 +44,13 @@ def recipe(cls: type) -> Recipe:
     return recipes.from_values(recipe_of(cls), f"{cls.__module__}:{cls.__qualname__}")
 
 
-def _imported(name: str) -> object:
+def _import_module(name: str) -> object:
     sys.path.insert(0, here := str(Path.cwd()))
     try:
         return import_module(name)
     except (Exception, SystemExit) as error:
         raise InvalidInput(
-            f"cannot import {name}: {_said(error)}",
+            f"cannot import {name}: {_format_error(error)}",
             remedy="run this where `python -c 'import ...'` finds it",
         ) from error
     finally:
@@ -58,5 +58,5 @@ def _imported(name: str) -> object:
             sys.path.remove(here)
 
 
-def _said(error: BaseException) -> str:
+def _format_error(error: BaseException) -> str:
     return traceback.format_exception_only(error)[-1].strip()

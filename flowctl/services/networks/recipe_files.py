@@ -15,8 +15,8 @@ from flowctl.model.networks.flow import Network
 from flowctl.portable import charsets
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
-from flowctl.recipe.editing.rewrite import rewritten
-from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.recipe.editing.rewrite import rewrite_recipe
+from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.system.files import open_atomically
 from flowctl.text import texts
@@ -27,7 +27,7 @@ _RECIPES = (".yaml", ".yml")
 
 
 @dataclass(frozen=True)
-class Change:
+class FileChange:
     """A recipe file before and after the edits of a draft."""
 
     file: Path
@@ -62,12 +62,12 @@ class Change:
 _NO_NEWLINE = "\\ No newline at end of file\n"
 
 
-def manager(network: Network) -> str:
+def source_file(network: Network) -> str:
     """Return the recipe file that a network was applied from last; empty if there is none."""
     return network.recipe if network.recipe.endswith(_RECIPES) else ""
 
 
-def changed(draft: Draft, place: str) -> Change:
+def plan_change(draft: Draft, place: str) -> FileChange:
     """Return the change that adds the edits of a draft to a recipe file; nothing is written.
 
     What the file contains besides, also if it is not applied yet, is kept.
@@ -79,26 +79,26 @@ def changed(draft: Draft, place: str) -> Change:
     """
     file = expand(place)
     text, folder = _text_of(file), file.absolute().parent
-    present = recipes.parsed(text, str(file), folder).spec
+    present = recipes.parse_recipe(text, str(file), folder).spec
     if present.name != draft.network:
         raise Refused(
             f"{file} is the recipe of network {present.name}, not {draft.network}",
             remedy="choose another file",
         )
     try:
-        target = drafted.rebased(draft, present, 0).spec
+        target = drafted.rebase(draft, present, 0).spec
     except Conflict as error:
         what = error.message.partition(": ")[2]
         remedy = "apply the file first, or save the draft in a new file"
         raise Conflict(
             f"{file} differs in what the draft changes: {what}", remedy=remedy
         ) from error
-    after = rewritten(text, target, folder=str(folder), auto_cpus=usable_cpus())
+    after = rewrite_recipe(text, target, folder=str(folder), auto_concurrency=usable_cores())
     if after is None:
         raise Refused(
             f"{file} cannot be changed line by line", remedy="save the draft in a new file"
         )
-    return Change(file, text, after)
+    return FileChange(file, text, after)
 
 
 def _replace(file: Path, text: str) -> None:

@@ -27,7 +27,7 @@ from flowctl.recipe.changes.diff import Changes, diff
 from flowctl.recipe.changes.renames import renames as renames_in
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import affected, comments, operating_state, renames
 from flowctl.services.networks.pinned_containers import check_engines
 from flowctl.services.queues import foreign_queues
@@ -90,12 +90,12 @@ def read(place: str, *, stdin: bytes = b"") -> list[Recipe]:
         InvalidInput: the file cannot be read, or the folder contains no recipe.
     """
     if place == "-":
-        return [parsed(_text(stdin, "stdin"), "stdin", Path.cwd())]
+        return [parse_recipe(_text(stdin, "stdin"), "stdin", Path.cwd())]
     path = Path(place)
     files = sorted(_recipes_in(path)) if path.is_dir() else [path]
     if not files:
         raise InvalidInput(f"no recipe in {place}", remedy="names of recipes end in .yaml or .yml")
-    return [parsed(_load(file), str(file), file.absolute().parent) for file in files]
+    return [parse_recipe(_load(file), str(file), file.absolute().parent) for file in files]
 
 
 def convert(place: str, *, stdin: bytes = b"") -> Converted:
@@ -135,7 +135,7 @@ def _text(content: bytes, source: str) -> str:
         raise RecipeError((problem,), source=source) from error
 
 
-def parsed(text: str, source: str, folder: Path) -> Recipe:
+def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
     """Return the recipe in a text with its comments; relative paths in it are relative to `folder`.
 
     Raises:
@@ -143,8 +143,8 @@ def parsed(text: str, source: str, folder: Path) -> Recipe:
     """
     from flowctl.recipe.load.parse import parse, resumed_sockets
 
-    cpus = usable_cpus()
-    spec = parse(text, source=source, folder=str(folder), read=source_text, auto_cpus=cpus)
+    cores = usable_cores()
+    spec = parse(text, source=source, folder=str(folder), read=source_text, auto_concurrency=cores)
     if "#" in text:
         from flowctl.recipe.load.kept_comments import with_comments
 
@@ -169,7 +169,11 @@ def from_values(values: Mapping[str, Any], source: str) -> Recipe:
     except (TypeError, ValueError, RecursionError) as error:
         raise InvalidInput(f"{source} contains a value that a recipe cannot: {error}") from error
     spec = validate.from_values(
-        values, source=source, folder=str(Path.cwd()), read=source_text, auto_cpus=usable_cpus()
+        values,
+        source=source,
+        folder=str(Path.cwd()),
+        read=source_text,
+        auto_concurrency=usable_cores(),
     )
     return Recipe(spec=spec, source=source, resumed=parse.resumed_sockets(values))
 
@@ -235,7 +239,7 @@ def plan(
         recipe=msgspec.structs.replace(recipe, spec=spec),
         revision=revision,
         changes=changes,
-        waiting=affected.left_behind(control, changes, spec),
+        waiting=affected.count_left_behind(control, changes, spec),
         warnings=(*code.warnings, *notes),
     )
 
@@ -247,9 +251,12 @@ def with_affected(control: Control, planned: Plan) -> Plan:
 
 def warnings(spec: NetworkSpec) -> list[str]:
     """Return what is valid in a network, but probably a mistake."""
-    from flowctl.recipe.load.arguments import unfed, unfed_text
+    from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
 
-    return [unfed_text(socket, missing) for socket, missing in unfed(spec, source_text).items()]
+    return [
+        unfed_text(socket, missing)
+        for socket, missing in unfed_arguments(spec, source_text).items()
+    ]
 
 
 def present(control: Control, name: str) -> tuple[NetworkSpec, int]:
@@ -292,7 +299,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
             comments.write(control, planned.recipe.spec)
         return network
 
-    applied = change_log.on_network(
+    applied = change_log.record_network_change(
         control,
         planned.changes.network,
         action,

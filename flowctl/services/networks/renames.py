@@ -19,7 +19,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queue_contents, queues
 
 ACTION = "renaming"
-SETTLED = timedelta(minutes=10)
+GRACE_PERIOD = timedelta(minutes=10)
 """After this time nothing in an old queue is unacknowledged: workers hold longer calls by a claim."""
 _FOLLOWED = timedelta(days=1)
 """Time for which old queues are searched for messages."""
@@ -55,7 +55,7 @@ def follow(control: Control) -> int:
     moved = 0
     for old, depth in depths.items():
         name, at = former[old]
-        moved += _move(control, old, present[name], depth, is_settled=now - at > SETTLED)
+        moved += _move(control, old, present[name], depth, is_grace_over=now - at > GRACE_PERIOD)
     for event in renamings:
         # Queues of plugs may begin with the former name.
         is_used = any(socket.queue.startswith(event.object) for socket in sockets)
@@ -67,7 +67,7 @@ def follow(control: Control) -> int:
 def are_recent(control: Control) -> bool:
     """Return whether something was renamed so recently that its former queues may still get messages."""
     now = control.clock.now()
-    return any(now - event.at < SETTLED for event in _renamings(control))
+    return any(now - event.at < GRACE_PERIOD for event in _renamings(control))
 
 
 def follow_soon(control: Control) -> int:
@@ -172,11 +172,11 @@ def _former(renamings: Sequence[Event], present: Iterable[str]) -> dict[str, tup
     return found
 
 
-def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_settled: bool) -> int:
+def _move(control: Control, old: str, new: QueueSpec, depth: Depth, *, is_grace_over: bool) -> int:
     reach("plug.renamed")
     if depth.ready or depth.delayed:
         queues.declare(control, [new])
         return queue_contents.move(control, old, new.name)
-    if not depth.unacked and is_settled:
+    if not depth.unacked and is_grace_over:
         control.broker.delete(old)
     return 0

@@ -135,10 +135,10 @@ def _refuse_locked(control: Control, network: str, entry: Entry) -> None:
     names = [item.name for item in control.store.flows.processors(network)]
     objects = (f"network/{network}", *(f"processor/{name}" for name in names))
     change = Difference(kind="network", name=network, before=network)
-    asked = structs.replace(
+    requested = structs.replace(
         entry, network=network, objects=objects, undoes=0, differences=(change,)
     )
-    control.store.journal.check_locks(asked)
+    control.store.journal.check_locks(requested)
 
 
 def _check_name(name: str) -> None:
@@ -171,7 +171,7 @@ def _for_network(control: Control, old: str, new: str) -> list[Secret]:
     Raises:
         Refused: this host cannot decrypt them.
     """
-    found = control.store.secrets.listed(old)
+    found = control.store.secrets.list_secrets(old)
     if not found:
         return []
     from flowctl.config import encryption  # loads slowly, and most networks have no secrets

@@ -61,14 +61,14 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
     raise NotFound("function", name, near=nearest(name, known), remedy="flowctl ls sockets")
 
 
-def listed(control: Control, network: str = "", processor: str = "") -> list[Socket]:
+def list_sockets(control: Control, network: str = "", processor: str = "") -> list[Socket]:
     """Return sockets: all, or those of a network, a processor."""
     return list(control.store.flows.sockets(scope(control, network), processor))
 
 
 def tasks(control: Control, network: str = "") -> list[Task]:
     """Return the tasks of the sockets, except those that no worker has loaded yet."""
-    return [socket.task for socket in listed(control, network) if socket.task]
+    return [socket.task for socket in list_sockets(control, network) if socket.task]
 
 
 def task(control: Control, name: str) -> tuple[Task, list[Socket]]:
@@ -81,7 +81,7 @@ def task(control: Control, name: str) -> tuple[Task, list[Socket]]:
     network, name = split(control, name)
     users = [
         socket
-        for socket in listed(control, network)
+        for socket in list_sockets(control, network)
         if socket.task and name in (socket.task.name, f"{socket.processor}.{socket.task.name}")
     ]
     owners = sorted({f"{user.network}/{user.processor}" for user in users})
@@ -102,7 +102,7 @@ def override(control: Control, name: str, code: str) -> Task:
     found, users = task(control, name)
     network, name = users[0].network, f"{found.processor}.{found.name}"
     control.may_write(Right.DEVELOP, network)
-    change_log.on_network(
+    change_log.record_network_change(
         control,
         network,
         "update",

@@ -14,7 +14,7 @@ from flowctl.services.networks import sockets
 from flowctl.services.networks.recipes import source_text
 
 
-def listed(control: Control, place: str) -> list[Function]:
+def list_functions(control: Control, place: str) -> list[Function]:
     """Return the functions that a socket may run, from the source of a processor or of a socket's.
 
     Raises:
@@ -76,7 +76,7 @@ def code(control: Control, name: str) -> str:
     return task.code or task.source
 
 
-def checked(text: str, name: str) -> str:
+def check_override(text: str, name: str) -> str:
     """Return code that overrides the function `name`, after checking it.
 
     Raises:
@@ -103,5 +103,5 @@ def override(control: Control, name: str, text: str) -> Task:
         NotFound: no worker has loaded the function.
     """
     if text:
-        checked(text, sockets.task(control, name)[0].name)
+        check_override(text, sockets.task(control, name)[0].name)
     return sockets.override(control, name, text)

@@ -22,7 +22,7 @@ from flowctl.model.cluster.journal import (
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import Desired
-from flowctl.recipe.changes.change_text import described
+from flowctl.recipe.changes.change_text import describe_change
 from flowctl.recipe.changes.diff import Changes, diff, refuse_stale, revert
 from flowctl.recipe.changes.renames import renames as renames_in
 from flowctl.recipe.editing.draft_edits import with_new_names
@@ -130,7 +130,9 @@ def due_again(control: Control) -> Due:
     """
     mine = change_log.history(control, who=control.who, limit=_RECENT)
     # By the undo, not by the author of the change: a user can undo changes of others.
-    undone = control.store.journal.undone([entry.id for entry in mine if entry.action == "undo"])
+    undone = control.store.journal.undone_entries(
+        [entry.id for entry in mine if entry.action == "undo"]
+    )
     undos = {entry.undone_by for entry in undone}
     newest = next((entry for entry in mine if entry.id in undos), None)
     if newest is None:
@@ -178,7 +180,7 @@ def _is_operated(change: Difference) -> bool:
     before, after = (
         decoding.convert(to_builtins(spec), ProcessorSpec) for spec in (change.before, change.after)
     )
-    return replace(before, cpus=after.cpus) == after
+    return replace(before, concurrency=after.concurrency) == after
 
 
 def _shift(control: Control, entry: Entry, shift: Shift, *, again: bool) -> None:
@@ -211,9 +213,9 @@ def _shift_again(control: Control, entry: Entry, shift: Shift) -> None:
 
 
 def _move_back(control: Control, entry: Entry, shift: Shift) -> int:
-    found = {message.id for message in queues.everything(control, shift.target)}
+    found = {message.id for message in queues.all_messages(control, shift.target)}
     # A move without a result was interrupted: some messages never left their queue.
-    stayed = [] if entry.result else queues.everything(control, shift.source)
+    stayed = [] if entry.result else queues.all_messages(control, shift.source)
     missing = set(shift.ids) - found - {message.id for message in stayed}
     if missing:
         raise Conflict(
@@ -238,7 +240,7 @@ def _agent(control: Control, entry: Entry, *, again: bool) -> None:
     control.store.journal.keep(work)
 
 
-class _Plan(Struct, frozen=True, kw_only=True):
+class _UndoPlan(Struct, frozen=True, kw_only=True):
     """How a network changes when a change is undone or redone."""
 
     present: DesiredState | None
@@ -267,7 +269,7 @@ def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
         if planned.changes.names:
             result = change_log.described_changes(planned.changes)
         else:
-            result = described(_changed(entry, again=again)) or "done"
+            result = describe_change(_differences_of(entry, again=again)) or "done"
         return None, _entry(control, entry, result, again=again)
 
     control.store.journal.keep(work)
@@ -275,17 +277,17 @@ def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
         renames.follow_soon(control)
 
 
-def _plan(control: Control, entry: Entry, *, again: bool) -> _Plan:
+def _plan(control: Control, entry: Entry, *, again: bool) -> _UndoPlan:
     """Read the network and return what changes; raises `Conflict` if an object was changed later."""
     present = control.store.journal.desired_state(entry.network)
     target = revert(present, entry.differences, again=again)
     spec = target.spec if target else NetworkSpec(name=entry.network)
     if present is None:
-        return _Plan(present=None, target=target, spec=spec, changes=diff(None, spec))
+        return _UndoPlan(present=None, target=target, spec=spec, changes=diff(None, spec))
     used = [processor.name for processor in present.spec.processors]
-    names = in_turn(new_names(_changed(entry, again=again)), used)
+    names = in_turn(new_names(_differences_of(entry, again=again)), used)
     changes = replace(diff(with_new_names(present.spec, names), spec), names=names)
-    return _Plan(present=present, target=target, spec=spec, changes=changes)
+    return _UndoPlan(present=present, target=target, spec=spec, changes=changes)
 
 
 def _refuse_concurrent(control: Control, entry: Entry) -> None:
@@ -294,20 +296,20 @@ def _refuse_concurrent(control: Control, entry: Entry) -> None:
 
 
 def _refuse_invalid(
-    control: Control, entry: Entry, planned: _Plan, *, verb: str, force: bool
+    control: Control, entry: Entry, planned: _UndoPlan, *, verb: str, force: bool
 ) -> None:
     """Refuse an invalid network, and queues with messages that would lose their consumer."""
     from flowctl.recipe.load.validate import validate
 
     if planned.target is not None:
         validate(planned.spec, source=f"network {entry.network} without change {entry.id}")
-    gone = affected.left(planned.changes, planned.spec)
+    gone = affected.abandoned_queues(planned.changes, planned.spec)
     if gone and not force:
         remedy = f"to leave them in their queues: flowctl {verb} {entry.id} --force"
-        refuse_while_waiting(queues.waiting(control, gone), entry.network, remedy)
+        refuse_while_waiting(queues.count_waiting(control, gone), entry.network, remedy)
 
 
-def _carry_out(control: Control, planned: _Plan) -> None:
+def _carry_out(control: Control, planned: _UndoPlan) -> None:
     """Change the network, in the transaction of the change log."""
     flows, name = control.store.flows, planned.spec.name
     if planned.target is None:
@@ -326,10 +328,10 @@ def _carry_out(control: Control, planned: _Plan) -> None:
 def _entry(control: Control, entry: Entry, result: str, *, again: bool) -> Entry:
     action = "redo" if again else "undo"
     made = change_log.entry_of(control, action, f"flowctl {action} {entry.id}", entry.network)
-    changed = _changed(entry, again=again)
+    changed = _differences_of(entry, again=again)
     return replace(made, objects=entry.objects, result=result, differences=changed, undoes=entry.id)
 
 
-def _changed(entry: Entry, *, again: bool) -> tuple[Difference, ...]:
+def _differences_of(entry: Entry, *, again: bool) -> tuple[Difference, ...]:
     """Return the differences that undoing or redoing a change makes."""
     return entry.differences if again else reversed_differences(entry.differences)

@@ -29,7 +29,7 @@ _ROWS = 500
 _KINDS = {"network": "network", "net": "network", "processor": "processor", "proc": "processor"}
 
 
-class Address(NamedTuple):
+class VersionAddress(NamedTuple):
     """A network, or one of its processors, in a version."""
 
     network: str
@@ -44,7 +44,7 @@ class Address(NamedTuple):
         return name if self.number is None else f"{name}@{self.number}"
 
 
-def address(control: Control, text: str) -> Address:
+def address(control: Control, text: str) -> VersionAddress:
     """Read `shop`, `shop@12`, `shop/price` or `shop/price@12`; an empty name is the selected network.
 
     Raises:
@@ -58,9 +58,9 @@ def address(control: Control, text: str) -> Address:
     name = rest if slash and kind else name
     version = int(number) if at else None
     if kind == "network":
-        return Address(the_network(control, name), "", version)
+        return VersionAddress(the_network(control, name), "", version)
     network, processor = split(control, name)
-    return Address(the_network(control, network), processor, version)
+    return VersionAddress(the_network(control, network), processor, version)
 
 
 def is_address(text: str) -> bool:
@@ -79,7 +79,7 @@ def pages(control: Control, network: str = "", processor: str = "") -> Iterator[
         before = found[-1].id
 
 
-def listed(
+def list_versions(
     control: Control, network: str = "", processor: str = "", limit: int = 20
 ) -> list[Entry]:
     """Return the newest versions first."""
@@ -116,7 +116,7 @@ def find(control: Control, text: str) -> Version:
     Raises:
         NotFound: there is no such version, or it has expired.
     """
-    place = _numbered(control, text)
+    place = _versioned_address(control, text)
     if not place.number:
         raise NotFound("version", str(place), remedy=f"flowctl versions {place.network}")
     present, changed = control.store.journal.since_version(place.network, place.number)
@@ -129,7 +129,7 @@ def find(control: Control, text: str) -> Version:
     )
 
 
-def spec(control: Control, place: Address) -> NetworkSpec | None:
+def spec(control: Control, place: VersionAddress) -> NetworkSpec | None:
     """Return the recipe of a version, or the present one; None if the network did not exist.
 
     Raises:
@@ -171,8 +171,8 @@ def export(control: Control, text: str) -> str:
     """
     from flowctl.recipe.load.dump import dump
 
-    place = _numbered(control, text)
-    return dump(_existing(spec(control, place), place))
+    place = _versioned_address(control, text)
+    return dump(_require_existing(spec(control, place), place))
 
 
 def compare(control: Control, old: str, new: str = "") -> Plan:
@@ -182,8 +182,8 @@ def compare(control: Control, old: str, new: str = "") -> Plan:
         NotFound: there is no such version, or it has expired.
         InvalidInput: the versions are of different objects.
     """
-    first = _numbered(control, old)
-    second = _numbered(control, new) if new else first._replace(number=None)
+    first = _versioned_address(control, old)
+    second = _versioned_address(control, new) if new else first._replace(number=None)
     if first[:2] != second[:2]:
         raise InvalidInput(
             f"{old} and {new} are versions of different objects",
@@ -202,8 +202,8 @@ def plan(control: Control, text: str) -> Plan:
         NotFound: there is no such version, or it has expired.
         RecipeError: the network would be invalid.
     """
-    place = _numbered(control, text)
-    target = _existing(spec(control, place), place)
+    place = _versioned_address(control, text)
+    target = _require_existing(spec(control, place), place)
     change: network_edits.Edit = lambda _present: target  # noqa: E731
     if place.processor:
         change = network_edits.with_processor_restored(target.processors[0])
@@ -215,16 +215,16 @@ def plan(control: Control, text: str) -> Plan:
 def restore(control: Control, text: str) -> Plan:
     """Make a version of a network or processor the present one, and return what changed."""
     planned = plan(control, text)
-    applying.carry_out(commenting(control, text), [planned], "restore")
+    applying.carry_out(with_restore_comment(control, text), [planned], "restore")
     return planned
 
 
-def commenting(control: Control, text: str, comment: str = "") -> Control:
+def with_restore_comment(control: Control, text: str, comment: str = "") -> Control:
     """Return the control for a restore; without a comment, it names the restored version."""
-    return control.commenting(comment or f"restored {_numbered(control, text)}")
+    return control.with_comment(comment or f"restored {_versioned_address(control, text)}")
 
 
-def _numbered(control: Control, text: str) -> Address:
+def _versioned_address(control: Control, text: str) -> VersionAddress:
     place = address(control, text)
     if place.number is None:
         remedy = f"write {text}@NUMBER; flowctl versions {text} lists them"
@@ -232,7 +232,7 @@ def _numbered(control: Control, text: str) -> Address:
     return place
 
 
-def _existing(found: NetworkSpec | None, place: Address) -> NetworkSpec:
+def _require_existing(found: NetworkSpec | None, place: VersionAddress) -> NetworkSpec:
     """Return the network, or one with only the processor of the address."""
     if found is None:
         raise Refused(
@@ -246,7 +246,7 @@ def _existing(found: NetworkSpec | None, place: Address) -> NetworkSpec:
     return _only(found, place.processor)
 
 
-def _changes(place: Address, old: NetworkSpec | None, new: NetworkSpec | None) -> Changes:
+def _changes(place: VersionAddress, old: NetworkSpec | None, new: NetworkSpec | None) -> Changes:
     old, new = (found and _only(found, place.processor) for found in (old, new))
     if old is None and new is None:
         return Changes(network=place.network, new=False)

@@ -41,7 +41,9 @@ def limits(control: Control, management: str = "") -> list[PolicyLimit]:
     from flowctl.broker.rabbit.management.policies import effects
 
     found = RabbitAccounts(control.settings.broker, management, _TIMEOUT).policies()
-    own = queues.modelled(control) | {trash.queue for trash in control.store.journal.trash()}
+    own = queues.model_queue_names(control) | {
+        trash.queue for trash in control.store.journal.trash()
+    }
     limited: dict[tuple[str, str, bool], list[str]] = defaultdict(list)
     for policy in found:
         for effect in effects(policy) if policy.queue in own else ():

@@ -21,7 +21,9 @@ def ignore_progress(_moved: int, _of: int) -> None:
     """Ignore the progress."""
 
 
-def move_all(control: Control, source: str, target: str, told: LogLine = ignore_progress) -> int:
+def move_all(
+    control: Control, source: str, target: str, progress: LogLine = ignore_progress
+) -> int:
     """Move the messages that are now ready or delayed in a queue to the end of another one; return their number.
 
     Raises:
@@ -35,7 +37,7 @@ def move_all(control: Control, source: str, target: str, told: LogLine = ignore_
     left = depth.ready + depth.delayed if depth else 0
     total = moved + left
     while left > 0 and some:
-        told(moved, total)
+        progress(moved, total)
         some = queue_contents.move(control, source, target, limit=min(SLICE, left))
         moved, left = moved + some, left - some
     return moved

@@ -47,7 +47,9 @@ def letters_to_send(
     return found[: limit or None]
 
 
-def left_out(control: Control, queue: str, target: str = "", ids: Sequence[str] = ()) -> str:
+def describe_left_out(
+    control: Control, queue: str, target: str = "", ids: Sequence[str] = ()
+) -> str:
     """Return a sentence about the dead letters that were not sent to a queue because they were cancelled.
 
     It is empty if there are none. With `ids`, only messages whose IDs begin with one of them count.

@@ -23,7 +23,7 @@ def check(control: Control, changes: Changes) -> None:
     Raises:
         ForeignQueue: another application has one of them.
     """
-    if control.settings.broker.startswith("embedded:") or not (names := _added(changes)):
+    if control.settings.broker.startswith("embedded:") or not (names := _added_queues(changes)):
         return
     with suppress(BrokerUnavailable), within(_TIMEOUT):
         # Declaring a queue that exists does not change it.
@@ -31,7 +31,7 @@ def check(control: Control, changes: Changes) -> None:
             queues.declare(control, [QueueSpec(name=name) for name in existing])
 
 
-def _added(changes: Changes) -> list[str]:
+def _added_queues(changes: Changes) -> list[str]:
     names = []
     for change in changes.changes:
         added = change.after if change.before is None else None

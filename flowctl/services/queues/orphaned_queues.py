@@ -17,7 +17,12 @@ from flowctl.services.queues import queue_contents
 
 LEFT = "left"
 """The role of such a queue, and the action of the event that records it."""
-_TOLD = (("network", "removed"), ("socket", "removed"), ("plug", "removed"), ("queue", LEFT))
+_REMOVAL_EVENTS = (
+    ("network", "removed"),
+    ("socket", "removed"),
+    ("plug", "removed"),
+    ("queue", LEFT),
+)
 """Kinds and actions of the events that name such queues."""
 _PAGE = 1000
 ASIDE = ".moving"
@@ -27,7 +32,9 @@ ASIDE = ".moving"
 def rows(control: Control, network: str, known: Collection[str]) -> list[QueueRow]:
     """Return the queues that are not `known` and may hold messages, in a network or in all."""
     found = {
-        row.name: row for row in map(_parked, _networks(control)) if network in ("", row.network)
+        row.name: row
+        for row in map(_parked_row, _networks(control))
+        if network in ("", row.network)
     }
     for event in _events(control, network):
         found |= {row.name: row for row in _of(event)}
@@ -77,7 +84,7 @@ def _networks(control: Control) -> list[str]:
     return [network.name for network in control.store.flows.networks()]
 
 
-def _parked(network: str) -> QueueRow:
+def _parked_row(network: str) -> QueueRow:
     return QueueRow(parked_queue(network), network, LEFT, "messages of removed plugs")
 
 
@@ -87,7 +94,7 @@ def _row(queue: str) -> QueueRow:
 
 
 def _events(control: Control, network: str) -> Iterator[Event]:
-    for kind, action in _TOLD:
+    for kind, action in _REMOVAL_EVENTS:
         last, is_more = 0, True
         while is_more:
             page = control.store.events.list(
@@ -101,7 +108,7 @@ def _events(control: Control, network: str) -> Iterator[Event]:
 def _of(event: Event) -> Iterator[QueueRow]:
     """Yield the queues that an event names."""
     if event.kind == "network":
-        yield _parked(event.object)
+        yield _parked_row(event.object)
         return
     name = event.object if event.kind == "queue" else f"{event.network}.{event.object}"
     yield _row(name)

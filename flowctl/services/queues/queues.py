@@ -72,15 +72,15 @@ def of_topology(topology: Topology) -> list[str]:
     return [spec.name for spec in specs_of(topology.sockets, topology.plugs)]
 
 
-def listed(control: Control, network: str = "") -> list[QueueRow]:
+def list_queues(control: Control, network: str = "") -> list[QueueRow]:
     """Return all queues with their depths, which are None while the broker is unavailable."""
     try:
-        return counted(control, network)
+        return list_with_orphans(control, network)
     except BrokerUnavailable:
         return rows_of(control, scope(control, network))
 
 
-def counted(control: Control, network: str = "") -> list[QueueRow]:
+def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
     """Return all queues with their depths, including queues without a consumer that still contain messages.
 
     Raises:
@@ -90,7 +90,7 @@ def counted(control: Control, network: str = "") -> list[QueueRow]:
     rows = rows_of(control, chosen)
     rows += orphaned_queues.rows(control, chosen, {row.name for row in rows})
     depths = queue_contents.depths(control, [row.name for row in rows])
-    filled = [_filled(row, depths.get(row.name, Depth())) for row in rows]
+    filled = [_with_depth(row, depths.get(row.name, Depth())) for row in rows]
     shown = [row for row in filled if row.role != LEFT or row.held]
     return sorted(shown, key=lambda row: row.name)
 
@@ -108,18 +108,20 @@ def rows_of(control: Control, network: str = "") -> list[QueueRow]:
     return sorted([*direct, *carried, *dead], key=lambda row: row.name)
 
 
-def modelled(control: Control) -> set[str]:
+def model_queue_names(control: Control) -> set[str]:
     """Return the names of the queues of all sockets and plugs."""
     return {row.name for row in rows_of(control)}
 
 
-def _filled(row: QueueRow, held: Depth) -> QueueRow:
+def _with_depth(row: QueueRow, held: Depth) -> QueueRow:
     return structs.replace(
         row, ready=held.ready, unacked=held.unacked, consumers=held.consumers, delayed=held.delayed
     )
 
 
-def waiting(control: Control, names: Iterable[str], *, with_delayed: bool = True) -> dict[str, int]:
+def count_waiting(
+    control: Control, names: Iterable[str], *, with_delayed: bool = True
+) -> dict[str, int]:
     """Return the number of messages of each queue that is not empty."""
     depths = queue_contents.depths(control, names) if with_delayed else control.broker.depth(names)
     return {name: depth.total for name, depth in sorted(depths.items()) if depth.total}
@@ -197,28 +199,28 @@ def declare(control: Control, specs: Sequence[QueueSpec]) -> str:
 
 def ensure(control: Control, names: Iterable[str]) -> None:
     """Declare those of these queues that belong to sockets and plugs."""
-    flows, wanted = control.store.flows, set(names)
+    flows, selected = control.store.flows, set(names)
     specs = specs_of(flows.sockets(), flows.plugs())
-    declare(control, [spec for spec in specs if spec.name in wanted])
+    declare(control, [spec for spec in specs if spec.name in selected])
 
 
 def purge(
-    control: Control, queue: str, *, for_good: bool = False, told: LogLine = ignore_progress
+    control: Control, queue: str, *, for_good: bool = False, progress: LogLine = ignore_progress
 ) -> int:
     """Move all messages of a queue to the trash; return their number.
 
-    `for_good` deletes them immediately. `told` is called with the progress.
+    `for_good` deletes them immediately. `progress` is called with the progress.
     """
     control.may_write(Right.OPERATE, network_of(queue))
     ensure(control, [queue])
-    if not waiting(control, [queue]):
+    if not count_waiting(control, [queue]):
         return 0
     command = f"flowctl queue purge {queue}"
     if not for_good:
-        return trash.throw(control, queue, command, told=told)
+        return trash.throw(control, queue, command, progress=progress)
     number = _note(control, "purge", f"{command} --for-good", [queue], "")
     count = queue_contents.purge(control, queue)
-    return _deleted(control, number, count)
+    return _record_deletion(control, number, count)
 
 
 def remove(control: Control, queue: str, ids: Sequence[str], *, for_good: bool = False) -> int:
@@ -233,7 +235,7 @@ def remove(control: Control, queue: str, ids: Sequence[str], *, for_good: bool =
         return trash.throw(control, queue, command, named)
     number = _note(control, "remove", f"{command} --for-good", [queue], "")
     count = queue_contents.remove(control, queue, named)
-    return _deleted(control, number, count)
+    return _record_deletion(control, number, count)
 
 
 def _note(control: Control, action: str, command: str, names: Sequence[str], result: str) -> int:
@@ -242,28 +244,28 @@ def _note(control: Control, action: str, command: str, names: Sequence[str], res
     return change_log.note(control, action, command, objects, result, network=network_of(names[0]))
 
 
-def _deleted(control: Control, number: int, count: int) -> int:
+def _record_deletion(control: Control, number: int, count: int) -> int:
     """Write the result of a deletion into its entry in the change log, and return the count."""
-    said = f"{plural(count, 'message')} deleted permanently"
-    control.store.journal.settle(number, said, final=True)
+    summary = f"{plural(count, 'message')} deleted permanently"
+    control.store.journal.record_result(number, summary, final=True)
     return count
 
 
 def retry(control: Control, queue: str, ids: Sequence[str], *, limit: int = 0) -> dict[str, int]:
     """Send dead letters back to the queues they came from; return how many went to each.
 
-    All go, or the first `limit`, or those with these ids, except cancelled ones (`cancelled_runs.left_out`).
+    All go, or the first `limit`, or those with these ids, except cancelled ones (`cancelled_runs.describe_left_out`).
     """
     control.may_write(Right.SEND, network_of(queue))
     change_log.check_locks(control, [f"queue/{queue}"])
-    named, read = full_ids(control, queue, ids), partial(everything, control, queue)
+    named, read = full_ids(control, queue, ids), partial(all_messages, control, queue)
     letters = letters_to_send(control, network_of(queue), read, named, limit)
     sent = return_letters(control, queue, letters)
     if not sent:
         return {}
-    said = f"{plural(sum(sent.values()), 'message')} back to {', '.join(sent)}"
+    summary = f"{plural(sum(sent.values()), 'message')} back to {', '.join(sent)}"
     command = " ".join(["flowctl queue retry", queue, *ids])
-    _note(control, "retry", command, [queue], said)
+    _note(control, "retry", command, [queue], summary)
     return sent
 
 
@@ -280,7 +282,7 @@ def move(control: Control, source: str, target: str, ids: Sequence[str], *, limi
     change_log.check_locks(control, [f"queue/{source}", f"queue/{target}"])
     if source == target:
         raise InvalidInput("source and target are the same queue")
-    if target not in modelled(control):
+    if target not in model_queue_names(control):
         raise Refused(
             f"{target} has no consumer: its socket or plug was removed", remedy="flowctl ls queues"
         )
@@ -289,14 +291,14 @@ def move(control: Control, source: str, target: str, ids: Sequence[str], *, limi
     command = " ".join(["flowctl queue move", source, target, *ids])
     known = named or _few(control, source, limit)
     if source.endswith(DEAD) or not known:
-        if not (count := _moved(control, source, target, named, limit)):
+        if not (count := _move(control, source, target, named, limit)):
             return 0
         _note(control, "move", command, [source, target], f"{plural(count, 'message')} moved")
         return count
     shift = Shift(source=source, target=target, ids=tuple(known))
     number = change_log.begin(control, "move", command, shift) if control.author else 0
     count = queue_contents.move(control, source, target, ids=known)
-    control.store.journal.settle(number, f"{plural(count, 'message')} moved to {target}")
+    control.store.journal.record_result(number, f"{plural(count, 'message')} moved to {target}")
     return count
 
 
@@ -306,12 +308,12 @@ def _few(control: Control, queue: str, limit: int) -> list[str]:
     count = depth.ready + depth.delayed
     if control.author is None or min(count, limit or count) > MOST_KNOWN:
         return []
-    return [message.id for message in everything(control, queue, limit)]
+    return [message.id for message in all_messages(control, queue, limit)]
 
 
-def _moved(control: Control, source: str, target: str, named: list[str] | None, limit: int) -> int:
+def _move(control: Control, source: str, target: str, named: list[str] | None, limit: int) -> int:
     if source.endswith(DEAD):
-        read = partial(everything, control, source)
+        read = partial(all_messages, control, source)
         letters = letters_to_send(control, network_of(target), read, named or (), limit)
         return send_again(control, source, target, [letter.id for letter in letters])
     if named is None and not limit:
@@ -331,7 +333,7 @@ def return_letters(control: Control, dead: str, letters: Iterable[Message]) -> d
     origins: dict[str, list[str]] = {}
     for letter in letters:
         origins.setdefault(letter.origin or own, []).append(letter.id)
-    present = modelled(control)
+    present = model_queue_names(control)
     if origins and own not in present:
         raise Refused(
             f"the socket of {dead} was removed",
@@ -361,7 +363,7 @@ def network_of(queue: str) -> str:
     return queue.partition(".")[0]
 
 
-def everything(control: Control, queue: str, limit: int = 0) -> list[Message]:
+def all_messages(control: Control, queue: str, limit: int = 0) -> list[Message]:
     """Return all messages of a queue, oldest first, or the first `limit`."""
     found: list[Message] = []
     size = PAGE
@@ -381,15 +383,19 @@ def full_ids(control: Control, queue: str, ids: Sequence[str]) -> list[str]:
     """
     if not ids:
         return []
-    present = dict.fromkeys(message.id for message in everything(control, queue, 0))
+    present = dict.fromkeys(message.id for message in all_messages(control, queue, 0))
     found: list[str] = []
-    for wanted in ids:
-        is_whole = wanted in present  # other IDs may start with it
-        matches = [wanted] if is_whole else [name for name in present if name.startswith(wanted)]
+    for requested_id in ids:
+        is_whole = requested_id in present  # other IDs may start with it
+        matches = (
+            [requested_id]
+            if is_whole
+            else [name for name in present if name.startswith(requested_id)]
+        )
         if not matches:
-            raise NotFound("message", wanted, remedy=f"flowctl queue peek {queue}")
+            raise NotFound("message", requested_id, remedy=f"flowctl queue peek {queue}")
         if len(matches) > 1:
-            raise InvalidInput(f"{len(matches)} messages begin with {wanted}")
+            raise InvalidInput(f"{len(matches)} messages begin with {requested_id}")
         found += matches
     return found
 
@@ -405,5 +411,5 @@ def delete_all(control: Control, names: Iterable[str]) -> int:
 
 def throw_all(control: Control, names: Iterable[str]) -> None:
     """Move the messages of these queues to the trash."""
-    for name in waiting(control, names):
+    for name in count_waiting(control, names):
         trash.throw(control, name, f"flowctl queue purge {name}")

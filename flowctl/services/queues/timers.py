@@ -65,15 +65,16 @@ class Dispatcher:
         except BrokerUnavailable:
             # They may have arrived. As timers they stay visible, and need no scheduler.
             repeats = [
-                structs.replace(timer, message=timer.outgoing.repeated().message) for timer in fired
+                structs.replace(timer, message=timer.outgoing.as_repeat().message)
+                for timer in fired
             ]
-            control.store.timers.settle([], repeats)
+            control.store.timers.record_sent([], repeats)
             raise
         reach("timer.published")
         sent = [timer for timer in fired if timer.message.id not in reasons]
         # Others stay in the outbox: the scheduler knows what to do if their queue was deleted or renamed.
         refused = [timer for timer in fired if reasons.get(timer.message.id) in ("full", "refused")]
-        control.store.timers.settle(sent, refused)
+        control.store.timers.record_sent(sent, refused)
         again_at = control.clock.monotonic() + FULL_PAUSE
         self._full |= {timer.queue: again_at for timer in refused}
 
@@ -95,10 +96,10 @@ class CancelledTimers:
             self._position, self._revision, self._recheck_at = 0, None, now + RECHECK
         if revision == self._revision:
             return 0
-        position, keys = store.traffic.cancels.dropped(self._position)
+        position, keys = store.traffic.cancels.cancelled_after(self._position)
         count = 0
         if keys and store.timers.seconds_left() is not None:
-            late, older = store.worker_reports.unconfirmed(position)
+            late, older = store.worker_reports.unconfirmed_workers(position)
             if late or older:
                 return 0  # such a worker would run the call, and even before its time
             count = store.timers.expedite(keys)

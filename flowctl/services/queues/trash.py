@@ -31,7 +31,7 @@ def throw(
     queue: str,
     command: str,
     ids: Sequence[str] | None = None,
-    told: LogLine = ignore_progress,
+    progress: LogLine = ignore_progress,
 ) -> int:
     """Move all messages of a queue, or those with these IDs, to its trash; return their number."""
     target = f"{queue.partition(TRASH)[0]}{TRASH}{new_id()[-8:]}"
@@ -43,7 +43,7 @@ def throw(
     reach("trash.recorded")
     control.broker.declare([QueueSpec(name=target)])
     if ids is None:
-        count = move_all(control, queue, target, told)
+        count = move_all(control, queue, target, progress)
     else:
         count = queue_contents.move(control, queue, target, ids=ids)
     reach("trash.moved")
@@ -51,8 +51,8 @@ def throw(
         queue_contents.end_trashed(control, target)
     else:
         _forget(control, target)
-    said = f"{plural(count, 'message')} moved to the trash"
-    control.store.journal.settle(number, said, final=not count)
+    summary = f"{plural(count, 'message')} moved to the trash"
+    control.store.journal.record_result(number, summary, final=not count)
     return count
 
 
@@ -87,9 +87,9 @@ def _forget(control: Control, queue: str) -> None:
         control.store.journal.forget_trash([queue])
 
 
-def listed(control: Control, network: str = "") -> list[QueueRow]:
+def list_trash(control: Control, network: str = "") -> list[QueueRow]:
     """Return the queues of purged messages, oldest first, with what they hold."""
-    found = _thrown(control, scope(control, network))
+    found = _trash_of(control, scope(control, network))
     depths = queue_contents.depths(control, [trash.queue for trash in found])
     return [
         QueueRow(
@@ -105,7 +105,7 @@ def listed(control: Control, network: str = "") -> list[QueueRow]:
     ]
 
 
-def _thrown(control: Control, network: str) -> list[Trash]:
+def _trash_of(control: Control, network: str) -> list[Trash]:
     found = control.store.journal.trash()
     return [trash for trash in found if not network or trash.origin.startswith(f"{network}.")]
 
@@ -114,11 +114,11 @@ def empty(control: Control) -> int:
     """Delete the trash of the selected network, or all, for good; return how many queues it was."""
     network = scope(control)
     control.may_write(Right.OPERATE, *([network] if network else control.limits()))
-    found = _thrown(control, network)
+    found = _trash_of(control, network)
     change_log.check_locks(control, (f"queue/{trash.origin}" for trash in found))
     number = change_log.note(control, "empty", "flowctl queue trash --empty", (), "")
     count = _delete(control, found)
-    control.store.journal.settle(number, f"{plural(count, 'queue')} of trash")
+    control.store.journal.record_result(number, f"{plural(count, 'queue')} of trash")
     return count
 
 

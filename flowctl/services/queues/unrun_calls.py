@@ -14,7 +14,7 @@ from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
 from flowctl.model.networks.flow import PlugKind, Track
-from flowctl.model.networks.gather_paths import gathering
+from flowctl.model.networks.gather_paths import gathering_plugs
 from flowctl.model.networks.naming import DEAD, TRASH, parked_queue, with_queue
 from flowctl.planning.unrun_calls import Destination, UnrunCall
 from flowctl.services.control import Control
@@ -34,12 +34,12 @@ _BY_BROKER = {
 def end_purged(control: Control, queue: str, pages: Iterable[Sequence[Message]]) -> None:
     """End the calls of messages that a user deleted from a queue, or moved to this trash."""
     origin, is_trash, _ = queue.partition(TRASH)
-    fate = "to the trash" if is_trash else "permanently"
+    destination = "to the trash" if is_trash else "permanently"
     _end(
         control,
         origin,
         pages,
-        Failure(type=PURGED, message=f"a user removed it from {origin} {fate}"),
+        Failure(type=PURGED, message=f"a user removed it from {origin} {destination}"),
     )
 
 
@@ -95,9 +95,9 @@ def _end(
                 )
                 return
             if replies := [
-                reply_message(asked, answer) for asked, answer in answers if asked.reply_to
+                reply_message(request, answer) for request, answer in answers if request.reply_to
             ]:
-                control.broker.tell(replies)
+                control.broker.send_replies(replies)
             _publish(control, outgoing)
 
 
@@ -142,7 +142,7 @@ class _Destinations:
         self._tracks = {
             processor.name: processor.spec.track for processor in flows.processors(network)
         }
-        self._gathering = gathering([plug.spec for plug in self._plugs])
+        self._gathering = gathering_plugs([plug.spec for plug in self._plugs])
         self._known: dict[str, Destination] = {}
 
     def of(self, queue: str) -> Destination:

@@ -16,27 +16,30 @@ MOST_NAMED = 20
 """Calls that an entry of the history names."""
 
 
-def delete(control: Control, wanted: CallFilter) -> int:
+def delete(control: Control, call_filter: CallFilter) -> int:
     """Delete the records of calls with their results, and return their number.
 
     Raises:
         Refused: another person locked the processor of one.
     """
-    control.may_write(Right.OPERATE, *([wanted.network] if wanted.network else control.limits()))
-    check_locks_of(control, wanted)
-    objects = (f"call/{wanted.text}",) if wanted.text else ()
+    control.may_write(
+        Right.OPERATE, *([call_filter.network] if call_filter.network else control.limits())
+    )
+    check_locks_of(control, call_filter)
+    objects = (f"call/{call_filter.text}",) if call_filter.text else ()
     command = "flowctl delete calls"
-    number = change_log.note(control, "remove", command, objects, "", network=wanted.network)
-    count = control.store.traffic.calls.delete(wanted)
-    control.store.journal.settle(number, f"{plural(count, 'recorded call')} deleted")
+    number = change_log.note(control, "remove", command, objects, "", network=call_filter.network)
+    count = control.store.traffic.calls.delete(call_filter)
+    control.store.journal.record_result(number, f"{plural(count, 'recorded call')} deleted")
     return count
 
 
-def check_locks_of(control: Control, wanted: CallFilter) -> None:
+def check_locks_of(control: Control, call_filter: CallFilter) -> None:
     """Refuse a change of the calls that match a filter if another person locked the processor of one."""
     if control.store.journal.locks():  # of all networks: records keep former names
         check_locks(
-            control, control.store.traffic.calls.representatives(wanted, renames.times(control))
+            control,
+            control.store.traffic.calls.representatives(call_filter, renames.times(control)),
         )
 
 

@@ -25,13 +25,13 @@ _LATE = timedelta(minutes=1)
 """How long after its receipt the first record of a call may appear."""
 
 
-def pages(control: Control, wanted: CallFilter) -> Iterator[list[Call]]:
+def pages(control: Control, call_filter: CallFilter) -> Iterator[list[Call]]:
     """Yield all calls that a filter matches, in its order; `limit` and `offset` are ignored."""
-    wanted = replace(wanted, limit=ROWS)
-    found, place = control.store.traffic.calls.page_after(wanted)
+    call_filter = replace(call_filter, limit=ROWS)
+    found, place = control.store.traffic.calls.page_after(call_filter)
     yield found
     while place is not None:
-        found, place = control.store.traffic.calls.page_after(wanted, place)
+        found, place = control.store.traffic.calls.page_after(call_filter, place)
         yield found
 
 
@@ -49,7 +49,7 @@ def small_results(control: Control, found: Sequence[Call]) -> dict[str, Result]:
 
 def runs(control: Control, network: str = "", *, far: int = 0) -> Iterator[RunRow]:
     """Yield runs, the one of the newest call first; `far` limits how many calls are read."""
-    settled = control.clock.now() - _LATE
+    final_before = control.clock.now() - _LATE
     to_come: dict[str, int] = {}
     """How many calls of each run that was yielded are still to be read."""
     seen = 0
@@ -63,7 +63,7 @@ def runs(control: Control, network: str = "", *, far: int = 0) -> Iterator[RunRo
                 to_come[call.run_id] = totals[call.run_id].calls
                 yield totals[call.run_id]
             to_come[call.run_id] -= 1
-            if to_come[call.run_id] <= 0 and call.received_at and call.received_at < settled:
+            if to_come[call.run_id] <= 0 and call.received_at and call.received_at < final_before:
                 del to_come[call.run_id]
         seen += len(found)
         if 0 < far <= seen:

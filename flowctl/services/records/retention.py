@@ -28,16 +28,16 @@ LONGEST_QUEUED = timedelta(days=90)
 
 def ages(control: Control) -> list[Age]:
     """Return the retention time of each kind of record."""
-    said = {age.kind: age for age in control.store.retention.ages()}
-    return [said.get(kind, Age(kind=kind, seconds=seconds)) for kind, seconds in AGES.items()]
+    stored = {age.kind: age for age in control.store.retention.ages()}
+    return [stored.get(kind, Age(kind=kind, seconds=seconds)) for kind, seconds in AGES.items()]
 
 
-def follow(control: Control, told: Mapping[str, float]) -> list[Age]:
+def follow(control: Control, configured: Mapping[str, float]) -> list[Age]:
     """Store the options of the scheduler, and return the times in effect; those of users have priority."""
     held = {age.kind: age for age in control.store.retention.ages()}
     news = {
         kind: seconds
-        for kind, seconds in told.items()
+        for kind, seconds in configured.items()
         if kind not in held or (not held[kind].who and held[kind].seconds != seconds)
     }
     if news:
@@ -55,7 +55,7 @@ def keep(control: Control, kind: str, seconds: float) -> None:
     check([kind])
     who = control.who or "unknown"
     if seconds:
-        control.store.retention.say(Age(kind=kind, seconds=seconds, who=who))
+        control.store.retention.set_age(Age(kind=kind, seconds=seconds, who=who))
     else:
         control.store.retention.take_back(kind)
     held = f"for {duration(seconds)}" if seconds else "for the time set by the scheduler"
@@ -81,18 +81,18 @@ def check(kinds: Sequence[str], network: str = "") -> None:
             )
 
 
-def survey(control: Control, wanted: Sequence[Age], network: str = "") -> list[Collected]:
+def survey(control: Control, ages: Sequence[Age], network: str = "") -> list[Collected]:
     """Return the records that would be deleted now."""
     now = control.clock.now()
     return [
-        _collected(age, control.store.retention.older(age.kind, _before(now, age), network))
-        for age in wanted
+        _collection_row(age, control.store.retention.older(age.kind, _before(now, age), network))
+        for age in ages
     ]
 
 
 def collect(
     control: Control,
-    wanted: Sequence[Age],
+    ages: Sequence[Age],
     network: str = "",
     deadline: float = inf,
     *,
@@ -104,17 +104,17 @@ def collect(
     """
     now = control.clock.now()
     found: list[Collected] = []
-    for age in wanted:
+    for age in ages:
         before = _before(now, age)
         if age.kind == "calls":
             count = _remove_calls(control, before, network, deadline, with_cancellations)
         else:
             count = _remove(control, age.kind, before, network)
-        found.append(_collected(age, count))
+        found.append(_collection_row(age, count))
     return found
 
 
-def collect_now(control: Control, wanted: Sequence[Age], network: str = "") -> list[Collected]:
+def collect_now(control: Control, selected: Sequence[Age], network: str = "") -> list[Collected]:
     """Delete old records for a user, and write an entry into the history if there were any.
 
     Raises:
@@ -122,7 +122,7 @@ def collect_now(control: Control, wanted: Sequence[Age], network: str = "") -> l
     """
     control.refuse_readonly()
     now, kept = control.clock.now(), {age.kind: age.seconds for age in ages(control)}
-    for age in wanted:
+    for age in selected:
         if age.kind in ("calls", "trash"):
             control.may_write(Right.OPERATE, *([network] if network else control.limits()))
         else:
@@ -135,7 +135,7 @@ def collect_now(control: Control, wanted: Sequence[Age], network: str = "") -> l
         elif age.kind == "trash":
             thrown = control.store.journal.trash(_before(now, age))
             change_log.check_locks(control, (f"queue/{item.origin}" for item in thrown))
-    found = collect(control, wanted, network)
+    found = collect(control, selected, network)
     if counts := ", ".join(f"{part.kind}: {part.count:,}" for part in found if part.count):
         result = f"old records deleted ({counts})"
         change_log.note(control, "gc", "flowctl gc", (), result, network=network)
@@ -156,7 +156,7 @@ def _before(now: datetime, age: Age) -> datetime:
     return now - timedelta(seconds=age.seconds)
 
 
-def _collected(age: Age, count: int) -> Collected:
+def _collection_row(age: Age, count: int) -> Collected:
     return Collected(kind=age.kind, older_than=age.seconds, who=age.who, count=count)
 
 

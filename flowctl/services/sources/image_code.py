@@ -10,7 +10,7 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.recipe.syntax.safe_arguments import image_problem
 
 ENGINES = ("podman", "docker")
-_PATIENCE = 600.0
+_ENGINE_TIMEOUT = 600.0
 """Seconds that pulling an image may take."""
 _PROGRAM = """\
 import importlib.util, sys
@@ -49,13 +49,13 @@ def read_module(image: str, module: str) -> str:
     try:
         done = subprocess.run(
             [*command, "-c", _PROGRAM, name], stdin=subprocess.DEVNULL, capture_output=True,
-            timeout=_PATIENCE, check=False,
+            timeout=_ENGINE_TIMEOUT, check=False,
         )  # fmt: skip
     except (OSError, subprocess.SubprocessError) as error:
         raise InvalidInput(f"cannot read {image}: {error}") from error
     if done.returncode == _MISSING:
         raise NotFound("module", name, remedy=f"enter a module that {image} contains")
     if done.returncode:
-        said = done.stderr.decode(errors="replace").strip().splitlines() or ["the engine failed"]
-        raise InvalidInput(f"cannot read {image}: {said[-1]}")
+        errors = done.stderr.decode(errors="replace").strip().splitlines() or ["the engine failed"]
+        raise InvalidInput(f"cannot read {image}: {errors[-1]}")
     return done.stdout.decode(errors="replace")

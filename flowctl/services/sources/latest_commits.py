@@ -33,7 +33,7 @@ def restart_with_latest(
             _move(control, processor, source, command)
         return restart()
 
-    return control.store.journal.locked(work) if latest else restart()
+    return control.store.journal.run_locked(work) if latest else restart()
 
 
 def _latest(control: Control, found: Sequence[Processor]) -> list[tuple[Processor, Source]]:
@@ -61,7 +61,7 @@ def _move(control: Control, was: Processor, source: Source, command: str) -> Non
     changes = diff(
         *(NetworkSpec(name=network, processors=(item,)) for item in (present.spec, spec))
     )
-    change_log.on_network(
+    change_log.record_network_change(
         control,
         network,
         "update",

@@ -16,17 +16,17 @@ _COLUMNS = re.compile(r"(\w+)(?: \((.*?)\))?(?:, |$)")
 _VERBS = {"INSERT": "add rows to", "UPDATE": "change", "DELETE": "delete from"}
 
 
-def explained(error: Any, place: str) -> StateDenied:
+def explain_denial(error: Any, place: str) -> StateDenied:
     """Return the error for a statement that the server refused (SQLSTATE 42501)."""
-    said = str(error.diag.message_primary or error)
+    message = str(error.diag.message_primary or error)
     cursor = error.cursor
     user = cursor.connection.info.user if cursor is not None else "the database role"
     query = (getattr(cursor, "query", None) or b"").decode(errors="replace")
-    found = _TABLE.search(said)
+    found = _TABLE.search(message)
     if found is None or (rule := RULES.get(found[1] or found[2])) is None:
         other = "connect as the owner of the tables, or use an account with another role"
         remedy = error.diag.message_hint or other
-        return StateDenied(f"{place}: {said}", remedy=remedy)
+        return StateDenied(f"{place}: {message}", remedy=remedy)
     if found[2]:
         return StateDenied(
             f"{user} is limited to other networks",
@@ -38,7 +38,7 @@ def explained(error: Any, place: str) -> StateDenied:
             f"{user} may not read the inputs and results of calls",
             remedy=f"an administrator can allow it: flowctl user update {user} --payloads visible",
         )
-    right = _missing(rule, query)
+    right = _missing_right(rule, query)
     verb = _VERBS.get(query.partition(" ")[0], "read")
     if not right:
         return StateDenied(
@@ -57,7 +57,7 @@ def explained(error: Any, place: str) -> StateDenied:
     )
 
 
-def _missing(rule: Rule, query: str) -> str:
+def _missing_right(rule: Rule, query: str) -> str:
     """Return the lowest right of people that permits a statement; empty if none does."""
     verb = "UPDATE" if query.endswith("FOR UPDATE") else query.partition(" ")[0]
     if verb not in _VERBS:

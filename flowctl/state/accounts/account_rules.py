@@ -26,23 +26,23 @@ _ENDS_CALLS = (
 """Whether the account deletes messages at the broker, and so records the ends of calls without a worker."""
 
 
-def _limited(condition: str) -> str:
+def _if_limited(condition: str) -> str:
     """Return a condition that applies only to accounts limited to networks."""
     return f"{NETWORKS} IS NULL OR {condition}"
 
 
-def _named(column: str) -> str:
-    return _limited(f"{column} = ANY ({NETWORKS})")
+def _in_networks(column: str) -> str:
+    return _if_limited(f"{column} = ANY ({NETWORKS})")
 
 
 def _begins(column: str) -> str:
     """Return the condition that a full name such as `shop.price.total` is in these networks."""
-    return _limited(f"split_part({column}, '.', 1) = ANY ({NETWORKS})")
+    return _if_limited(f"split_part({column}, '.', 1) = ANY ({NETWORKS})")
 
 
 def _refers(column: str, table: str, key: str) -> str:
     """Return the condition that the account sees the row of another table that this one belongs to."""
-    return _limited(f"EXISTS (SELECT 1 FROM {table} AS owner WHERE owner.{key} = {column})")
+    return _if_limited(f"EXISTS (SELECT 1 FROM {table} AS owner WHERE owner.{key} = {column})")
 
 
 def _mentions_none(texts: str) -> str:
@@ -50,7 +50,7 @@ def _mentions_none(texts: str) -> str:
 
     Such a socket is `network/processor.socket`.
     """
-    return _limited(
+    return _if_limited(
         f"NOT EXISTS (SELECT 1 FROM {texts} AS found (text),"
         r" regexp_matches(found.text, '([\w-]+)/[\w-]+\.[\w-]', 'g') AS named"
         f" WHERE named[1] <> ALL ({NETWORKS}))"
@@ -119,11 +119,11 @@ RULES: dict[str, Rule] = {
     ),
     # Whoever adds a key can decrypt the values that others set later, in all networks.
     "secret_key": Rule("", {"administer everywhere": "INSERT, DELETE"}),
-    "secret": Rule(_named("network"), {"develop": _ALL}, author="updated_by"),
+    "secret": Rule(_in_networks("network"), {"develop": _ALL}, author="updated_by"),
     # Others insert this code into their networks.
     "library": Rule("", {"develop everywhere": "INSERT, DELETE"}, author="created_by"),
     "object_lock": Rule(
-        _named("network"),
+        _in_networks("network"),
         {
             "operate": "INSERT, DELETE",
             "develop": "UPDATE (name)",
@@ -133,17 +133,17 @@ RULES: dict[str, Rule] = {
         author="locked_by",
     ),
     "network": Rule(
-        _named("name"),
+        _in_networks("name"),
         {
             "operate": f"UPDATE (revision, {_STAMP})",
             "scheduler": f"UPDATE (revision, {_STAMP})",
             "develop": _ALL,
         },
     ),
-    "agent_spec": Rule(_named("network"), {"develop": _ALL}),
+    "agent_spec": Rule(_in_networks("network"), {"develop": _ALL}),
     # A trigger limits what `operate` and the daemons change in `spec`, and what agents delete.
     "processor": Rule(
-        _named("network"),
+        _in_networks("network"),
         {
             "operate": f"UPDATE (spec, restarts, requested_status, closed, {_STAMP})",
             "develop": _ALL,
@@ -153,13 +153,13 @@ RULES: dict[str, Rule] = {
         checks=_mentions_none("(VALUES (spec::jsonb ->> 'canvas'))"),
     ),
     "task": Rule(
-        _named("network"),
+        _in_networks("network"),
         {"develop": _ALL, "agent": "INSERT, DELETE"},
         limits=dict.fromkeys(("INSERT", "DELETE"), HAS_FUNCTIONS),
     ),
-    "socket": Rule(_named("network"), {"develop": _ALL}, checks=_begins("queue")),
+    "socket": Rule(_in_networks("network"), {"develop": _ALL}, checks=_begins("queue")),
     "plug": Rule(
-        _named("network"),
+        _in_networks("network"),
         {"develop": _ALL},
         checks=f"({_begins('queue')}) AND ("
         + _mentions_none("(VALUES (spec::jsonb ->> 'source'), (spec::jsonb ->> 'target'))")
@@ -184,7 +184,7 @@ RULES: dict[str, Rule] = {
         },
     ),
     "deployment": Rule(
-        _named("network"),
+        _in_networks("network"),
         {
             "operate": f"UPDATE (requested_status, {_STAMP})",
             "operate everywhere": "DELETE",
@@ -195,12 +195,12 @@ RULES: dict[str, Rule] = {
         limits=dict.fromkeys(("UPDATE", "DELETE"), OF_HOST),
     ),
     "worker": Rule(
-        _named("network"),
+        _in_networks("network"),
         {"operate": "UPDATE (doomed)", "develop": "UPDATE (processor)", "agent": _ALL},
         limits=dict.fromkeys(("INSERT", "UPDATE", "DELETE"), OF_HOST),
     ),
     "call": Rule(
-        _named("network"),
+        _in_networks("network"),
         {
             "send": "INSERT, UPDATE",
             "operate": "DELETE",
@@ -261,7 +261,7 @@ RULES: dict[str, Rule] = {
     ),
     # Workers lease and claim calls; others only end claims.
     "call_owner": Rule(
-        _limited(
+        _if_limited(
             f"CASE queue WHEN '' THEN worker = '' OR {_OF_WORKER} ELSE {_begins('queue')} END"
         ),
         {"send": _END_CLAIM, "develop": _END_CLAIM, "agent": _ALL, "scheduler": _END_CLAIM},
@@ -283,9 +283,9 @@ RULES: dict[str, Rule] = {
     # Only IDs, also of calls that no record assigns to a network. Those that begin with the name of a
     # network and a colon apply to its messages only; all others to the messages of all networks.
     "dropped": Rule(
-        _limited(f"position(':' IN id) = 0 OR split_part(id, ':', 1) = ANY ({NETWORKS})"),
+        _if_limited(f"position(':' IN id) = 0 OR split_part(id, ':', 1) = ANY ({NETWORKS})"),
         {"send": "INSERT", "administer": "DELETE", "scheduler": "DELETE"},
-        limits={"INSERT": _limited(f"split_part(id, ':', 1) = ANY ({NETWORKS})")},
+        limits={"INSERT": _if_limited(f"split_part(id, ':', 1) = ANY ({NETWORKS})")},
     ),
     "slot": Rule(
         _begins("socket"),
@@ -324,9 +324,9 @@ RULES: dict[str, Rule] = {
         payloads=("message",),
     ),
     "canvas": Rule(
-        _limited(f"canvas::json ->> 'network' = ANY ({NETWORKS})"),
+        _if_limited(f"canvas::json ->> 'network' = ANY ({NETWORKS})"),
         _CANVAS,
-        checks=_limited(
+        checks=_if_limited(
             f"split_part(canvas::json ->> 'exit', '.', 1) = ANY ({NETWORKS} || ARRAY[''])"
         )
         + ") AND ("
@@ -342,7 +342,7 @@ RULES: dict[str, Rule] = {
     ),
     # Events without a network are those of hosts and schedulers, and of cancelled runs.
     "event": Rule(
-        _limited(f"network = ANY ({NETWORKS}) OR (network = '' AND kind <> 'network')"),
+        _if_limited(f"network = ANY ({NETWORKS}) OR (network = '' AND kind <> 'network')"),
         {
             "send": "INSERT",
             "operate": "INSERT, DELETE",
@@ -356,8 +356,8 @@ RULES: dict[str, Rule] = {
             "SELECT": f"NOT (SELECT flowctl_hides_payloads()) OR kind <> 'call' OR action NOT IN {EMITTED}",
         },
     ),
-    "lease": Rule(_limited("name = 'leader'"), {"scheduler": _ALL}),
-    "worker_report": Rule(_named("network"), {"agent": _ALL}, checks=_limited(_OF_WORKER)),
+    "lease": Rule(_if_limited("name = 'leader'"), {"scheduler": _ALL}),
+    "worker_report": Rule(_in_networks("network"), {"agent": _ALL}, checks=_if_limited(_OF_WORKER)),
     # Only the functions of `account_hosts.py` write it.
     "account_host": Rule(f"{NETWORKS} IS NULL", {}),
     "fire": Rule(
@@ -372,7 +372,7 @@ RULES: dict[str, Rule] = {
         limits={"INSERT": "backfill OR flowctl_may('scheduler')"},
     ),
     "sample": Rule(
-        _limited(
+        _if_limited(
             "CASE kind"
             f" WHEN 'queue' THEN split_part(object, '.', 1) = ANY ({NETWORKS})"
             f" WHEN 'processor' THEN split_part(object, '/', 1) = ANY ({NETWORKS})"
@@ -382,7 +382,7 @@ RULES: dict[str, Rule] = {
         {"administer": "DELETE", "scheduler": "INSERT, DELETE"},
     ),
     "journal": Rule(
-        _limited(f"network = ANY ({NETWORKS}) OR (network = '' AND who = session_user::text)"),
+        _if_limited(f"network = ANY ({NETWORKS}) OR (network = '' AND who = session_user::text)"),
         {
             "send": "INSERT, UPDATE (result, shift, undone_by)",
             "operate": "INSERT, UPDATE (result, shift, undone_by)",
@@ -404,14 +404,16 @@ RULES: dict[str, Rule] = {
     ),
     "retention": Rule("", {"administer": _ALL, "scheduler": "INSERT, UPDATE"}),
     "alert": Rule(
-        _limited(f"network = ANY ({NETWORKS}) OR network = ''"), {"scheduler": "INSERT, DELETE"}
+        _if_limited(f"network = ANY ({NETWORKS}) OR network = ''"), {"scheduler": "INSERT, DELETE"}
     ),
     "rulebook": Rule("", {"administer": "INSERT, DELETE"}),
     # Agents answer with the lines of this network, or whether its code was edited; schedulers with messages
     # of queues, which only the account sees that requested them.
     "daemon_request": Rule(
         "("
-        + _named("(body::json ->> CASE kind WHEN 'edited_code' THEN 'code_of' ELSE 'network' END)")
+        + _in_networks(
+            "(body::json ->> CASE kind WHEN 'edited_code' THEN 'code_of' ELSE 'network' END)"
+        )
         + ") AND (kind <> 'queue' OR requester = session_user::text OR (SELECT flowctl_may('scheduler')))",
         {
             "read": "INSERT (id, kind, body, requester, expires_at), UPDATE (expires_at), DELETE",

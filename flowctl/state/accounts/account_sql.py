@@ -182,7 +182,7 @@ def install(database: Database) -> None:
     """
     place = database.driver.place
     owner, is_mine = _owner(database)
-    if _installed(database):
+    if _installed_version(database):
         return
     if not is_mine:
         raise Refused(
@@ -201,7 +201,7 @@ def install(database: Database) -> None:
 
 def is_current(database: Database) -> bool:
     """Return whether the database has the rules of this program, or none."""
-    return _installed(database) in (None, _version())
+    return _installed_version(database) in (None, _version())
 
 
 def refresh(database: Database) -> None:
@@ -212,7 +212,7 @@ def refresh(database: Database) -> None:
     """
     if not database.driver.has_accounts or not database.execute(_OWNER).fetchone()[1]:
         return
-    present = _installed(database)
+    present = _installed_version(database)
     has_accounts = database.execute("SELECT EXISTS (SELECT 1 FROM account)").fetchone()[0]
     if present != _version() and (present or has_accounts):
         _owner(database)
@@ -222,9 +222,9 @@ def refresh(database: Database) -> None:
 
 def remove(database: Database) -> None:
     """Drop the roles of all accounts and the rules, before the tables are dropped."""
-    if database.driver.has_accounts and _installed(database) and _owner(database)[1]:
+    if database.driver.has_accounts and _installed_version(database) and _owner(database)[1]:
         # Those of an earlier version would also change the roles of other installations.
-        database.cursor().execute(_filled(account_roles.FUNCTIONS, _schema(database)))
+        database.cursor().execute(_fill_template(account_roles.FUNCTIONS, _schema(database)))
         database.execute("SELECT flowctl_drop(name, FALSE) FROM account")
         database.cursor().execute(_REMOVED)
 
@@ -240,7 +240,7 @@ def _owner(database: Database) -> tuple[str, bool]:
     return owner, is_mine
 
 
-def _installed(database: Database) -> str | None:
+def _installed_version(database: Database) -> str | None:
     """Return the version of the installed SQL."""
     query = "SELECT obj_description(to_regprocedure('flowctl_may(text)'))"
     found: str | None = database.execute(query).fetchone()[0]
@@ -249,7 +249,9 @@ def _installed(database: Database) -> str | None:
 
 def _install(database: Database) -> None:
     note = f"COMMENT ON FUNCTION flowctl_may IS '{_version()}'"
-    database.cursor().execute("\n".join((LOCK, _filled(_statements(), _schema(database)), note)))
+    database.cursor().execute(
+        "\n".join((LOCK, _fill_template(_statements(), _schema(database)), note))
+    )
 
 
 def _schema(database: Database) -> str:
@@ -258,7 +260,7 @@ def _schema(database: Database) -> str:
 
 def _version() -> str:
     """Return a text that changes with the rules."""
-    return sha256(_filled(_statements(), "").encode()).hexdigest()
+    return sha256(_fill_template(_statements(), "").encode()).hexdigest()
 
 
 def _statements() -> str:
@@ -279,7 +281,7 @@ def _statements() -> str:
     )
 
 
-def _filled(text: str, schema: str) -> str:
+def _fill_template(text: str, schema: str) -> str:
     """Return statements with the values for a schema."""
     values = {
         "@schema": schema,

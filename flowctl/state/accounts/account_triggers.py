@@ -296,13 +296,13 @@ class _Trigger(NamedTuple):
     condition: str = _PEOPLE
 
 
-def _locked(table: str, events: str, *columns: str) -> _Trigger:
+def _lock_trigger(table: str, events: str, *columns: str) -> _Trigger:
     """Return the trigger that protects locked objects; the columns name processors, or their sockets."""
     arguments = ", ".join(f"'{column}'" for column in columns)
     return _Trigger(table, f"AFTER {events}", f"flowctl_check_locks({arguments})")
 
 
-def _recorded(table: str, events: str) -> _Trigger:
+def _history_trigger(table: str, events: str) -> _Trigger:
     """Return the trigger that completes the history."""
     return _Trigger(table, f"AFTER {events}", "flowctl_complete_history()")
 
@@ -325,18 +325,18 @@ _TRIGGERS = {
         _Trigger("journal", "BEFORE INSERT OR UPDATE", "flowctl_check_entry()"),
     ),
     "flowctl_locks": (
-        _locked("network", f"UPDATE OF {_RECIPE} OR DELETE"),
-        _locked("agent_spec", _ANY),
-        _locked("processor", f"INSERT OR DELETE OR UPDATE OF {_SETTINGS}", "name"),
-        _locked("task", _ANY, "processor"),
-        _locked("socket", _ANY, "processor"),
-        _locked("plug", _ANY, "source", "target"),
+        _lock_trigger("network", f"UPDATE OF {_RECIPE} OR DELETE"),
+        _lock_trigger("agent_spec", _ANY),
+        _lock_trigger("processor", f"INSERT OR DELETE OR UPDATE OF {_SETTINGS}", "name"),
+        _lock_trigger("task", _ANY, "processor"),
+        _lock_trigger("socket", _ANY, "processor"),
+        _lock_trigger("plug", _ANY, "source", "target"),
         # Removing a host deletes its deployments, and the scheduler replaces them.
-        _locked("deployment", "INSERT OR UPDATE", "processor"),
-        _locked("secret", "INSERT OR DELETE"),
-        _locked("object_lock", _ANY, "name"),
-        _locked("worker", "UPDATE OF doomed", "processor"),
-        _locked("call", "DELETE", "processor"),
+        _lock_trigger("deployment", "INSERT OR UPDATE", "processor"),
+        _lock_trigger("secret", "INSERT OR DELETE"),
+        _lock_trigger("object_lock", _ANY, "name"),
+        _lock_trigger("worker", "UPDATE OF doomed", "processor"),
+        _lock_trigger("call", "DELETE", "processor"),
     ),
     "flowctl_links": (
         _Trigger("socket", "AFTER DELETE OR UPDATE OF network, name", "flowctl_check_links()"),
@@ -350,19 +350,19 @@ _TRIGGERS = {
             "network", "AFTER UPDATE OF name", "flowctl_follow_network()", "OLD.name <> NEW.name"
         ),
     ),
-    "flowctl_locks_value": (_locked("secret", "UPDATE")._replace(condition=_SAME_KEY),),
+    "flowctl_locks_value": (_lock_trigger("secret", "UPDATE")._replace(condition=_SAME_KEY),),
     "flowctl_history": (
-        _recorded("network", f"INSERT OR UPDATE OF {_RECIPE} OR DELETE"),
-        _recorded("processor", f"INSERT OR DELETE OR UPDATE OF {_SETTINGS}"),
+        _history_trigger("network", f"INSERT OR UPDATE OF {_RECIPE} OR DELETE"),
+        _history_trigger("processor", f"INSERT OR DELETE OR UPDATE OF {_SETTINGS}"),
         *(
-            _recorded(table, _ANY)
+            _history_trigger(table, _ANY)
             for table in ("agent_spec", "task", "socket", "plug", "deployment", "object_lock")
         ),
-        _recorded("secret", "INSERT OR DELETE"),
-        _recorded("agent", "UPDATE OF requested_status OR DELETE"),
-        _recorded("worker", "UPDATE OF doomed"),
+        _history_trigger("secret", "INSERT OR DELETE"),
+        _history_trigger("agent", "UPDATE OF requested_status OR DELETE"),
+        _history_trigger("worker", "UPDATE OF doomed"),
     ),
-    "flowctl_history_value": (_recorded("secret", "UPDATE")._replace(condition=_SAME_KEY),),
+    "flowctl_history_value": (_history_trigger("secret", "UPDATE")._replace(condition=_SAME_KEY),),
     "flowctl_queues": (
         _Trigger(
             "daemon_request",

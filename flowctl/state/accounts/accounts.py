@@ -24,7 +24,7 @@ class Accounts(Repository):
     """Accounts. SQLite has none: whoever can open the file may do everything."""
 
     @reading
-    def listed(self) -> list[Account]:
+    def list_accounts(self) -> list[Account]:
         """Return the accounts that the present one may see: administrators see all."""
         return load(self.database, Account, AccountRow) if self._is_served else []
 
@@ -62,7 +62,7 @@ class Accounts(Repository):
         return self.cached.name if self.cached else ""
 
     @writing
-    def locked(self, work: Callable[[], T]) -> T:
+    def run_locked(self, work: Callable[[], T]) -> T:
         """Call `work` in one transaction, after all other changes of accounts; it may be called repeatedly.
 
         Raises:
@@ -153,7 +153,7 @@ class Accounts(Repository):
         if not self._is_served or not update(
             self.database, AccountRow, [AccountRow.name == name], **values
         ):
-            raise _unknown(name)
+            raise _not_found(name)
         self._check_role(account)
 
     @writing
@@ -166,7 +166,7 @@ class Accounts(Repository):
             NotFound: there is no account of this name.
         """
         if not self._is_served or not self._find(name):
-            raise _unknown(name)
+            raise _not_found(name)
         cursor = self.database.cursor()
         with representable():
             verifier = self.database.driver.verifier(cursor, name, password)
@@ -197,7 +197,7 @@ class Accounts(Repository):
         if self._is_served and self.database.execute("SELECT session_user").fetchone()[0] == name:
             raise Refused(f"{name} is your own account", remedy="use another administrator")
         if not self._is_served or not delete(self.database, AccountRow, AccountRow.name == name):
-            raise _unknown(name)
+            raise _not_found(name)
 
     def _check_role(self, account: Account) -> None:
         """Refuse a role that is newer than the grants in the database."""
@@ -217,5 +217,5 @@ class Accounts(Repository):
         return next(iter(load(self.database, Account, AccountRow, AccountRow.name == name)), None)
 
 
-def _unknown(name: str) -> NotFound:
+def _not_found(name: str) -> NotFound:
     return NotFound("account", name, remedy="flowctl user ls")

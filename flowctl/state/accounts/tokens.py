@@ -15,7 +15,7 @@ class Tokens(Repository):
     """Tokens, found by the hash of their secret."""
 
     @reading
-    def listed(self) -> list[Token]:
+    def list_tokens(self) -> list[Token]:
         """Return all tokens."""
         return load(self.database, Token, TokenRow)
 

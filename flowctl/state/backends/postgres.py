@@ -29,7 +29,7 @@ from flowctl.errors import (
     StateUnavailable,
 )
 from flowctl.forking import sever
-from flowctl.state.accounts.account_errors import explained
+from flowctl.state.accounts.account_errors import explain_denial
 from flowctl.state.backends import postgres_hosts
 from flowctl.state.backends.connections import (
     TOO_MANY,
@@ -40,7 +40,7 @@ from flowctl.state.backends.connections import (
 )
 from flowctl.state.backends.statement_timeout import StatementTimeout
 from flowctl.state.db.drivers import (
-    PATIENCE,
+    DATABASE_TIMEOUT,
     Channel,
     Driver,
     DriverError,
@@ -49,9 +49,9 @@ from flowctl.state.db.drivers import (
     json_rows,
 )
 
-_PATIENCE_MS = int(PATIENCE * 1000)
+_TIMEOUT_MS = int(DATABASE_TIMEOUT * 1000)
 _LIMITS = (
-    f"SET LOCAL lock_timeout = {_PATIENCE_MS};"
+    f"SET LOCAL lock_timeout = {_TIMEOUT_MS};"
     " SET LOCAL statement_timeout = 30000;"
     " SET LOCAL idle_in_transaction_session_timeout = 30000;"
 )
@@ -195,7 +195,9 @@ class PostgresDriver(Driver):
         if SystemClock().monotonic() < self._retry_at:
             raise self._driver.OperationalError(self._shortage)
         connection = self._log_in(self._dsn | self._in_time())
-        self._dsn = postgres_hosts.preferring(self._dsn, connection.info.host, connection.info.port)
+        self._dsn = postgres_hosts.prefer_host(
+            self._dsn, connection.info.host, connection.info.port
+        )
         connection.autocommit = True
         # A pooler may reuse a session that still listens: its notifications would accumulate.
         connection.notifies = deque(maxlen=0)
@@ -303,7 +305,7 @@ class PostgresDriver(Driver):
         """Open a separate connection: the store's may belong to a pooler."""
         return _Notifications(self._log_in(self._dsn))
 
-    def fate(self, cursor: Any, transaction: str) -> bool | None:
+    def transaction_outcome(self, cursor: Any, transaction: str) -> bool | None:
         """Query the commit log of the server.
 
         A server that crashed, or a standby that was promoted, assigns the numbers of transactions that
@@ -327,20 +329,22 @@ class PostgresDriver(Driver):
     def understand(self, error: Exception) -> DriverError:
         """Classify an error of psycopg2."""
         code = getattr(error, "pgcode", None) or ""
-        said = " ".join(str(error).split())
-        text = f"{self.place}: {postgres_hosts.reasons(said) or _PREAMBLE.sub('', said)}"
+        message = " ".join(str(error).split())
+        text = f"{self.place}: {postgres_hosts.reasons(message) or _PREAMBLE.sub('', message)}"
         if code in {"42P01", "42703"}:
             return DriverError(Kind.SCHEMA, StateUnavailable(text))
         if code in _AGAIN or code.startswith("53"):
             return DriverError(Kind.AGAIN, StateUnavailable(text))
         if not code and (_FORBIDDEN.search(text) or _MISSING.search(text)):
-            return DriverError(Kind.FINAL, _refused(text, is_missing=bool(_MISSING.search(text))))
+            return DriverError(
+                Kind.FINAL, _login_error(text, is_missing=bool(_MISSING.search(text)))
+            )
         silent = not code and not isinstance(error, self._driver.ProgrammingError)
         if code in _LOST or code.startswith("08") or silent:
             remedy = TOO_MANY_REMEDY if TOO_MANY.search(text) else _AWAY
             return DriverError(Kind.LOST, StateUnavailable(text, remedy=remedy))
         if code == "42501" and not _NO_SCHEMA.search(text):
-            return DriverError(Kind.FINAL, explained(error, self.place))
+            return DriverError(Kind.FINAL, explain_denial(error, self.place))
         return DriverError(Kind.FINAL, _final(code, text))
 
     def insert(
@@ -420,10 +424,10 @@ def _final(code: str, text: str) -> FlowError:
     if code[:2] in _UNFIT or code == _RESERVED:
         return InvalidInput(text)
     if code.startswith("28") or code == "3D000":
-        return _refused(text, is_missing=code == "3D000")
+        return _login_error(text, is_missing=code == "3D000")
     return StateUnavailable(text)
 
 
-def _refused(text: str, *, is_missing: bool) -> FlowError:
+def _login_error(text: str, *, is_missing: bool) -> FlowError:
     remedy = "check the user, the password and the database in FLOWCTL_STATE"
     return (StateMissing if is_missing else StateDenied)(text, remedy=remedy)

@@ -21,10 +21,10 @@ def with_defaults(options: Mapping[str, Any]) -> dict[str, Any]:
     return {**({"target_session_attrs": "read-write"} if is_list else {}), **options}
 
 
-def preferring(options: dict[str, Any], host: str, port: int) -> dict[str, Any]:
+def prefer_host(options: dict[str, Any], host: str, port: int) -> dict[str, Any]:
     """Return options that try this server first: a silent one before it costs a timeout each time.
 
-    >>> preferring({"host": "a,b,c", "port": "1,,3"}, "b", 5432)
+    >>> prefer_host({"host": "a,b,c", "port": "1,,3"}, "b", 5432)
     {'host': 'b,c,a', 'port': ',3,1'}
     """
     lists = {name: options[name].split(",") for name in _LISTS if "," in options.get(name, "")}

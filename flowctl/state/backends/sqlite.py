@@ -21,7 +21,7 @@ from flowctl.errors import Conflict, FlowError, InvalidInput, Misconfigured, Sta
 from flowctl.model.ids import new_id
 from flowctl.process import wakeup
 from flowctl.process.write_lock import Gate, check_sqlite
-from flowctl.state.db.drivers import PATIENCE, Channel, Driver, DriverError, Kind, Mode
+from flowctl.state.db.drivers import DATABASE_TIMEOUT, Channel, Driver, DriverError, Kind, Mode
 
 _SYNCHRONOUS = {"off", "normal", "full", "extra"}
 
@@ -44,7 +44,7 @@ _BUSY: list[sqlite3.Connection] = []
 """Connections of a parent process that was forked during a unit of work: never used nor closed."""
 
 
-class _Connection(sqlite3.Connection):
+class _SqliteConnection(sqlite3.Connection):
     """A connection with its position in the queue of writers."""
 
     gate: Gate
@@ -52,7 +52,7 @@ class _Connection(sqlite3.Connection):
     has_news = False
     synchronous = ""
     """Present value of the pragma; empty before it is set."""
-    patience = PATIENCE
+    busy_timeout = DATABASE_TIMEOUT
     """Present lock timeout in seconds."""
 
 
@@ -119,10 +119,10 @@ class SqliteDriver(Driver):
         connection = sqlite3.connect(
             f"file:{quote(str(self.path))}?mode=rw",
             uri=True,
-            timeout=PATIENCE,
+            timeout=DATABASE_TIMEOUT,
             isolation_level=None,
             check_same_thread=False,  # closed by the thread that closes the store
-            factory=_Connection,
+            factory=_SqliteConnection,
         )
         connection.gate = Gate(Path(f"{self.path}.turns"))
         connection.inode = self._known = self._inode()
@@ -175,25 +175,25 @@ class SqliteDriver(Driver):
             if level != cursor.connection.synchronous:
                 cursor.execute(f"PRAGMA synchronous={level}")
                 cursor.connection.synchronous = level
-            patience = time_left(PATIENCE)
-            self._enter(cursor.connection.gate, patience)
+            timeout = time_left(DATABASE_TIMEOUT)
+            self._enter(cursor.connection.gate, timeout)
             try:
-                if patience != cursor.connection.patience:
-                    cursor.execute(f"PRAGMA busy_timeout = {patience * 1000:.0f}")
-                    cursor.connection.patience = patience
+                if timeout != cursor.connection.busy_timeout:
+                    cursor.execute(f"PRAGMA busy_timeout = {timeout * 1000:.0f}")
+                    cursor.connection.busy_timeout = timeout
                 cursor.execute("BEGIN IMMEDIATE")
             except sqlite3.Error:
                 self.end(cursor)
                 raise
         return ""
 
-    def _enter(self, gate: Gate, patience: float) -> None:
+    def _enter(self, gate: Gate, timeout: float) -> None:
         """Wait in the queue of writers: with SQLite's locks alone, busy writers starve others.
 
         If the files of the queue cannot be used, as when root created them, only fairness is lost.
         """
         try:
-            gate.enter(patience)
+            gate.enter(timeout)
         except TimeoutError as error:
             raise StateUnavailable(f"{self.place}: {error.strerror}") from error
         except OSError:
@@ -239,7 +239,7 @@ class SqliteDriver(Driver):
         """Open a separate pipe for notifications."""
         return _ChangePipe(self._bells)
 
-    def fate(self, cursor: Any, transaction: str) -> bool | None:
+    def transaction_outcome(self, cursor: Any, transaction: str) -> bool | None:
         """Return False: a failed COMMIT of SQLite has no effect."""
         return False
 

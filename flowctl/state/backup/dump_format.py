@@ -17,7 +17,7 @@ import msgspec
 
 from flowctl import decoding
 from flowctl.errors import InvalidInput, SchemaMismatch
-from flowctl.state.schema import wanted
+from flowctl.state.schema import required_version
 
 T = TypeVar("T")
 
@@ -74,8 +74,8 @@ class DumpReader:
                 f"{self._name} was written by a newer version of flowctl",
                 remedy="upgrade flowctl on this host",
             )
-        if header.schema > wanted():
-            raise SchemaMismatch(header.schema, wanted())
+        if header.schema > required_version():
+            raise SchemaMismatch(header.schema, required_version())
         return header
 
     def next(self) -> str:
@@ -87,7 +87,9 @@ class DumpReader:
         self._number += 1
         line = next(self._lines, None)
         if line is None:
-            raise self.damaged("the dump ends too early" if self._number > 1 else "it is empty")
+            raise self.damage_error(
+                "the dump ends too early" if self._number > 1 else "it is empty"
+            )
         return line
 
     def read(self, line: str, kind: type[T]) -> T:
@@ -99,7 +101,7 @@ class DumpReader:
         try:
             return decoding.decode(line.encode(), kind)
         except msgspec.MsgspecError as error:
-            raise self.damaged(f"not a line of `flowctl db dump`: {error}") from error
+            raise self.damage_error(f"not a line of `flowctl db dump`: {error}") from error
 
     def end(self, line: str, found: int) -> None:
         """Check the last line, and that no other line follows.
@@ -109,11 +111,11 @@ class DumpReader:
         """
         written = self.read(line, End).rows
         if written != found:
-            raise self.damaged(f"it has {found:,} rows, {written:,} were written")
+            raise self.damage_error(f"it has {found:,} rows, {written:,} were written")
         # Also reads the checksum at the end of a compressed file.
         if next(self._lines, None) is not None:
-            raise self.damaged("the dump continues after its last line")
+            raise self.damage_error("the dump continues after its last line")
 
-    def damaged(self, why: str) -> InvalidInput:
+    def damage_error(self, why: str) -> InvalidInput:
         """Return the error for the present line."""
         return InvalidInput(f"{self._name}:{self._number}: {why}; nothing was loaded")

@@ -26,7 +26,7 @@ from flowctl.state.db.tables import Table, table_name
 from flowctl.state.db.traffic_tables import OutboxRow
 from flowctl.state.requests.message_spool import COLUMNS, MessageSpool
 from flowctl.state.requests.sent_messages import TABLE as SENT
-from flowctl.state.schema import ALL, Schema, wanted
+from flowctl.state.schema import ALL, Schema, required_version
 
 _PAGE = 1000
 """Rows that are read and written together."""
@@ -54,7 +54,7 @@ class Dumps(Repository):
 
     def dump(self, write: Callable[[bytes], object]) -> int:
         """Write a consistent dump, and return the number of its rows."""
-        header = Header(dump=FORMAT, schema=wanted())
+        header = Header(dump=FORMAT, schema=required_version())
         rows = self.database.run(partial(self._dump, write, header, None), Mode.SNAPSHOT)
         return sum(rows.values())
 
@@ -67,7 +67,7 @@ class Dumps(Repository):
         """
         header = Header(
             dump=FORMAT,
-            schema=wanted(),
+            schema=required_version(),
             flowctl=flowctl,
             at=self.database.clock.now(),
             messages=True,
@@ -209,11 +209,11 @@ class _Loading:
                 self._refuse_content()
             elif self._schema.own_tables():
                 former = restoring.last_numbers(self._database)
-            roles = restored_roles.existing(self._database)
+            roles = restored_roles.existing_roles(self._database)
             self._schema.drop()
             self._schema.migrate_to(header.schema)
             self._load_tables()
-            self._schema.migrate_to(wanted())
+            self._schema.migrate_to(required_version())
             restoring.continue_readers(self._database)
             incomplete = 0
             if header.messages and header.at:
@@ -264,7 +264,7 @@ class _Loading:
     def _row(self, line: str, part: TableHeader, places: Sequence[int]) -> tuple[Any, ...]:
         row = self._reader.read(line, list[Any])
         if len(row) != len(part.columns):
-            raise self._reader.damaged(f"{len(row)} values for {len(part.columns)} columns")
+            raise self._reader.damage_error(f"{len(row)} values for {len(part.columns)} columns")
         for place in places:
             row[place] = b64decode(row[place])
         return tuple(row)
@@ -281,7 +281,7 @@ class _Loading:
     def _check(self, part: TableHeader) -> None:
         """Refuse names that the database does not have: they become part of statements."""
         if part.table not in self._schema.own_tables():
-            raise self._reader.damaged(f'there is no table "{part.table}"')
+            raise self._reader.damage_error(f'there is no table "{part.table}"')
         cursor = self._database.execute(f'SELECT * FROM "{part.table}" LIMIT 0')
         if unknown := set(part.columns) - {column[0] for column in cursor.description}:
-            raise self._reader.damaged(f'table {part.table} has no column "{min(unknown)}"')
+            raise self._reader.damage_error(f'table {part.table} has no column "{min(unknown)}"')

@@ -13,7 +13,7 @@ from flowctl.state.db.account_payloads import PARTLY_VISIBLE
 from flowctl.state.db.database import Repository, snapshot
 from flowctl.state.db.fields import JsonColumn, TextColumn
 from flowctl.state.db.tables import Table, table_name
-from flowctl.state.schema import ALL, wanted
+from flowctl.state.schema import ALL, required_version
 
 MOST = 20_000
 """Rows of tables that describe the present state."""
@@ -46,7 +46,7 @@ class TableExcerpt(NamedTuple):
 def lines(tables: Iterable[TableExcerpt]) -> Iterator[bytes]:
     """Yield tables as lines of a dump, which `flowctl db load` reads."""
     encode, count = msgspec.json.encode, 0
-    yield encode(Header(dump=FORMAT, schema=wanted())) + b"\n"
+    yield encode(Header(dump=FORMAT, schema=required_version())) + b"\n"
     for table in tables:
         yield encode(TableHeader(table=table.table, columns=table.columns)) + b"\n"
         for row in table.rows:

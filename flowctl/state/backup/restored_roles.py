@@ -16,7 +16,7 @@ _WITH_PASSWORD = ("add", "passwd")
 _PREFIX = "user/"
 
 
-def existing(database: Database) -> list[int]:
+def existing_roles(database: Database) -> list[int]:
     """Return the IDs of all roles of the server."""
     if not database.driver.has_accounts:
         return []
@@ -24,7 +24,7 @@ def existing(database: Database) -> list[int]:
 
 
 def record_new(database: Database, before: list[int]) -> None:
-    """Record the accounts whose roles were created since `existing` returned these."""
+    """Record the accounts whose roles were created since `existing_roles` returned these."""
     if not database.driver.has_accounts:
         return
     query = (
@@ -35,7 +35,7 @@ def record_new(database: Database, before: list[int]) -> None:
         entry = Entry(
             at=database.clock.now(),
             who=found[0][1],
-            face="cli",
+            interface="cli",
             command="flowctl restore",
             action=_RESET,
             objects=tuple(f"{_PREFIX}{name}" for name, _ in found),

@@ -103,14 +103,14 @@ class CallOwners(Repository):
 
     @reading
     def _has_unattended(self) -> bool:
-        where = [CallRow.status == CallStatus.RUNNING, *self._unattended()]
+        where = [CallRow.status == CallStatus.RUNNING, *self._unattended_conditions()]
         return bool(select(self.database, [CallRow.id], *where, limit=1))
 
     @idempotent_writing
     def _reset_unattended(self) -> int:
-        return _reset_running(self.database, *self._unattended())
+        return _reset_running(self.database, *self._unattended_conditions())
 
-    def _unattended(self) -> list[Any]:
+    def _unattended_conditions(self) -> list[Any]:
         alive = AgentRow.select(AgentRow.name).where(AgentRow.status.in_(sorted(ALIVE)))
         # The leases of living workers expire, too, while the database is unavailable.
         busy = WorkerRow.select(WorkerRow.name).where(
@@ -118,12 +118,12 @@ class CallOwners(Repository):
         )
         return [
             CallRow.started_at < self.database.clock.now() - _LEASED_WITHIN,
-            CallRow.id.not_in(leased(self.database)),
+            CallRow.id.not_in(leased_ids(self.database)),
             CallRow.worker.not_in(busy),
         ]
 
 
-def leased(database: Database) -> Any:
+def leased_ids(database: Database) -> Any:
     """Return the query for the IDs of all calls that have an owner."""
     is_live = CallOwnerRow.expires_at > server_time(database)
     return CallOwnerRow.select(CallOwnerRow.call_id).where(is_live)

@@ -57,12 +57,12 @@ class Calls(Repository):
             InvalidInput: several ids have it.
         """
         try:
-            return self._found(id_or_prefix, Call.__struct_fields__)
+            return self._find(id_or_prefix, Call.__struct_fields__)
         except StateDenied:
-            return self._found(id_or_prefix, _LISTED)
+            return self._find(id_or_prefix, _LISTED)
 
     @reading
-    def _found(self, id_or_prefix: str, names: tuple[str, ...]) -> Call:
+    def _find(self, id_or_prefix: str, names: tuple[str, ...]) -> Call:
         def read(where: Any) -> list[tuple[Any, ...]]:
             return select(
                 self.database, columns(CallRow, names), where, order=(CallRow.id,), limit=2
@@ -89,7 +89,7 @@ class Calls(Repository):
         query = CallRow.select(*columns(CallRow, _LISTED)).where(*where)
         query = query.order_by(*_order(filter))
         page = self.database.rows(query.limit(filter.limit).offset(filter.offset))
-        return [_call(row) for row in page], self._counted(where, filter.most)
+        return [_call(row) for row in page], self._count_calls(where, filter.most)
 
     @reading
     def page_after(
@@ -108,11 +108,11 @@ class Calls(Repository):
         calls = [_call(row[:-2]) for row in rows]
         if len(rows) < filter.limit:
             return calls, None
-        column, _ = _sorting(filter)
+        column, _ = _sort_column(filter)
         value = rows[-1][-2] if column is CallRow.at else getattr(calls[-1], column.name)
         return calls, (value, rows[-1][-1])
 
-    def _counted(self, where: Sequence[Any], most: int | None) -> int:
+    def _count_calls(self, where: Sequence[Any], most: int | None) -> int:
         if most is None:
             return count(self.database, CallRow, *where)
         some = CallRow.select(SQL("1")).where(*where).limit(most + 1)
@@ -154,25 +154,25 @@ class Calls(Repository):
         """Return the calls that repeat one of these, oldest first."""
         found: list[Call] = []
         for some in chunks(ids):
-            found += self._listed(SQL("replays <> ''"), CallRow.replays.in_(some))
+            found += self._list_calls(SQL("replays <> ''"), CallRow.replays.in_(some))
         return found
 
     @reading
-    def representatives(self, wanted: CallFilter, times: Sequence[datetime]) -> list[Call]:
+    def representatives(self, call_filter: CallFilter, times: Sequence[datetime]) -> list[Call]:
         """Return one matching call for each socket and each period between `times` in which calls ended."""
         ends = [(CallRow.finished_at <= time, number) for number, time in enumerate(sorted(times))]
         period = [Case(None, ends, len(ends))] if ends else []
-        first = CallRow.select(fn.MIN(CallRow.seq)).where(*_conditions(wanted))
-        return self._listed(
+        first = CallRow.select(fn.MIN(CallRow.seq)).where(*_conditions(call_filter))
+        return self._list_calls(
             CallRow.seq.in_(first.group_by(CallRow.network, CallRow.socket, *period))
         )
 
     @reading
     def run(self, run_id: str) -> list[Call]:
         """Return the calls of a run, oldest first."""
-        return self._listed(CallRow.run_id == run_id)
+        return self._list_calls(CallRow.run_id == run_id)
 
-    def _listed(self, *where: Any) -> list[Call]:
+    def _list_calls(self, *where: Any) -> list[Call]:
         """Return calls without their printed output, oldest first."""
         order = (CallRow.at, CallRow.seq)
         rows = select(self.database, columns(CallRow, _LISTED), *where, order=order)
@@ -294,11 +294,13 @@ class Calls(Repository):
         return self._with_results(CallRow.id.in_(list(ids)), CallRow.status.in_(sorted(TERMINAL)))
 
     @reading
-    def ended(self, ids: Sequence[str]) -> list[Call]:
+    def ended_calls(self, ids: Sequence[str]) -> list[Call]:
         """Return those of these calls that have ended, without their results; unordered."""
         has_ended = CallRow.status.in_(sorted(TERMINAL))
         return [
-            call for some in chunks(ids) for call in self._listed(CallRow.id.in_(some), has_ended)
+            call
+            for some in chunks(ids)
+            for call in self._list_calls(CallRow.id.in_(some), has_ended)
         ]
 
     def _with_results(self, *where: Any) -> list[tuple[Call, Result | None]]:
@@ -364,23 +366,23 @@ class Calls(Repository):
         return delete(self.database, CallRow, CallRow.id.in_(ids))
 
 
-def _sorting(wanted: CallFilter) -> tuple[Any, bool]:
+def _sort_column(call_filter: CallFilter) -> tuple[Any, bool]:
     """Return the sort column of a listing, and whether it is descending."""
-    key = wanted.sort.removeprefix("-")
-    down = wanted.sort[:1] == "-" if key else not wanted.ascending
+    key = call_filter.sort.removeprefix("-")
+    down = call_filter.sort[:1] == "-" if key else not call_filter.ascending
     return CallRow.at if key in ("", *SORTED_AT_ONCE) else getattr(CallRow, key), down
 
 
-def _order(wanted: CallFilter) -> list[Any]:
+def _order(call_filter: CallFilter) -> list[Any]:
     """Return the order of a listing, with missing values last."""
-    column, down = _sorting(wanted)
+    column, down = _sort_column(call_filter)
     order = [key.desc() if down else key.asc() for key in (column, CallRow.seq)]
     return order if column is CallRow.at else [column.is_null(), *order]
 
 
-def _beyond(wanted: CallFilter, place: Place) -> list[Any]:
+def _beyond(call_filter: CallFilter, place: Place) -> list[Any]:
     """Return the conditions for calls that follow a position in the order of a listing."""
-    column, down = _sorting(wanted)
+    column, down = _sort_column(call_filter)
     value, seq = place
     later = CallRow.seq < seq if down else CallRow.seq > seq
     if value is None:
@@ -395,33 +397,33 @@ def _call(row: tuple[Any, ...]) -> Call:
     return Call(**dict(zip(_LISTED, row, strict=True)))
 
 
-def _conditions(wanted: CallFilter) -> list[Any]:
+def _conditions(call_filter: CallFilter) -> list[Any]:
     where = within(
         CallRow,
-        network=wanted.network,
-        processor=wanted.processor,
-        socket=wanted.socket,
-        run_id=wanted.run_id,
-        parent=wanted.parent,
+        network=call_filter.network,
+        processor=call_filter.processor,
+        socket=call_filter.socket,
+        run_id=call_filter.run_id,
+        parent=call_filter.parent,
     )
-    where += _statuses(wanted.status)
-    if wanted.parent:
+    where += _statuses(call_filter.status)
+    if call_filter.parent:
         where.append(SQL("parent <> ''"))
-    if wanted.since:
-        where.append(CallRow.at >= wanted.since)
-    if wanted.until:
-        where.append(CallRow.at < wanted.until)
-    if wanted.text:
-        where.append(_mentions(wanted.text))
+    if call_filter.since:
+        where.append(CallRow.at >= call_filter.since)
+    if call_filter.until:
+        where.append(CallRow.at < call_filter.until)
+    if call_filter.text:
+        where.append(_mentions(call_filter.text))
     return where or [SQL("1 = 1")]
 
 
-def _statuses(wanted: tuple[CallStatus, ...]) -> list[Any]:
+def _statuses(statuses: tuple[CallStatus, ...]) -> list[Any]:
     """Return the condition on the status, in the form that the partial index supports."""
-    if not wanted:
+    if not statuses:
         return []
-    rest = [] if CallStatus.FINISHED in wanted else [SQL("status <> 'finished'")]
-    return [CallRow.status.in_(list(wanted)), *rest]
+    rest = [] if CallStatus.FINISHED in statuses else [SQL("status <> 'finished'")]
+    return [CallRow.status.in_(list(statuses)), *rest]
 
 
 def _mentions(text: str) -> Any:

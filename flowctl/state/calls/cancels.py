@@ -191,7 +191,7 @@ class Cancels(Repository):
         return rows[0][0] if rows else 0
 
     @reading
-    def dropped(self, after: int, network: str = "") -> tuple[int, list[str]]:
+    def cancelled_after(self, after: int, network: str = "") -> tuple[int, list[str]]:
         """Return the cancelled ids after a position in their order, and the new position.
 
         Those that apply only to another network than `network` still begin with its name.

@@ -36,7 +36,7 @@ from flowctl.model.states import CallStatus
 from flowctl.planning.canvas import at, complete_child, complete_list, enter, fail_child
 from flowctl.planning.canvas_transaction import Arrival, CanvasChanges, Place
 from flowctl.state.calls.call_rows import write_calls
-from flowctl.state.calls.outbox import put, unsent_by_owner
+from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import chunks, insert_new, upsert
 from flowctl.state.db.canvas_tables import CanvasFailureRow, CanvasNodeRow, CanvasRow, CanvasSlotRow
 from flowctl.state.db.database import Database
@@ -98,7 +98,7 @@ class Canvases:
         steps: dict[CallId, list[Outgoing]] = defaultdict(list)
         for cause, outgoing in changes.outgoing:
             steps[cause].append(outgoing)
-        unsent = self._unsent(batch, {outcome.call.id for outcome in new})
+        unsent = self._unsent_messages(batch, {outcome.call.id for outcome in new})
         next_steps = {id_: tuple(steps.get(id_, unsent.get(id_, ()))) for id_ in won}
         return Committed(won, next_steps, changes.answers)
 
@@ -114,9 +114,9 @@ class Canvases:
 
     def _trees(self, ids: Iterable[CallId]) -> dict[CallId, Canvas]:
         """Return canvases by id, from the cache if possible."""
-        wanted = set(ids)
-        found = {id_: canvas for id_ in wanted if (canvas := self._cache.get(id_))}
-        for some in chunks(sorted(wanted - found.keys())):
+        selected = set(ids)
+        found = {id_: canvas for id_ in selected if (canvas := self._cache.get(id_))}
+        for some in chunks(sorted(selected - found.keys())):
             rows = select(self._database, [CanvasRow.id, CanvasRow.canvas], CanvasRow.id.in_(some))
             found |= {CallId(id_): canvas for id_, canvas in rows}
         self._cache.update(found)
@@ -124,12 +124,14 @@ class Canvases:
             self._cache.pop(old, None)
         return found
 
-    def _unsent(self, batch: Sequence[Finished], new: set[CallId]) -> dict[CallId, list[Outgoing]]:
+    def _unsent_messages(
+        self, batch: Sequence[Finished], new: set[CallId]
+    ) -> dict[CallId, list[Outgoing]]:
         """Return the canvas messages that earlier commits of the same calls left unsent."""
         repeated = {outcome.call.id: outcome for outcome in batch if outcome.call.id not in new}
         return {
             id_: [message for message in unsent if message not in repeated[id_].outgoing]
-            for id_, unsent in unsent_by_owner(self._database, sorted(repeated)).items()
+            for id_, unsent in load_unsent(self._database, sorted(repeated)).items()
         }
 
     def _apply_steps(self, changes: CanvasChanges, outcomes: Sequence[Finished]) -> None:

@@ -13,7 +13,7 @@ from operator import itemgetter
 
 from peewee import SQL
 
-from flowctl.model.calls.call_events import BATCH, Attempt, packed
+from flowctl.model.calls.call_events import BATCH, Attempt, pack
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.canvas import Canvas
 from flowctl.model.calls.commits import Committed, Finished, Known
@@ -31,7 +31,7 @@ from flowctl.state.calls.call_rows import (
     write_calls,
 )
 from flowctl.state.calls.canvas import Canvases
-from flowctl.state.calls.outbox import forget, put, unsent_by_owner
+from flowctl.state.calls.outbox import forget, load_unsent, put
 from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.deferred_writes import DeferredWrites
@@ -96,11 +96,11 @@ class Recorder(Repository):
         write_events(self.database, _events(self.database, starts, rows))
 
     @reading
-    def known(self, ids: Sequence[str]) -> dict[CallId, Known]:
+    def known_calls(self, ids: Sequence[str]) -> dict[CallId, Known]:
         """Return the records of those calls that run, have ended or will be retried."""
         where = [CallRow.id.in_(list(ids)), CallRow.status.in_(_KNOWN), SQL(f"NOT {IS_UNRUN}")]
         rows = select(self.database, (CallRow.id, CallRow.status, CallRow.attempt), *where)
-        unsent = unsent_by_owner(self.database, [row[0] for row in rows])
+        unsent = load_unsent(self.database, [row[0] for row in rows])
         return {
             id_: Known(status=status, attempt=attempt, outgoing=tuple(unsent.get(id_, ())))
             for id_, status, attempt in rows
@@ -252,7 +252,7 @@ def _events(
     batches = [
         Event(
             id=0, at=now, kind=BATCH, object=processor, action="", network=network,
-            note=encode(packed(worker, agent, group)),
+            note=encode(pack(worker, agent, group)),
         )
         for (network, processor, worker, agent), group in attempts.items()
     ]  # fmt: skip
@@ -278,6 +278,6 @@ def _attempt(outcome: Finished, row: Row) -> Attempt:
         call.outputs,
         call.size,
         f"{call.failure.type}: {call.failure.message}"[:500] if call.failure else "",
-        outcome.is_told,
+        outcome.is_reported,
         outcome.traceparent,
     )

@@ -14,7 +14,7 @@ from msgspec import structs
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.plug_messages import substitute_id
 from flowctl.model.ids import CallId
-from flowctl.state.calls.join_values import CLOSE, Held, held, write
+from flowctl.state.calls.join_values import CLOSE, Held, load_values, write
 from flowctl.state.db.bulk_sql import delete_rows, insert_rows, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
@@ -43,7 +43,7 @@ def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, li
     moved: set[str] = set()
     for place, some in places.items():
         last = some[-1]
-        stored = _stored(database, place) if last.total <= counts[place] > len(some) else []
+        stored = _stored_values(database, place) if last.total <= counts[place] > len(some) else []
         used = _complete(
             [*stored, *((arrival.call.id, arrival.slot) for arrival in some)], last.total
         )
@@ -72,8 +72,8 @@ def separate_late(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[C
     return found
 
 
-def _stored(database: Database, place: Place) -> list[Held]:
-    return held(database, SlotRow.socket == place[0], SlotRow.key == place[1])
+def _stored_values(database: Database, place: Place) -> list[Held]:
+    return load_values(database, SlotRow.socket == place[0], SlotRow.key == place[1])
 
 
 def _complete(values: Sequence[Held], total: int) -> list[Held]:

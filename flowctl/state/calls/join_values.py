@@ -38,7 +38,7 @@ CLOSE = (
 T = TypeVar("T")
 
 
-def held(database: Database, *where: Any, limit: int | None = None) -> list[Held]:
+def load_values(database: Database, *where: Any, limit: int | None = None) -> list[Held]:
     """Return the values that match all conditions, oldest first."""
     names, order = Slot.__struct_fields__, (SlotRow.seq,)
     fields = [SlotRow.call_id, *columns(SlotRow, names)]
@@ -57,7 +57,7 @@ def _row(slot: Slot) -> dict[str, Any]:
     return structs.asdict(slot) | {"content_type": slot.message.content_type}
 
 
-def answered(database: Database, calls: Sequence[str]) -> dict[CallId, list[Slot] | None]:
+def find_answered(database: Database, calls: Sequence[str]) -> dict[CallId, list[Slot] | None]:
     """Return those of these calls whose values arrived before, with the values they ran with.
 
     Outcomes are read last: a call may end between the two queries, which deletes its values.

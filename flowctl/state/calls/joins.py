@@ -22,7 +22,7 @@ from peewee import SQL, fn
 from flowctl.model.calls.joining import Arrival, Gathering, Slot, WaitingValues
 from flowctl.model.ids import CallId
 from flowctl.state.calls import gathers
-from flowctl.state.calls.join_values import Held, answered, slot_of, write
+from flowctl.state.calls.join_values import Held, find_answered, slot_of, write
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.rows import exactly, load
@@ -57,7 +57,7 @@ class Joins(Repository):
         lock_places(
             self.database, {(arrival.slot.socket, arrival.slot.key) for arrival in arrivals}
         )
-        known = answered(self.database, [arrival.call.id for arrival in arrivals])
+        known = find_answered(self.database, [arrival.call.id for arrival in arrivals])
         fresh = {arrival.call.id: arrival for arrival in arrivals if arrival.call.id not in known}
         gathered = {id_: arrival for id_, arrival in fresh.items() if arrival.mode == "gather"}
         others = {id_: arrival for id_, arrival in fresh.items() if id_ not in gathered}
@@ -93,9 +93,9 @@ class Joins(Repository):
         """Return the progress of each waiting gather."""
         query = GatheringRow.select(GatheringRow.socket, GatheringRow.key, GatheringRow.arrived)
         rows = self.database.rows(query.where(*_inside(GatheringRow, network, socket)).limit(limit))
-        return [found for row in rows if (found := self._gathering(*row)) is not None]
+        return [found for row in rows if (found := self._load_gathering(*row)) is not None]
 
-    def _gathering(self, socket: str, key: str, arrived: int) -> Gathering | None:
+    def _load_gathering(self, socket: str, key: str, arrived: int) -> Gathering | None:
         query = SlotRow.select(SlotRow.message, CallRow.at)
         query = query.join(CallRow, on=(CallRow.id == SlotRow.call_id))
         query = query.where(SlotRow.socket == socket, SlotRow.key == key)
@@ -109,7 +109,7 @@ class Joins(Repository):
         )
 
     @reading
-    def held(self, socket: str, key: str, limit: int = 50) -> list[Slot]:
+    def waiting_values(self, socket: str, key: str, limit: int = 50) -> list[Slot]:
         """Return the waiting values of one join, oldest first."""
         where, order = exactly(SlotRow, socket=socket, key=key), (SlotRow.seq,)
         return load(self.database, Slot, SlotRow, *where, order=order, limit=limit)
@@ -142,7 +142,7 @@ def lock_places(database: Database, places: Iterable[tuple[str, str]]) -> None:
 
 def _join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Held]]:
     """Store new values and run the calls that they complete; return the input of each, if any."""
-    waiting = _waiting(database, fresh.values())
+    waiting = _waiting_values(database, fresh.values())
     spent: set[str] = set()
     fired = {call: _complete(arrival, waiting, spent) for call, arrival in fresh.items()}
     write(database, fresh, fired, spent)
@@ -178,7 +178,7 @@ def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Held]:
 # Values of earlier batches
 
 
-def _waiting(database: Database, arrivals: Iterable[Arrival]) -> Queues:
+def _waiting_values(database: Database, arrivals: Iterable[Arrival]) -> Queues:
     """Return the waiting values of these joins, as many of each argument as can be used."""
     names: dict[Place, set[str]] = defaultdict(set)
     most: Counter[Place] = Counter()
@@ -192,12 +192,12 @@ def _waiting(database: Database, arrivals: Iterable[Arrival]) -> Queues:
     for place in _places_with_optional(database, names):
         names[place].update(_arguments(database, place))
     found: Queues = {place: {} for place in names}
-    wanted = [
+    limits = [
         (*place, name, _ALL if (*place, name) in replaced else most[place])
         for place in names
         for name in names[place]
     ]
-    for call, slot in _first(database, wanted):
+    for call, slot in _first(database, limits):
         queues = found[slot.socket, slot.key]
         queues.setdefault(slot.argument, deque()).append((call, slot))
     return found
@@ -228,7 +228,7 @@ def _arguments(database: Database, place: Place) -> list[str]:
         names.append(name)
 
 
-def _first(database: Database, wanted: Sequence[tuple[str, str, str, int]]) -> Iterator[Held]:
+def _first(database: Database, limits: Sequence[tuple[str, str, str, int]]) -> Iterator[Held]:
     """Return the first values of arguments (socket, key, name, count), oldest first."""
-    for _, call, *values in sorted(look_up(database, _OLDEST, wanted), key=itemgetter(0)):
+    for _, call, *values in sorted(look_up(database, _OLDEST, limits), key=itemgetter(0)):
         yield call, slot_of(*values)

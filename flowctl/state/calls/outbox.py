@@ -12,7 +12,7 @@ from flowctl.model.calls.commits import Claim
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import is_trash
-from flowctl.state.calls.call_owners import end_claims, leased
+from flowctl.state.calls.call_owners import end_claims, leased_ids
 from flowctl.state.db.bulk_sql import delete_rows, insert_new
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
@@ -44,7 +44,7 @@ class Outbox(Repository):
         return {row[0]: row[1] for row in rows}
 
     @reading
-    def unsent(
+    def list_unsent(
         self, older_than: datetime, limit: int, *, without: Collection[str] = ()
     ) -> list[Outgoing]:
         """Return messages committed before `older_than` and not confirmed since.
@@ -54,7 +54,7 @@ class Outbox(Repository):
         """
         where = [OutboxRow.created_at < older_than]
         where += [
-            id_.not_in(leased(self.database)) for id_ in (OutboxRow.owner, OutboxRow.message_id)
+            id_.not_in(leased_ids(self.database)) for id_ in (OutboxRow.owner, OutboxRow.message_id)
         ]
         if without:
             where.append(OutboxRow.queue.not_in(sorted(without)))
@@ -82,7 +82,7 @@ class Outbox(Repository):
         return back
 
 
-def unsent_by_owner(database: Database, owners: Sequence[str]) -> dict[CallId, list[Outgoing]]:
+def load_unsent(database: Database, owners: Sequence[str]) -> dict[CallId, list[Outgoing]]:
     """Return the unconfirmed messages that these calls send, oldest first."""
     found: dict[CallId, list[Outgoing]] = {}
     if owners:
@@ -103,7 +103,7 @@ def put(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> None:
     if delayed := [outgoing for _, outgoing in messages if outgoing.delay]:
         put_timers(database, timers_of(delayed, server_time(database)))
         messages = [(owner, outgoing) for owner, outgoing in messages if not outgoing.delay]
-    insert_new(database, "outbox", *posted(database, messages))
+    insert_new(database, "outbox", *outbox_rows(database, messages))
 
 
 def timers_of(messages: Sequence[Outgoing], since: datetime) -> list[Timer]:
@@ -133,7 +133,7 @@ def forget(database: Database, messages: Sequence[Outgoing]) -> None:
     delete_rows(database, "outbox", *keys(messages))
 
 
-def posted(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> Rows:
+def outbox_rows(database: Database, messages: Sequence[tuple[str, Outgoing]]) -> Rows:
     """Return the rows of messages with their owners."""
     now = micros(database.clock.now())
     rows = [

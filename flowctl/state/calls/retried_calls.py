@@ -37,7 +37,7 @@ class RetriedCalls(Repository):
         return sum(self._reopen(some, SQL(IS_UNRUN), **values) for some in chunks(ids))
 
     @reading
-    def queued_again(self, ids: Sequence[str]) -> set[str]:
+    def find_requeued(self, ids: Sequence[str]) -> set[str]:
         """Return those of these calls that were reopened, and that no worker has received since."""
         is_queued = CallRow.status == CallStatus.QUEUED
         found = (

@@ -75,7 +75,7 @@ class Timers(Repository):
         return timers
 
     @writing
-    def settle(self, sent: Sequence[Timer], refused: Sequence[Timer]) -> None:
+    def record_sent(self, sent: Sequence[Timer], refused: Sequence[Timer]) -> None:
         """Delete fired timers from the outbox; those that the broker has `refused` are due again."""
         forget(self.database, [timer.outgoing for timer in (*sent, *refused)])
         put_timers(self.database, refused)
@@ -116,20 +116,20 @@ class Timers(Repository):
         return found
 
     @reading
-    def delayed(self, queue: str, ids: Iterable[str]) -> set[str]:
+    def find_delayed(self, queue: str, ids: Iterable[str]) -> set[str]:
         """Return those of these calls that have a timer for a queue."""
         query = "SELECT message_id FROM timer WHERE message_id = {0} AND queue = {1}"
         return {id_ for (id_,) in look_up(self.database, query, [(id_, queue) for id_ in ids])}
 
     def messages(self, queue: str, limit: int, offset: int = 0) -> list[Message]:
         """Return the messages that wait for a queue, with `delayed_until`, in the order of their due times."""
-        return [_listed(timer) for timer in self._page(queue, None, limit, offset)]
+        return [_as_message(timer) for timer in self._page(queue, None, limit, offset)]
 
     def pages(self, queue: str, size: int) -> Iterator[list[Message]]:
         """Yield all messages of `messages`, some at once."""
         last = None
         while page := self._page(queue, last, size, 0):
-            yield [_listed(timer) for timer in page]
+            yield [_as_message(timer) for timer in page]
             last = page[-1]
 
     @reading
@@ -212,5 +212,5 @@ def _selection(queues: Collection[str] | None, without: Collection[str]) -> list
     return [_IS_ACTIVE, *([TimerRow.queue.not_in(sorted(without))] if without else [])]
 
 
-def _listed(timer: Timer) -> Message:
+def _as_message(timer: Timer) -> Message:
     return structs.replace(timer.message, delayed_until=timer.due_at)

@@ -17,7 +17,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Plug
 from flowctl.planning.unrun_calls import UnrunCall, outcome
-from flowctl.state.calls.call_owners import leased
+from flowctl.state.calls.call_owners import leased_ids
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.joins import Joins
 from flowctl.state.calls.outbox import put
@@ -85,7 +85,7 @@ class UnrunCalls(Repository):
         known = {id_ for (id_,) in look_up(self.database, _RECORDED, [(id_,) for id_ in calls])}
         chosen = CallRow.id.in_(sorted(known))
         records = load(self.database, Call, CallRow, chosen, order=(CallRow.id,), locked=True)
-        is_leased = CallRow.id.in_(leased(self.database))
+        is_leased = CallRow.id.in_(leased_ids(self.database))
         running = {id_ for (id_,) in select(self.database, [CallRow.id], chosen, is_leased)}
         ended = [id_ for id_, unrun in calls.items() if id_ not in known and unrun.is_awaited]
         ended += [

@@ -23,7 +23,7 @@ class ChangeListener(threading.Thread):
 
     def __init__(self, driver: Driver, act: Callable[[], None]) -> None:
         super().__init__(name="listener", daemon=True)
-        self.hears = False
+        self.is_listening = False
         """Whether the connection for notifications is open, and not through a pooler."""
         self._driver = driver
         self._act = act
@@ -38,7 +38,7 @@ class ChangeListener(threading.Thread):
                     with closing(self._driver.listen()) as channel:
                         over = self._attend(channel)
                 except (self._driver.errors, OSError):
-                    self.hears = False
+                    self.is_listening = False
                     over = self._pause()
 
     def _pause(self) -> bool:
@@ -48,7 +48,7 @@ class ChangeListener(threading.Thread):
         return bool(poll.poll(1000 * RETRY_DELAY))
 
     def _attend(self, channel: Channel) -> bool:
-        self.hears, end = channel.is_reliable, self._waker.fileno()
+        self.is_listening, end = channel.is_reliable, self._waker.fileno()
         poll = select.poll()
         poll.register(channel, select.POLLIN)
         poll.register(end, select.POLLIN)
@@ -61,6 +61,6 @@ class ChangeListener(threading.Thread):
 
     def close(self) -> None:
         """Stop listening."""
-        self.hears = False
+        self.is_listening = False
         self._waker.wake()
         self.join(5.0)

@@ -19,10 +19,9 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from flowctl.clock import TOLERANCE, Clock, ClusterClock, SystemClock, time_left
 from flowctl.errors import FlowError, InvalidInput, OutcomeUnknown, SchemaMismatch, StateUnavailable
-from flowctl.forking import PATIENCE as FORK_PATIENCE
-from flowctl.forking import ProcessBound, notice
+from flowctl.forking import FORK_TIMEOUT, ProcessBound, notice
 from flowctl.state.db.account_payloads import PayloadsHidden, with_visible_parts
-from flowctl.state.db.drivers import PATIENCE, Driver, Kind, Mode
+from flowctl.state.db.drivers import DATABASE_TIMEOUT, Driver, Kind, Mode
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
@@ -39,7 +38,7 @@ SCHEMA_VERSION = (
 """Finds no version in the table of another application."""
 
 
-class _Session:
+class _DatabaseSession:
     """A connection and its present unit of work."""
 
     def __init__(self, driver: Driver) -> None:
@@ -90,11 +89,11 @@ def _statements(_dialect: str) -> dict[tuple[Any, ...], str]:
 class Database(ProcessBound):
     """Runs units of work."""
 
-    def __init__(self, driver: Driver, clock: Clock, wanted: Callable[[], int]) -> None:
+    def __init__(self, driver: Driver, clock: Clock, required_schema: Callable[[], int]) -> None:
         super().__init__()
         self.driver = driver
         self.clock = clock
-        self._wanted = wanted
+        self._required_schema = required_schema
         self._timer = SystemClock()
         self._clock_due = 0.0
         self._hides_payloads = False
@@ -113,13 +112,13 @@ class Database(ProcessBound):
         """Run a unit of work.
 
         Raises:
-            StateUnavailable: the database did not answer within `PATIENCE`; nothing took effect.
+            StateUnavailable: the database did not answer within `DATABASE_TIMEOUT`; nothing took effect.
         OutcomeUnknown: it may have taken effect.
             SchemaMismatch: it lacks tables.
         """
         session = self._session()
-        deadline = self._timer.monotonic() + time_left(PATIENCE)
-        if not session.lock.acquire(timeout=time_left(4 * PATIENCE)):
+        deadline = self._timer.monotonic() + time_left(DATABASE_TIMEOUT)
+        if not session.lock.acquire(timeout=time_left(4 * DATABASE_TIMEOUT)):
             raise StateUnavailable(f"{self.driver.place}: the connection is busy")
         try:
             return work() if session.working else self._persist(session, work, mode, deadline)
@@ -167,13 +166,13 @@ class Database(ProcessBound):
             with session.lock:
                 session.hang_up()
 
-    def _session(self) -> _Session:
+    def _session(self) -> _DatabaseSession:
         notice()
         if self.driver.shared:
             return self._shared
-        session: _Session | None = getattr(self._local, "session", None)
+        session: _DatabaseSession | None = getattr(self._local, "session", None)
         if session is None:
-            session = self._local.session = _Session(self.driver)
+            session = self._local.session = _DatabaseSession(self.driver)
             with self._guard:
                 self._sessions.add(session)
         return session
@@ -184,7 +183,7 @@ class Database(ProcessBound):
             return
         self._guard.acquire()
         for session in self._sessions:
-            if session.lock.acquire(timeout=FORK_PATIENCE):
+            if session.lock.acquire(timeout=FORK_TIMEOUT):
                 self._paused.append(session)
                 if not session.working:  # else this thread forks during its own unit of work
                     session.hang_up()
@@ -203,14 +202,16 @@ class Database(ProcessBound):
         self._begin()
 
     def _begin(self) -> None:
-        self._paused: list[_Session] = []
+        self._paused: list[_DatabaseSession] = []
         """Threads that wait for the end of a fork."""
         self._guard = threading.Lock()
         self._local = threading.local()
-        self._sessions: weakref.WeakSet[_Session] = weakref.WeakSet()
-        self._shared = _Session(self.driver)
+        self._sessions: weakref.WeakSet[_DatabaseSession] = weakref.WeakSet()
+        self._shared = _DatabaseSession(self.driver)
 
-    def _persist(self, session: _Session, work: Callable[[], T], mode: Mode, deadline: float) -> T:
+    def _persist(
+        self, session: _DatabaseSession, work: Callable[[], T], mode: Mode, deadline: float
+    ) -> T:
         for _ in poll(_RETRIES, jitter=_JITTER):
             try:
                 value = self._once(session, work, mode)
@@ -224,7 +225,7 @@ class Database(ProcessBound):
                 return value
         raise AssertionError
 
-    def _once(self, session: _Session, work: Callable[[], T], mode: Mode) -> T:
+    def _once(self, session: _DatabaseSession, work: Callable[[], T], mode: Mode) -> T:
         session.connect()
         session.working = True
         try:
@@ -236,24 +237,24 @@ class Database(ProcessBound):
             session.working = False
 
     def _read_clock(self) -> None:
-        asked = self._timer.monotonic()
+        requested_at = self._timer.monotonic()
         if isinstance(self.clock, ClusterClock):
             server = self.execute(f"SELECT {self.driver.now}").fetchone()[0] / 1e6
-            if self._timer.monotonic() - asked > TOLERANCE / 2:
+            if self._timer.monotonic() - requested_at > TOLERANCE / 2:
                 return  # too old to compare with
             self.clock.follow(server)
-        self._clock_due = asked + CLOCK_INTERVAL
+        self._clock_due = requested_at + CLOCK_INTERVAL
 
-    def _transact(self, session: _Session, work: Callable[[], T], mode: Mode) -> T:
+    def _transact(self, session: _DatabaseSession, work: Callable[[], T], mode: Mode) -> T:
         cursor = session.connection.cursor()
         transaction = self.driver.begin(cursor, mode)
         try:
-            return self._committed(session, cursor, transaction, work)
+            return self._run_and_commit(session, cursor, transaction, work)
         finally:
             self.driver.end(cursor)
 
-    def _committed(
-        self, session: _Session, cursor: Any, transaction: str, work: Callable[[], T]
+    def _run_and_commit(
+        self, session: _DatabaseSession, cursor: Any, transaction: str, work: Callable[[], T]
     ) -> T:
         try:
             value = work()
@@ -269,66 +270,68 @@ class Database(ProcessBound):
             raise
         return value
 
-    def _roll_back(self, session: _Session, cursor: Any) -> None:
+    def _roll_back(self, session: _DatabaseSession, cursor: Any) -> None:
         try:
             cursor.execute("ROLLBACK")
         except self.driver.errors:
             session.hang_up()
 
-    def _recover(self, session: _Session, error: Exception, deadline: float) -> None:
+    def _recover(self, session: _DatabaseSession, error: Exception, deadline: float) -> None:
         """Prepare another attempt, or raise the error for the caller."""
-        trouble = self.driver.understand(error)
-        if trouble.kind is Kind.SCHEMA:
-            raise self._mismatch(session) or trouble.error from error
-        if isinstance(trouble.error, PayloadsHidden) and not self._hides_payloads:
+        kind = self.driver.understand(error)
+        if kind.kind is Kind.SCHEMA:
+            raise self._mismatch(session) or kind.error from error
+        if isinstance(kind.error, PayloadsHidden) and not self._hides_payloads:
             self._hides_payloads = True
             return
-        is_lost = trouble.kind is Kind.LOST
+        is_lost = kind.kind is Kind.LOST
         self.lost_at = (self.lost_at or self._timer.monotonic()) if is_lost else None
         if is_lost:
             session.hang_up()
-        if trouble.kind is Kind.FINAL or self._timer.monotonic() >= deadline:
-            raise trouble.error from error
+        if kind.kind is Kind.FINAL or self._timer.monotonic() >= deadline:
+            raise kind.error from error
 
-    def _mismatch(self, session: _Session) -> SchemaMismatch | None:
+    def _mismatch(self, session: _DatabaseSession) -> SchemaMismatch | None:
         """Return the reason for a missing table or column, if the schema version shows it."""
         found = 0
         with suppress(self.driver.errors, AttributeError):
             cursor = session.connection.cursor()
             cursor.execute(SCHEMA_VERSION)
             found = cursor.fetchone()[0] or 0
-        wanted = self._wanted()
-        return None if found == wanted else SchemaMismatch(found, wanted)
+        required = self._required_schema()
+        return None if found == required else SchemaMismatch(found, required)
 
-    def _took_effect(self, session: _Session, transaction: str) -> bool:
+    def _took_effect(self, session: _DatabaseSession, transaction: str) -> bool:
         try:
-            found = self._fate(session, transaction)
+            found = self._transaction_outcome(session, transaction)
         except FlowError as error:
-            raise self._unknown(f": {error.message}") from error
+            raise self._unknown_outcome(f": {error.message}") from error
         if found is None:
-            raise self._unknown()
+            raise self._unknown_outcome()
         return found
 
-    def _unknown(self, why: str = "") -> OutcomeUnknown:
+    def _unknown_outcome(self, why: str = "") -> OutcomeUnknown:
         return OutcomeUnknown(
             f"unknown whether the change took effect{why or f' in {self.driver.place}'}",
             remedy="check the result before repeating it",
         )
 
-    def _fate(self, session: _Session, transaction: str) -> bool | None:
+    def _transaction_outcome(self, session: _DatabaseSession, transaction: str) -> bool | None:
         """Query the state of a transaction until the database answers; None if it never does."""
-        deadline = self._timer.monotonic() + time_left(PATIENCE)
+        deadline = self._timer.monotonic() + time_left(DATABASE_TIMEOUT)
         session.hang_up()
         for _ in poll(_RETRIES, jitter=_JITTER):
             try:
                 session.connect()
                 with self.driver.at_work():
-                    fate = self.driver.fate(session.connection.cursor(), transaction)
+                    outcome = self.driver.transaction_outcome(
+                        session.connection.cursor(), transaction
+                    )
             except self.driver.errors as error:
                 self._recover(session, error, deadline)
-                fate = None
-            if fate is not None or self._timer.monotonic() >= deadline:
-                return fate
+                outcome = None
+            if outcome is not None or self._timer.monotonic() >= deadline:
+                return outcome
         raise AssertionError
 
 

@@ -18,7 +18,7 @@ from msgspec import Struct
 
 from flowctl.errors import FlowError, Refused
 
-PATIENCE = 5.0
+DATABASE_TIMEOUT = 5.0
 """Seconds for which a unit of work is retried before the caller gets the error."""
 
 
@@ -141,7 +141,7 @@ class Driver(Protocol):
         return
 
     def begin(self, cursor: Any, mode: Mode) -> str:
-        """Begin a transaction and return its id for `fate`."""
+        """Begin a transaction and return its id for `transaction_outcome`."""
         ...
 
     def end(self, cursor: Any) -> None:
@@ -179,7 +179,7 @@ class Driver(Protocol):
         """
         ...
 
-    def fate(self, cursor: Any, transaction: str) -> bool | None:
+    def transaction_outcome(self, cursor: Any, transaction: str) -> bool | None:
         """Return whether a transaction took effect after a failed COMMIT; None while it is open."""
         ...
 

@@ -38,7 +38,7 @@ def encode(value: object) -> str:
     try:
         return msgspec.json.encode(value).decode()
     except UnicodeEncodeError:
-        return msgspec.json.encode(_replaced(msgspec.to_builtins(value))).decode()
+        return msgspec.json.encode(_clean_value(msgspec.to_builtins(value))).decode()
 
 
 def clean(text: str) -> str:
@@ -48,13 +48,13 @@ def clean(text: str) -> str:
     return text if text.isascii() else text.encode("utf-8", "replace").decode()
 
 
-def _replaced(value: Any) -> Any:
+def _clean_value(value: Any) -> Any:
     if isinstance(value, str):
         return clean(value)
     if isinstance(value, dict):
-        return {_replaced(key): _replaced(item) for key, item in value.items()}
+        return {_clean_value(key): _clean_value(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_replaced(item) for item in value]
+        return [_clean_value(item) for item in value]
     return value
 
 

@@ -59,7 +59,7 @@ def _owner(networks: str, schema: str) -> str:
     return f"(queue = '' OR {_begins('queue', '.')(networks, schema)})"
 
 
-def _nothing(_networks: str, _schema: str) -> str:
+def _no_rows(_networks: str, _schema: str) -> str:
     return "1 = 0"
 
 
@@ -79,9 +79,9 @@ CONDITIONS: Mapping[str, Condition] = {
     "trash": _begins("origin", "."),
     "result": _of_call("call_id"),
     "sample": _sample,
-    "token": _nothing,
-    "account": _nothing,
-    "account_host": _nothing,
+    "token": _no_rows,
+    "account": _no_rows,
+    "account_host": _no_rows,
 }  # fmt: skip
 """The condition for the visible rows of each table."""
 SHARED = frozenset(
@@ -96,10 +96,10 @@ _WORD = re.compile(r"\w+")
 
 
 @lru_cache(4000)
-def limited(sql: str, networks: tuple[str, ...], schema: str = "") -> str:
+def limit_select(sql: str, networks: tuple[str, ...], schema: str = "") -> str:
     """Return a SELECT that reads only rows of these networks; `schema` precedes the names of tables.
 
-    >>> limited('SELECT name FROM "plug"', ("shop", "mail"))
+    >>> limit_select('SELECT name FROM "plug"', ("shop", "mail"))
     'WITH "plug" AS (SELECT * FROM "plug" WHERE network IN (\\'shop\\', \\'mail\\')) SELECT name FROM "plug"'
     """
     named = ", ".join("'{}'".format(name.replace("'", "''")) for name in networks)
@@ -129,7 +129,7 @@ class ScopedDatabase:
         """Execute a statement in the present unit of work and return its cursor."""
         lock = self._database.driver.lock
         if sql.startswith("SELECT") and not (lock and sql.endswith(lock)):
-            sql = limited(sql, self._networks, self._schema)
+            sql = limit_select(sql, self._networks, self._schema)
         return self._database.execute(sql, params)
 
     def rows(self, query: Any) -> list[tuple[Any, ...]]:

@@ -115,9 +115,9 @@ _REPORTS = (
         _IS_REPORT.format("OLD")),
 )  # fmt: skip
 
-_ASK_ID = "CASE {0}.kind WHEN 'queue' THEN 'queue/' WHEN 'held_messages' THEN 'held/' ELSE '' END || {0}.id"
+_OLD_REQUEST_ID = "CASE {0}.kind WHEN 'queue' THEN 'queue/' WHEN 'held_messages' THEN 'held/' ELSE '' END || {0}.id"
 _REQUEST_ID = "substr({0}, ${{find}}({0}, '/') + 1)"
-_ASK_OF_RESPONSE = f"(SELECT {_ASK_ID.format('request')} FROM daemon_request AS request WHERE id = {{0}}.request_id)"
+_OLD_REQUEST_OF_RESPONSE = f"(SELECT {_OLD_REQUEST_ID.format('request')} FROM daemon_request AS request WHERE id = {{0}}.request_id)"
 _NO_LOGS = """'{"since":"9999-12-31T00:00:00Z"'"""
 """Agents of 0.1.0 treat every request as one for logs, and find none this new."""
 _IS_EMPTY_LOG = """NEW.ask_id LIKE '%/%' AND NEW.body LIKE '{"agent":"%","place":%'"""
@@ -127,23 +127,23 @@ _ACCEPTED = "'{}'"
 
 _REQUESTS = (
     _Mirror("daemon_request", _INSERT, f"""
-        INSERT INTO ask (id, body, asker, expires_at) VALUES ({_ASK_ID.format("NEW")}, CASE
+        INSERT INTO ask (id, body, asker, expires_at) VALUES ({_OLD_REQUEST_ID.format("NEW")}, CASE
             WHEN NEW.kind IN ('logs', 'queue') OR NEW.body LIKE '%"since":%' THEN NEW.body
             WHEN NEW.body = '{{}}' THEN {_NO_LOGS} || '}}'
             ELSE {_NO_LOGS} || ',' || substr(NEW.body, 2)
         END, NEW.requester, NEW.expires_at);"""),
     _Mirror("daemon_request", ("UPDATE OF expires_at",), f"""
-        UPDATE ask SET expires_at = NEW.expires_at WHERE id = {_ASK_ID.format("NEW")};"""),
+        UPDATE ask SET expires_at = NEW.expires_at WHERE id = {_OLD_REQUEST_ID.format("NEW")};"""),
     _Mirror("daemon_request", ("INSERT", "UPDATE OF is_accepted"), f"""
-        INSERT INTO told (ask_id, body) VALUES ({_ASK_ID.format("NEW")}, {_ACCEPTED});""",
+        INSERT INTO told (ask_id, body) VALUES ({_OLD_REQUEST_ID.format("NEW")}, {_ACCEPTED});""",
         "NEW.is_accepted"),
     _Mirror("daemon_request", _DELETE, f"""
-        DELETE FROM ask WHERE id = {_ASK_ID.format("OLD")};"""),
+        DELETE FROM ask WHERE id = {_OLD_REQUEST_ID.format("OLD")};"""),
     _Mirror("daemon_response", _INSERT, f"""
-        INSERT INTO told (ask_id, body) VALUES ({_ASK_OF_RESPONSE.format("NEW")}, NEW.body);"""),
+        INSERT INTO told (ask_id, body) VALUES ({_OLD_REQUEST_OF_RESPONSE.format("NEW")}, NEW.body);"""),
     _Mirror("daemon_response", _DELETE, f"""
         DELETE FROM told WHERE id = (
-            SELECT id FROM told WHERE ask_id = {_ASK_OF_RESPONSE.format("OLD")} AND body = OLD.body
+            SELECT id FROM told WHERE ask_id = {_OLD_REQUEST_OF_RESPONSE.format("OLD")} AND body = OLD.body
             ORDER BY id LIMIT 1);"""),
     _Mirror("ask", _INSERT, f"""
         INSERT INTO daemon_request (id, kind, body, requester, expires_at)
@@ -209,7 +209,7 @@ _IS_NO_COPY = "(pg_trigger_depth() = 0 OR NOT has_table_privilege('lease'::regcl
 
 def install(database: Database) -> None:
     """Create the triggers, unless the database has them."""
-    if _installed(database):
+    if _installed_objects(database):
         return
     for statement in _postgres(database) if database.driver.has_procedures else _sqlite():
         database.cursor().execute(Template(statement).safe_substitute(database.driver.words))
@@ -218,11 +218,11 @@ def install(database: Database) -> None:
 def remove(database: Database) -> None:
     """Drop the triggers and their functions."""
     drop = "FUNCTION {} CASCADE" if database.driver.has_procedures else "TRIGGER {}"
-    for name in _installed(database):
+    for name in _installed_objects(database):
         database.execute(f"DROP {drop.format(name)}")
 
 
-def _installed(database: Database) -> list[str]:
+def _installed_objects(database: Database) -> list[str]:
     query = "SELECT name FROM sqlite_master"
     if database.driver.has_procedures:
         query = "SELECT proname FROM pg_proc WHERE pronamespace = quote_ident(current_schema())::regnamespace"

@@ -21,7 +21,7 @@ from flowctl.state.db.bulk_sql import insert_new, insert_rows
 from flowctl.state.db.database import Database
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import TextColumn, clean, micros, moment
-from flowctl.state.db.sql_cache import written
+from flowctl.state.db.sql_cache import cached_sql
 from flowctl.state.db.tables import CounterRow, NetworkRow, Table, columns, table_name
 from flowctl.state.db.traffic_tables import LeaseRow
 
@@ -72,7 +72,7 @@ def select(
 
     kind = ("select", table, *[field.name for field in fields], len(order), locks)
     parts = [*where, *order, *([] if limit is None else [limit])]
-    rows = database.execute(*written(database, kind, parts, build)).fetchall()
+    rows = database.execute(*cached_sql(database, kind, parts, build)).fetchall()
     if not rows:
         return []
     converted = [
@@ -88,7 +88,9 @@ def count(database: Database, table: Any, *where: Any) -> int:
     def build() -> Any:
         return table.select(fn.COUNT(SQL("*"))).where(*where)
 
-    return int(database.execute(*written(database, ("count", table), where, build)).fetchone()[0])
+    return int(
+        database.execute(*cached_sql(database, ("count", table), where, build)).fetchone()[0]
+    )
 
 
 def within(table: Any, **values: str) -> list[Any]:
@@ -142,9 +144,9 @@ def server_time(database: Database) -> datetime:
 def insert(database: Database, table: type[Table], rows: Iterable[dict[str, Any]]) -> None:
     """Insert rows, which may contain expressions."""
     for row in rows:
-        names, values = _assigned(table, row)
+        names, values = _assignments(table, row)
         kind = ("insert", table, *names)
-        database.execute(*written(database, kind, values, partial(table.insert, **row)))
+        database.execute(*cached_sql(database, kind, values, partial(table.insert, **row)))
 
 
 def insert_many(database: Database, table: Any, rows: Iterable[dict[str, Any]]) -> None:
@@ -165,13 +167,13 @@ def insert_many(database: Database, table: Any, rows: Iterable[dict[str, Any]]) 
 def update(database: Database, table: Any, where: Iterable[Any], **values: Any) -> int:
     """Write these columns of the rows that match all conditions."""
     where = list(where)
-    names, parts = _assigned(table, values)
+    names, parts = _assignments(table, values)
     kind = ("update", table, *names)
-    found = written(database, kind, parts + where, lambda: table.update(**values).where(*where))
+    found = cached_sql(database, kind, parts + where, lambda: table.update(**values).where(*where))
     return int(database.execute(*found).rowcount)
 
 
-def _assigned(table: Any, values: dict[str, Any]) -> tuple[list[str], list[Any]]:
+def _assignments(table: Any, values: dict[str, Any]) -> tuple[list[str], list[Any]]:
     """Return the names of columns and their new values in the order in which peewee writes them."""
     fields = [getattr(table, name) for name in values]
     fields.sort(key=lambda field: field.get_sort_key(None))
@@ -184,7 +186,7 @@ def _assigned(table: Any, values: dict[str, Any]) -> tuple[list[str], list[Any]]
 
 def delete(database: Database, table: Any, *where: Any) -> int:
     """Delete the rows that match all conditions and return their number."""
-    found = written(database, ("delete", table), where, lambda: table.delete().where(*where))
+    found = cached_sql(database, ("delete", table), where, lambda: table.delete().where(*where))
     return int(database.execute(*found).rowcount)
 
 

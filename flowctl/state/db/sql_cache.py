@@ -22,7 +22,7 @@ class _Unknown(Exception):
     """A part of a statement has an unsupported shape."""
 
 
-def written(
+def cached_sql(
     database: Database, kind: tuple[object, ...], parts: Iterable[Any], build: Callable[[], Any]
 ) -> tuple[str, list[Any]]:
     """Return SQL and values of the query that `build` returns.

@@ -173,8 +173,8 @@ class ProcessorRow(Table):
     requested_status = EnumColumn(Desired)
     status = EnumColumn(ProcessorStatus)
     error = TextColumn()
-    deployed_cpus = BigIntegerField()
-    running_cpus = BigIntegerField()
+    deployed_concurrency = BigIntegerField(column_name="deployed_cpus")
+    running_concurrency = BigIntegerField(column_name="running_cpus")
     closed = BooleanField()
 
 
@@ -230,7 +230,7 @@ class AgentRow(Table):
 
     id, name, receipt, created_at, updated_at = _record_columns()
     node = TextField()
-    cpus = BigIntegerField()
+    slots = BigIntegerField(column_name="cpus")
     labels = JsonColumn(dict[str, str])
     resources = JsonColumn(Resources)
     heartbeat_at = TimeColumn()
@@ -249,7 +249,7 @@ class DeploymentRow(Table):
     network = TextField()
     processor = TextField()
     agent = TextField()
-    cpus = BigIntegerField()
+    concurrency = BigIntegerField(column_name="cpus")
     requested_status = EnumColumn(Desired)
     status = EnumColumn(DeploymentStatus)
     reason = TextColumn()

@@ -222,7 +222,7 @@ class JournalRow(Table):
     id = BigIntegerField()
     at = TimeColumn()
     who = TextColumn()
-    face = TextField()
+    interface = TextField(column_name="face")
     command = TextColumn()
     batch = TextField()
     action = TextField()

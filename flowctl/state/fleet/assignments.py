@@ -9,7 +9,7 @@ from itertools import groupby
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Plug, Processor, Socket, SourceKind
-from flowctl.model.networks.gather_paths import gathering
+from flowctl.model.networks.gather_paths import gathering_plugs
 from flowctl.model.networks.naming import leaves_network, target_place
 from flowctl.model.networks.secret import Secret
 from flowctl.model.states import Desired
@@ -50,10 +50,10 @@ def _of_network(
     near = PlugRow.source.in_(mine) | PlugRow.target.in_(mine)
     plugs = flow_queries.plugs(database, PlugRow.network == network, near)
     others = network_links.from_network(database, network)
-    gathered = _gathering(database, network)
+    gathered = _gathering_plugs(database, network)
     generators = _generators(database, network, plugs)
     targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in mine])
-    shares, doomed = _shares(database, network, names), _pids_to_kill(database, network)
+    shares, to_kill = _shares(database, network, names), _pids_to_kill(database, network)
     known = {processor.name: processor for processor in processors}
     secrets = _secrets(database, network, processors)
     commits = _running_commits(database, network, processors)
@@ -84,7 +84,7 @@ def _of_network(
                     if secret.name in known[deployment.processor].spec.secrets()
                 ),
                 workers=max(1, shares[deployment.processor]),
-                doomed=doomed.get(deployment.name, 0),
+                doomed=to_kill.get(deployment.name, 0),
                 commit=commits.get(deployment.processor, ""),
             )
         )
@@ -120,7 +120,7 @@ def _secrets(database: Database, network: str, processors: Sequence[Processor]) 
     )
 
 
-def _gathering(database: Database, network: str) -> frozenset[str]:
+def _gathering_plugs(database: Database, network: str) -> frozenset[str]:
     """Return the names of the plugs that lead to a gather; most networks have none."""
     spec = PlugRow.spec.cast("TEXT")
     gathers = spec.contains('"gather":"') & ~spec.contains('"gather":""')
@@ -128,7 +128,7 @@ def _gathering(database: Database, network: str) -> frozenset[str]:
     if not database.rows(some):
         return frozenset()
     every = flow_queries.plugs(database, PlugRow.network == network)
-    return gathering([plug.spec for plug in every])
+    return gathering_plugs([plug.spec for plug in every])
 
 
 def _running_commits(

@@ -51,7 +51,7 @@ from flowctl.state.db.rows import (
     within,
     write_events,
 )
-from flowctl.state.db.sql_cache import written
+from flowctl.state.db.sql_cache import cached_sql
 from flowctl.state.db.tables import (
     AgentRow,
     AgentSpecRow,
@@ -87,7 +87,7 @@ class KnownRows(Generic[S]):
     def read(self, database: Database) -> list[S]:
         """Return all rows, in the present unit of work."""
         kind = ("all", self._table, *self._names)
-        statement = written(database, kind, self._order, self._query)
+        statement = cached_sql(database, kind, self._order, self._query)
         rows, known = database.execute(*statement).fetchall(), self._known
         values = [known.get(row) or self._convert(row) for row in rows]
         self._known = dict(zip(rows, values, strict=True))
@@ -152,10 +152,10 @@ class Fleets(Repository):
     def beat(self, beat: AgentBeat) -> Agent:
         """Record the heartbeat of an agent; create agent and node if missing."""
         known = load(self.database, Agent, AgentRow, AgentRow.name == beat.name)
-        specs = self._declared(beat.name)
+        specs = self._declared_specs(beat.name)
         self._beat_node(beat)
         values = {
-            "cpus": _offered(beat.cpus, specs),
+            "slots": _offered_slots(beat.slots, specs),
             "labels": _labels(beat.labels, specs),
             "resources": beat.resources,
             "heartbeat_at": self.database.moment(),
@@ -163,7 +163,7 @@ class Fleets(Repository):
             "port": beat.port,
             "pid": beat.pid,
             "version": beat.version,
-            "status": agent_requests.reported(beat.status),
+            "status": agent_requests.status_to_store(beat.status),
         }
         if known:
             update(self.database, AgentRow, [AgentRow.name == beat.name], **values)
@@ -210,7 +210,7 @@ class Fleets(Repository):
         return load(self.database, Node, NodeRow)
 
     @writing
-    def request_agent(self, name: str, wanted: Desired) -> Agent:
+    def request_agent(self, name: str, desired: Desired) -> Agent:
         """Write the requested status of an agent.
 
         Raises:
@@ -218,10 +218,10 @@ class Fleets(Repository):
         """
         lock_desired_state(self.database)
         present = self.agent(name)
-        if present.requested_status is wanted:
+        if present.requested_status is desired:
             return present
-        record(self.database, "agent", name, "requested", wanted)
-        agent_requests.request(self.database, name, wanted)
+        record(self.database, "agent", name, "requested", desired)
+        agent_requests.request(self.database, name, desired)
         bump_revision(self.database)
         return self.agent(name)
 
@@ -430,7 +430,7 @@ class Fleets(Repository):
             bump_revision(self.database)
         return rejected
 
-    def _declared(self, agent: str) -> list[AgentSpec]:
+    def _declared_specs(self, agent: str) -> list[AgentSpec]:
         specs = select(self.database, [AgentSpecRow.spec], AgentSpecRow.name == agent)
         return [spec for (spec,) in specs]
 
@@ -453,7 +453,7 @@ class Fleets(Repository):
             "status": agent_requests.status_after(beat.status, Desired.RUNNING, requested),
         }
         insert(self.database, AgentRow, [identity(self.database) | values | named])
-        record(self.database, "agent", beat.name, "registered", plural(beat.cpus, "slot"))
+        record(self.database, "agent", beat.name, "registered", plural(beat.slots, "slot"))
 
     def _lose(self, agents: Sequence[str]) -> None:
         there, lost = DeploymentRow.agent.in_(list(agents)), DeploymentStatus.LOST
@@ -469,8 +469,8 @@ class Fleets(Repository):
         write_events(self.database, events)
 
 
-def _offered(cpus: int, specs: Sequence[AgentSpec]) -> int:
-    return min([cpus, *(spec.cpus for spec in specs if spec.cpus)])
+def _offered_slots(slots: int, specs: Sequence[AgentSpec]) -> int:
+    return min([slots, *(spec.slots for spec in specs if spec.slots)])
 
 
 def _labels(labels: dict[str, str], specs: Sequence[AgentSpec]) -> dict[str, str]:

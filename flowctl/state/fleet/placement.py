@@ -41,7 +41,7 @@ class Claim(NamedTuple):
     """The placement of a deployment."""
 
     agent: str
-    cpus: int
+    slots: int
     needs: Reservation
     is_retired: bool
 
@@ -61,9 +61,9 @@ class Placement:
         self._processors = processors
         self._needs = needs
         self._left: dict[str, Amounts] = defaultdict(Amounts)
-        self._left |= {name: Amounts.offered_by(agent) for name, agent in agents.items()}
+        self._left |= {name: Amounts.from_agent(agent) for name, agent in agents.items()}
         for claim in claims.values():
-            self._left[claim.agent].take(claim.needs, claim.cpus)
+            self._left[claim.agent].take(claim.needs, claim.slots)
         self.created: dict[Key, tuple[Create, Desired]] = {}
         self.resized: dict[Key, int] = {}
         self.retired: list[Key] = []
@@ -84,41 +84,41 @@ class Placement:
         return ""
 
     def _create(self, key: Key, step: Create) -> str:
-        wanted = self._processors.get((step.network, step.processor))
-        if wanted is None:
+        desired = self._processors.get((step.network, step.processor))
+        if desired is None:
             return "the processor is gone"
         if key in self._claims:
             return "the name is taken"
         needs = self._needs.get((step.network, step.processor), NOTHING)
-        if refusal := self._check_capacity(step.agent, step.cpus, needs):
+        if refusal := self._check_capacity(step.agent, step.concurrency, needs):
             return refusal
-        self.created[key] = step, wanted
-        self._claims[key] = Claim(step.agent, step.cpus, needs, is_retired=False)
-        self._left[step.agent].take(needs, step.cpus)
-        self.events.append((step, "created", f"on {step.agent}, concurrency {step.cpus}"))
+        self.created[key] = step, desired
+        self._claims[key] = Claim(step.agent, step.concurrency, needs, is_retired=False)
+        self._left[step.agent].take(needs, step.concurrency)
+        self.events.append((step, "created", f"on {step.agent}, concurrency {step.concurrency}"))
         return ""
 
     def _resize(self, key: Key, step: Resize, present: Claim) -> str:
-        growth = step.cpus - present.cpus
-        if step.cpus < 1:
+        growth = step.concurrency - present.slots
+        if step.concurrency < 1:
             return "a deployment needs at least one slot"
         if growth > 0 and (refusal := self._check_capacity(present.agent, growth, present.needs)):
             return refusal
-        self.resized[key] = step.cpus
-        self._claims[key] = present._replace(cpus=step.cpus)
+        self.resized[key] = step.concurrency
+        self._claims[key] = present._replace(slots=step.concurrency)
         self._left[present.agent].take(present.needs, growth)
-        self.events.append((step, "resized", f"concurrency {present.cpus} -> {step.cpus}"))
+        self.events.append((step, "resized", f"concurrency {present.slots} -> {step.concurrency}"))
         return ""
 
     def _retire(self, key: Key, step: PlacementStep, present: Claim) -> None:
         agent = self._agents.get(present.agent)
         if agent is None or agent.status not in ALIVE:
-            self._left[present.agent].take(present.needs, -present.cpus)
+            self._left[present.agent].take(present.needs, -present.slots)
         self.retired.append(key)
         self._claims[key] = present._replace(is_retired=True)
         self.events.append((step, "retired", f"from {present.agent}"))
 
-    def _check_capacity(self, name: str, cpus: int, needs: Reservation) -> str:
+    def _check_capacity(self, name: str, slots: int, needs: Reservation) -> str:
         """Return why an agent has no room for so many executors, or an empty text."""
         agent = self._agents.get(name)
         if agent is None:
@@ -127,14 +127,14 @@ class Placement:
             return f"the agent is {agent.status}"
         if agent.requested_status is not Desired.RUNNING:
             return f"the agent is asked to be {agent.requested_status}"
-        return _lack(self._left[name], cpus, needs)
+        return _lack(self._left[name], slots, needs)
 
 
-def _lack(left: Amounts, cpus: int, needs: Reservation) -> str:
+def _lack(left: Amounts, slots: int, needs: Reservation) -> str:
     """Return what is missing for so many executors, or an empty text."""
-    if not 1 <= cpus <= left.slots:
-        return f"{plural(cpus, 'slot')} requested, {max(0, left.slots)} free"
-    memory, gpus = cpus * needs.memory, cpus * needs.gpu
+    if not 1 <= slots <= left.slots:
+        return f"{plural(slots, 'slot')} requested, {max(0, left.slots)} free"
+    memory, gpus = slots * needs.memory, slots * needs.gpu
     if memory > max(0, left.memory):
         return f"{size(memory)} requested, {size(max(0, left.memory))} free"
     if gpus > max(0, left.gpus):
@@ -165,7 +165,7 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
     claims = {
         (deployment.network, deployment.name): Claim(
             deployment.agent,
-            deployment.cpus,
+            deployment.concurrency,
             needs.get((deployment.network, deployment.processor), NOTHING),
             deployment.requested_status is Desired.REMOVED,
         )
@@ -173,7 +173,7 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
     }
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.requested_status)
     rows = select(database, fields, ProcessorRow.requested_status != Desired.REMOVED)
-    processors = {(network, name): wanted for network, name, wanted in rows}
+    processors = {(network, name): desired for network, name, desired in rows}
     return Placement(agents, claims, processors, needs)
 
 
@@ -187,15 +187,15 @@ def reservations(database: Database) -> dict[Key, Reservation]:
 
 def _write(database: Database, placement: Placement) -> None:
     """Write the changes: new deployments first, as they may have been resized or retired since."""
-    rows = [_row(database, step, wanted) for step, wanted in placement.created.values()]
+    rows = [_row(database, step, desired) for step, desired in placement.created.values()]
     insert_many(database, DeploymentRow, rows)
     sizes: dict[int, list[Key]] = defaultdict(list)
-    for key, cpus in placement.resized.items():
-        sizes[cpus].append(key)
-    for cpus, keys in sizes.items():
+    for key, concurrency in placement.resized.items():
+        sizes[concurrency].append(key)
+    for concurrency, keys in sizes.items():
         for network, names in _by_network(keys):
             where = [*exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names)]
-            update(database, DeploymentRow, where, cpus=cpus, **write_stamp(database))
+            update(database, DeploymentRow, where, concurrency=concurrency, **write_stamp(database))
     for network, names in _by_network(placement.retired):
         retire(database, *exactly(DeploymentRow, network=network), DeploymentRow.name.in_(names))
     now = database.clock.now()
@@ -209,14 +209,14 @@ def _write(database: Database, placement: Placement) -> None:
     write_events(database, events)
 
 
-def _row(database: Database, step: Create, wanted: Desired) -> dict[str, Any]:
+def _row(database: Database, step: Create, desired: Desired) -> dict[str, Any]:
     return identity(database) | {
         "network": step.network,
         "name": step.deployment,
         "processor": step.processor,
         "agent": step.agent,
-        "cpus": step.cpus,
-        "requested_status": wanted,
+        "concurrency": step.concurrency,
+        "requested_status": desired,
         "status": DeploymentStatus.PENDING,
         "reason": "",
         "pinned": False,

@@ -67,7 +67,7 @@ class WorkerReports(Repository):
         update(self.database, WorkerReportRow, mine, **values)
 
     @reading
-    def unconfirmed(self, position: int) -> tuple[list[str], list[str]]:
+    def unconfirmed_workers(self, position: int) -> tuple[list[str], list[str]]:
         """Return the workers that have not confirmed the cancellations up to a position.
 
         The second list contains those that never confirmed any: workers of earlier releases.
@@ -81,7 +81,7 @@ class WorkerReports(Repository):
             if confirmed < position and (not limits or network in limits)
         ]
         older: list[str] = []
-        for worker, pid, network, deployment in self._serving():
+        for worker, pid, network, deployment in self._serving_workers():
             if (network, deployment) not in live:
                 (late if (worker, pid) in expired else older).append(worker)
         return sorted(late), sorted(older)
@@ -90,7 +90,7 @@ class WorkerReports(Repository):
     def processes(self) -> set[str]:
         """Return the worker processes that may hold messages, without those of earlier releases."""
         live, expired = self._confirmations()
-        serving = {(worker, pid) for worker, pid, _, _ in self._serving()}
+        serving = {(worker, pid) for worker, pid, _, _ in self._serving_workers()}
         found = {(worker, pid) for worker, pid, _ in live.values()} | (serving & expired)
         return {process_name(worker, pid) for worker, pid in found}
 
@@ -131,7 +131,7 @@ class WorkerReports(Repository):
         expired = select(self.database, fields[2:4], _HAS_CONFIRMED, table.expires_at <= now)
         return {row[:2]: row[2:] for row in live}, set(expired)
 
-    def _serving(self) -> list[tuple[Any, ...]]:
+    def _serving_workers(self) -> list[tuple[Any, ...]]:
         """Return name, process, network and deployment of the workers that may start calls."""
         where = [WorkerRow.pid != 0, WorkerRow.status.in_(_START_CALLS), _has_living_agent()]
         fields = (WorkerRow.name, WorkerRow.pid, WorkerRow.network, WorkerRow.deployment)

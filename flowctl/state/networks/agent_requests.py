@@ -21,27 +21,27 @@ _SERVING = SQL(
 )
 
 
-def request(database: Database, name: str, wanted: Desired) -> None:
+def request(database: Database, name: str, desired: Desired) -> None:
     """Write the requested status of an agent, and the status that follows from it."""
     where = [AgentRow.name == name]
     for before, status in select(database, [AgentRow.requested_status, AgentRow.status], *where):
-        follows = status_after(status, before, wanted)
-        values = {"requested_status": wanted, "status": follows}
+        follows = status_after(status, before, desired)
+        values = {"requested_status": desired, "status": follows}
         update(database, AgentRow, where, **values, **write_stamp(database))
         if follows is not status:
             record(database, "agent", name, "status", f"{status} -> {follows}")
 
 
-def reported(status: AgentStatus) -> Any:
+def status_to_store(status: AgentStatus) -> Any:
     """Return the value to store for an agent that reports this status."""
     return _SERVING if status is AgentStatus.RUNNING else status
 
 
-def status_after(status: AgentStatus, before: Desired, wanted: Desired) -> AgentStatus:
-    """Return the status of an agent when its request changes from `before` to `wanted`."""
-    if wanted is Desired.PAUSED and status is AgentStatus.RUNNING:
+def status_after(status: AgentStatus, before: Desired, desired: Desired) -> AgentStatus:
+    """Return the status of an agent when its request changes from `before` to `desired`."""
+    if desired is Desired.PAUSED and status is AgentStatus.RUNNING:
         return AgentStatus.DRAINING
     # An agent that drains without being paused is shutting down, and continues.
-    if wanted is Desired.RUNNING and (status, before) == (AgentStatus.DRAINING, Desired.PAUSED):
+    if desired is Desired.RUNNING and (status, before) == (AgentStatus.DRAINING, Desired.PAUSED):
         return AgentStatus.RUNNING
     return status

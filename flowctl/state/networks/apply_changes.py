@@ -110,8 +110,8 @@ def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> Non
         "requested_status": _first_request(database, network, spec),
         "status": ProcessorStatus.READY if spec.enabled else ProcessorStatus.STOPPED,
         "error": "",
-        "deployed_cpus": 0,
-        "running_cpus": 0,
+        "deployed_concurrency": 0,
+        "running_concurrency": 0,
         "closed": False,
     }
     insert(database, ProcessorRow, [row])
@@ -141,30 +141,30 @@ def _update_processor(database: Database, network: str, change: Change) -> None:
         **write_stamp(database),
     )
     if "enabled" in change.fields:
-        wanted = Desired.RUNNING if spec.enabled else Desired.STOPPED
-        request_processor(database, network, spec.name, wanted)
+        desired = Desired.RUNNING if spec.enabled else Desired.STOPPED
+        request_processor(database, network, spec.name, desired)
 
 
-def request_processor(database: Database, network: str, name: str, wanted: Desired) -> None:
+def request_processor(database: Database, network: str, name: str, desired: Desired) -> None:
     """Write the requested status of a processor and of all its deployments.
 
     If it stands for a network, its copies with the same requested status follow.
     """
     for copy in _followers(database, network, name):
-        request_processor(database, network, copy, wanted)
+        request_processor(database, network, copy, desired)
     update(
         database,
         ProcessorRow,
         exactly(ProcessorRow, network=network, name=name),
-        requested_status=wanted,
+        requested_status=desired,
         **write_stamp(database),
     )
     deployments = exactly(DeploymentRow, network=network, processor=name)
-    if wanted is Desired.REMOVED:
+    if desired is Desired.REMOVED:
         retire(database, *deployments)
     else:
         kept = [*deployments, DeploymentRow.requested_status != Desired.REMOVED]
-        update(database, DeploymentRow, kept, requested_status=wanted, **write_stamp(database))
+        update(database, DeploymentRow, kept, requested_status=desired, **write_stamp(database))
 
 
 def _followers(database: Database, network: str, user: str) -> list[str]:
@@ -224,8 +224,8 @@ def _agent(database: Database, network: str, change: Change) -> None:
     spec = cast("AgentSpec", change.after)
     # An agent that is drained or stopped stays so when a recipe begins to list it.
     if (change.action == "add" and not spec.enabled) or "enabled" in change.fields:
-        wanted = Desired.RUNNING if spec.enabled else Desired.PAUSED
-        agent_requests.request(database, spec.name, wanted)
+        desired = Desired.RUNNING if spec.enabled else Desired.PAUSED
+        agent_requests.request(database, spec.name, desired)
 
 
 def _deployment(database: Database, network: str, change: Change) -> None:
@@ -235,7 +235,7 @@ def _deployment(database: Database, network: str, change: Change) -> None:
     spec = cast("DeploymentSpec", change.after)
     where = exactly(DeploymentRow, network=network, name=spec.name)
     row = deployment_row(database, network, spec, pinned=True)
-    values: dict[str, Any] = {"agent": spec.agent, "cpus": spec.cpus, "pinned": True}
+    values: dict[str, Any] = {"agent": spec.agent, "concurrency": spec.concurrency, "pinned": True}
     if change.action == "add":  # its removal was requested and is not complete
         values["requested_status"] = row["requested_status"]
     if "agent" in change.fields or "processor" in change.fields:
@@ -258,7 +258,7 @@ def deployment_row(
         "name": spec.name,
         "processor": spec.processor,
         "agent": spec.agent,
-        "cpus": spec.cpus,
+        "concurrency": spec.concurrency,
         "requested_status": rows[0][0],
         "status": DeploymentStatus.PENDING,
         "reason": "",

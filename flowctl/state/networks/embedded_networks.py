@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from flowctl.errors import NotFound, Refused
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import DesiredState
-from flowctl.model.networks.embedding import declared
+from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import plug_name
 from flowctl.recipe.changes.diff import Changes, diff, differences, revert, with_edited
@@ -40,11 +40,11 @@ def with_copies(database: Database, changes: Changes) -> Changes:
     if not is_new_user and not _has_copies(database, changes.network):
         return changes
     present = None if changes.new else flow_queries.spec(database, changes.network)
-    before = DesiredState(spec=declared(present), requested={}) if present else None
+    before = DesiredState(spec=declared_spec(present), requested={}) if present else None
     target = revert(before, differences(changes), again=True)
     if target is None:
         return changes
-    after = _expanded(database, target.spec, present)
+    after = _expand(database, target.spec, present)
     edited = {change.name: change.edited for change in changes.changes if change.edited}
     return with_edited(diff(present, after), after, edited)
 
@@ -54,9 +54,9 @@ def _has_copies(database: Database, network: str) -> bool:
     return bool(select(database, [ProcessorRow.name], *where, limit=1))
 
 
-def _expanded(database: Database, spec: NetworkSpec, present: NetworkSpec | None) -> NetworkSpec:
+def _expand(database: Database, spec: NetworkSpec, present: NetworkSpec | None) -> NetworkSpec:
     """Return a declared network with its copies of others."""
-    from flowctl.recipe.load.embedding import expanded
+    from flowctl.recipe.load.embedding import expand_networks
     from flowctl.recipe.syntax.diagnostics import Notes  # only now: daemons do not need them
 
     @cache
@@ -67,8 +67,8 @@ def _expanded(database: Database, spec: NetworkSpec, present: NetworkSpec | None
             return None
 
     notes = Notes()
-    found = expanded(spec, find, notes, present=present)
-    for problem in notes.sorted():
+    found = expand_networks(spec, find, notes, present=present)
+    for problem in notes.in_order():
         raise Refused(problem.message, remedy=problem.remedy)
     return found
 
@@ -85,7 +85,7 @@ def update_copies(database: Database, changes: Changes) -> None:
     if all(change.fields == ("cpus",) for change in changes.changes):
         return
     every = database.unlimited
-    for user in _developed(every, users(every, changes.network)):
+    for user in _changeable_networks(every, users(every, changes.network)):
         try:
             renew_copies(every, user, changes)
         except Refused as error:
@@ -103,8 +103,8 @@ def renew_copies(database: Database, user: str, changes: Changes | None = None) 
         Refused: it needs a socket that does not exist, or a network that uses it does.
     """
     present = flow_queries.spec(database, user)
-    after = _expanded(database, declared(present), present)
-    edited = _edited(after, changes) if changes else {}
+    after = _expand(database, declared_spec(present), present)
+    edited = _edited_files(after, changes) if changes else {}
     further = with_edited(diff(present, after), after, edited)
     if further.is_empty:
         return
@@ -118,7 +118,7 @@ def renew_copies(database: Database, user: str, changes: Changes | None = None) 
     update_copies(database, further)
 
 
-def _edited(spec: NetworkSpec, changes: Changes) -> dict[str, tuple[str, ...]]:
+def _edited_files(spec: NetworkSpec, changes: Changes) -> dict[str, tuple[str, ...]]:
     """Return the edited code files of copies, whose executors must load them again."""
     files = {(changes.network, change.name): change.edited for change in changes.changes}
     return {
@@ -128,7 +128,7 @@ def _edited(spec: NetworkSpec, changes: Changes) -> dict[str, tuple[str, ...]]:
     }
 
 
-def _developed(database: Database, networks: Sequence[str]) -> list[str]:
+def _changeable_networks(database: Database, networks: Sequence[str]) -> list[str]:
     """Return the networks whose recipes the present account may change, without those that others locked."""
     if not networks:
         return []
@@ -186,14 +186,14 @@ def follow_renaming(
         if not ends[0]:
             continue
         wiring = tuple(
-            sorted((_renamed(plug, *ends, names) for plug in spec.wiring), key=plug_name)
+            sorted((_rename_ends(plug, *ends, names) for plug in spec.wiring), key=plug_name)
         )
         if wiring != spec.wiring:
             where = exactly(ProcessorRow, network=network, name=name)
             update(database, ProcessorRow, where, spec=replace(spec, wiring=wiring))
 
 
-def _renamed(plug: PlugSpec, old: str, new: str, names: Mapping[str, str]) -> PlugSpec:
+def _rename_ends(plug: PlugSpec, old: str, new: str, names: Mapping[str, str]) -> PlugSpec:
     """Return a declared plug with new ends; its name stays that of the plug that carries the messages."""
     source, target, gather = (
         new + end.removeprefix(old) if end.startswith(old) else end

@@ -61,7 +61,7 @@ def commented_network(database: Database, name: str) -> CommentedNetwork:
 
 
 def spec(database: Database, name: str) -> NetworkSpec:
-    """Return a network with its copies of others, which `model.embedding.declared` removes.
+    """Return a network with its copies of others, which `model.embedding.declared_spec` removes.
 
     Raises:
         NotFound: there is none of that name.

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from flowctl.errors import Conflict, NotFound, Refused
 from flowctl.model.networks.comments import Comment
-from flowctl.model.networks.embedding import declared
+from flowctl.model.networks.embedding import declared_spec
 from flowctl.model.networks.flow import (
     Network,
     NetworkSpec,
@@ -70,7 +70,7 @@ class Flows(Repository):
     @snapshot
     def spec(self, network: str) -> NetworkSpec:
         """Return the spec of the network, as in a recipe."""
-        return declared(flow_queries.spec(self.database, network))
+        return declared_spec(flow_queries.spec(self.database, network))
 
     @snapshot
     def topology(self, network: str) -> Topology:
@@ -203,7 +203,7 @@ class Flows(Repository):
 
     @writing
     def request(
-        self, network: str, processor: str, wanted: Desired, *, receipt: str | None = None
+        self, network: str, processor: str, desired: Desired, *, receipt: str | None = None
     ) -> Processor:
         """Write the requested status of a processor and of all its deployments.
 
@@ -216,17 +216,17 @@ class Flows(Repository):
         lock_desired_state(self.database)
         present = self._present(network, processor, receipt)
         network, processor = present.network, present.name
-        if not may_request(present.requested_status, wanted):
+        if not may_request(present.requested_status, desired):
             raise Refused(
-                f'cannot change processor "{processor}" from {present.requested_status} to {wanted}'
+                f'cannot change processor "{processor}" from {present.requested_status} to {desired}'
             )
-        if present.requested_status is wanted:
+        if present.requested_status is desired:
             return present
-        request_processor(self.database, network, processor, wanted)
+        request_processor(self.database, network, processor, desired)
         bump_revision(self.database, network)
-        record(self.database, "processor", processor, "requested", wanted, network)
-        removed = wanted is Desired.REMOVED and remove_if_idle(self.database, network, processor)
-        return present if removed else self._written(present, present.spec)
+        record(self.database, "processor", processor, "requested", desired, network)
+        removed = desired is Desired.REMOVED and remove_if_idle(self.database, network, processor)
+        return present if removed else self._with_spec(present, present.spec)
 
     @writing
     def rewrite(
@@ -261,7 +261,7 @@ class Flows(Repository):
         network_links.check_links(self.database, changes)
         bump_revision(self.database, network)
         embedded_networks.update_copies(self.database, changes)
-        return self._written(present, spec)
+        return self._with_spec(present, spec)
 
     @writing
     def restart(self, network: str, processor: str) -> Processor:
@@ -298,7 +298,7 @@ class Flows(Repository):
         update(self.database, ProcessorRow, where, **values, **write_stamp(self.database))
         bump_revision(self.database, network)
         record(self.database, "processor", name, action, network=network)
-        return self._written(present, present.spec)
+        return self._with_spec(present, present.spec)
 
     @writing
     def save_tasks(self, network: str, processor: str, tasks: Sequence[Task]) -> None:
@@ -337,7 +337,7 @@ class Flows(Repository):
         self.restart(network, processor)
 
     @writing
-    def settle(self, seen: Mapping[tuple[str, str], Health]) -> None:
+    def record_health(self, seen: Mapping[tuple[str, str], Health]) -> None:
         """Write the observed health of processors; a changed status becomes an event.
 
         Unchanged values are not written again.
@@ -350,13 +350,13 @@ class Flows(Repository):
             if found is not None and found != Health.of(old):
                 groups[old.network, found].append(old)
         for (network, found), alike in groups.items():
-            self._settle(network, found, alike)
+            self._record_health(network, found, alike)
 
-    def _settle(self, network: str, seen: Health, alike: Sequence[Processor]) -> None:
+    def _record_health(self, network: str, seen: Health, alike: Sequence[Processor]) -> None:
         for some in chunks(alike):
             names = [processor.name for processor in some]
             where = [ProcessorRow.network == network, ProcessorRow.name.in_(names)]
-            values = {"deployed_cpus": seen.deployed, "running_cpus": seen.running}
+            values = {"deployed_concurrency": seen.deployed, "running_concurrency": seen.running}
             update(
                 self.database, ProcessorRow, where, status=seen.status, error=seen.error, **values
             )
@@ -374,7 +374,7 @@ class Flows(Repository):
                 f'network "{name}" is at revision {rows[0][0]}, not {expect}', remedy=again
             )
 
-    def _written(self, present: Processor, spec: ProcessorSpec) -> Processor:
+    def _with_spec(self, present: Processor, spec: ProcessorSpec) -> Processor:
         """Return a processor after its row was written; `spec` has its sockets."""
         names = present.name, present.network
         found = find(self.database, Processor, ProcessorRow, "processor", *names)

@@ -99,7 +99,7 @@ class Journal(Repository):
     """Changes by users, and the trash that some of them created."""
 
     @writing
-    def locked(self, work: Callable[[], T]) -> T:
+    def run_locked(self, work: Callable[[], T]) -> T:
         """Call `work` in one transaction, without concurrent changes of the desired state."""
         lock_desired_state(self.database)
         return work()
@@ -153,7 +153,7 @@ class Journal(Repository):
         return number
 
     @writing
-    def settle(self, number: int, result: str, *, final: bool = False) -> None:
+    def record_result(self, number: int, result: str, *, final: bool = False) -> None:
         """Write the result of a change; a `final` one cannot be undone."""
         values = {"result": result} | ({"shift": "null"} if final else {})
         update(self.database, JournalRow, [JournalRow.id == number], **values)
@@ -240,7 +240,7 @@ class Journal(Repository):
         return structs.replace(entry, differences=changed)
 
     @reading
-    def undone(self, by: Sequence[int]) -> list[Entry]:
+    def undone_entries(self, by: Sequence[int]) -> list[Entry]:
         """Return the entries that were undone by these and not repeated, newest first."""
         return self._entries(JournalRow.undone_by.in_(list(by)), limit=len(by))
 
@@ -302,20 +302,20 @@ class Journal(Repository):
         )
 
     @writing
-    def restore(self, network: str, wanted: DesiredState, present: DesiredState) -> None:
+    def restore(self, network: str, desired: DesiredState, present: DesiredState) -> None:
         """Restore requests, gates, overrides and locks of a network whose spec is already restored."""
         lock_desired_state(self.database)
         columns = [ProcessorRow.name, ProcessorRow.requested_status]
         held = dict(select(self.database, columns, *exactly(ProcessorRow, network=network)))
         requested = {
             name: status
-            for name, status in wanted.requested.items()
+            for name, status in desired.requested.items()
             if held.get(name, Desired.REMOVED) not in (Desired.REMOVED, status)
         }
-        gates = dict(wanted.gates.items() - present.gates.items())
-        stale = [task for task in present.code if task not in wanted.code]
-        fresh = [task for task in wanted.code if task not in present.code]
-        if not (requested or gates or stale or fresh or wanted.locks != present.locks):
+        gates = dict(desired.gates.items() - present.gates.items())
+        stale = [task for task in present.code if task not in desired.code]
+        fresh = [task for task in desired.code if task not in present.code]
+        if not (requested or gates or stale or fresh or desired.locks != present.locks):
             return
         for name, status in requested.items():
             request_processor(self.database, network, name, status)
@@ -323,7 +323,7 @@ class Journal(Repository):
             where = exactly(ProcessorRow, network=network, name=name)
             update(self.database, ProcessorRow, where, closed=word == "closed")
         self._restore_code(network, stale, fresh)
-        replace_locks(self.database, present.locks, wanted.locks)
+        replace_locks(self.database, present.locks, desired.locks)
         bump_revision(self.database, network)
 
     @reading

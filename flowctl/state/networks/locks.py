@@ -58,7 +58,7 @@ def refuse_locked(
     others = [lock for lock in held if lock.locked_by != entry.who]
     if not others or entry.action == "unlock":  # which compares the owner itself
         return
-    concerned = _concerned(database, entry, changed)
+    concerned = _affected_processors(database, entry, changed)
     broken = [
         lock
         for lock in others
@@ -104,7 +104,7 @@ def _token(database: Database, who: str) -> Token | None:
     return next((token for token in tokens if token.author == who), None)
 
 
-def _concerned(
+def _affected_processors(
     database: Database, entry: Entry, changed: Sequence[Difference]
 ) -> dict[str, set[str]]:
     """Return the networks that a change concerns, each with its processors that it concerns."""

@@ -81,7 +81,7 @@ def _check_changed_ends(database: Database, changes: Changes) -> None:
 def _check_cycles(database: Database, changes: Changes) -> None:
     """Refuse new plugs that close a cycle through other networks."""
     added = any(change.after is not None for change in changes.of("plug"))
-    networks = _connected(links(database), changes.network) if added else set()
+    networks = _connected_networks(links(database), changes.network) if added else set()
     if len(networks) < 2:
         return
     from flowctl.recipe.load.wiring import cycles  # only now: daemons do not need it
@@ -103,7 +103,7 @@ def _check_cycles(database: Database, changes: Changes) -> None:
             )
 
 
-def _connected(between: Sequence[Plug], network: str) -> set[str]:
+def _connected_networks(between: Sequence[Plug], network: str) -> set[str]:
     """Return a network with all that plugs connect it with, directly or through others."""
     pairs = [{plug.network, _outer_end(plug.spec).partition("/")[0]} for plug in between]
     found, size = {network}, 0

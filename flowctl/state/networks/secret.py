@@ -34,7 +34,7 @@ class Secrets(Repository):
         return self.encryption_keys()[0]
 
     @reading
-    def listed(self, network: str = "") -> list[Secret]:
+    def list_secrets(self, network: str = "") -> list[Secret]:
         """Return the secrets of a network, or of all."""
         where = within(SecretRow, network=network)
         return load(
@@ -58,14 +58,14 @@ class Secrets(Repository):
         return self._replace_executors(secret.network, secret.name)
 
     @writing
-    def reencrypt(self, encrypted_anew: Callable[[Secret], Secret]) -> list[Secret]:
+    def reencrypt(self, encrypt_again: Callable[[Secret], Secret]) -> list[Secret]:
         """Encrypt all values with another key, and return the secrets that had an older one.
 
-        `encrypted_anew` returns a secret with the same value. Executors are not replaced.
+        `encrypt_again` returns a secret with the same value. Executors are not replaced.
         """
         bump_revision(self.database)  # before the read, so that nobody sets a value in between
-        known = self.listed()
-        changed = [new for old in known if (new := encrypted_anew(old)).key_id != old.key_id]
+        known = self.list_secrets()
+        changed = [new for old in known if (new := encrypt_again(old)).key_id != old.key_id]
         for secret in changed:
             place = exactly(SecretRow, network=secret.network, name=secret.name)
             values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
@@ -81,7 +81,7 @@ class Secrets(Repository):
         """
         bump_revision(self.database)
         if not delete(self.database, SecretRow, *exactly(SecretRow, network=network, name=name)):
-            near = nearest(name, [secret.name for secret in self.listed(network)])
+            near = nearest(name, [secret.name for secret in self.list_secrets(network)])
             raise NotFound("secret", name, near=near, remedy="flowctl secret ls")
         return self._replace_executors(network, name)
 

@@ -43,7 +43,7 @@ class Events(Repository):
         """
         where = within(EventRow, kind=kind, object=object, network=network, action=action)
         where += [EventRow.id > since_id, *([EventRow.at >= since] if since else [])]
-        where += [*_by_index(kind), *_listed(kind)]
+        where += [*_by_index(kind), *_listing_condition(kind)]
         order = EventRow.id.desc() if newest else EventRow.id.asc()
         events = load(self.database, Event, EventRow, *where, order=(order,), limit=limit)
         return events[::-1] if newest else events
@@ -73,10 +73,10 @@ class Events(Repository):
         ordered by transaction, up to the oldest running one that can write events: no event ever
         appears before one already returned.
         """
-        writer = _WRITER if _settled(self.database) else "'0'"
+        writer = _WRITER if _stable_condition(self.database) else "'0'"
         place = SQL("(written_by, id) > (%s::text::xid8, %s)", (str(after.writer), after.id))
-        where = [place if _settled(self.database) else EventRow.id > after.id]
-        where += [*within(EventRow, network=network, kind=kind), *_settled(self.database)]
+        where = [place if _stable_condition(self.database) else EventRow.id > after.id]
+        where += [*within(EventRow, network=network, kind=kind), *_stable_condition(self.database)]
         names = Event.__struct_fields__
         query = EventRow.select(SQL(writer), *[getattr(EventRow, name) for name in names])
         order = _order(self.database)
@@ -89,21 +89,21 @@ class Events(Repository):
     @reading
     def mark(self, since: datetime | None = None) -> Mark:
         """Return the position after all events, or before the first one since a time."""
-        writer = SQL(_WRITER if _settled(self.database) else "'0'")
+        writer = SQL(_WRITER if _stable_condition(self.database) else "'0'")
         query = EventRow.select(writer, EventRow.id)
         order = _order(self.database)
         if since is not None:
-            first = query.where(EventRow.at >= since, *_settled(self.database))
+            first = query.where(EventRow.at >= since, *_stable_condition(self.database))
             if rows := self.database.rows(first.order_by(*order).limit(1)):
                 return Mark(int(rows[0][0]), rows[0][1] - 1)
-        last = query.where(*(_settled(self.database) or [SQL("1 = 1")]))
+        last = query.where(*(_stable_condition(self.database) or [SQL("1 = 1")]))
         rows = self.database.rows(last.order_by(*(column.desc() for column in order)).limit(1))
         return Mark(int(rows[0][0]), rows[0][1]) if rows else Mark()
 
     @reading
-    def held_since(self) -> datetime | None:
+    def first_held_at(self) -> datetime | None:
         """Return the time of the first event that `stream` holds back because of an open transaction."""
-        if not _settled(self.database):
+        if not _stable_condition(self.database):
             return None
         held, order = SQL(f"written_by >= {_HORIZON}"), _order(self.database)
         rows = select(self.database, [EventRow.at], held, order=order, limit=1)
@@ -148,7 +148,7 @@ def _by_index(kind: str) -> list[Any]:
     return [SQL("kind <> 'call'")] if kind not in {"", "call"} else []
 
 
-def _listed(kind: str) -> list[Any]:
+def _listing_condition(kind: str) -> list[Any]:
     """Return the condition that omits events of calls from listings, as in the partial index."""
     return [] if kind else [SQL("kind <> 'batch'")]
 
@@ -168,10 +168,10 @@ _HORIZON = """(SELECT COALESCE(MIN(running::text::bigint)::text::xid8, pg_snapsh
 
 
 def _order(database: Database) -> tuple[Any, ...]:
-    return (SQL("written_by"), EventRow.id) if _settled(database) else (EventRow.id,)
+    return (SQL("written_by"), EventRow.id) if _stable_condition(database) else (EventRow.id,)
 
 
-def _settled(database: Database) -> list[Any]:
+def _stable_condition(database: Database) -> list[Any]:
     """Return the condition that no earlier event can still appear (ids are assigned before commit)."""
     if database.driver.name != "Postgres":
         return []

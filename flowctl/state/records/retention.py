@@ -40,7 +40,7 @@ class Retention(Repository):
         return load(self.database, Age, RetentionRow, order=(RetentionRow.kind,))
 
     @writing
-    def say(self, age: Age) -> None:
+    def set_age(self, age: Age) -> None:
         """Set a retention time for a user; it applies until `take_back`."""
         self._write(age)
 
@@ -52,9 +52,9 @@ class Retention(Repository):
     @writing
     def propose(self, ages: Mapping[str, float]) -> None:
         """Set the scheduler's retention times, where no user has set one."""
-        said = {age.kind for age in load(self.database, Age, RetentionRow, RetentionRow.who != "",
+        set_by_users = {age.kind for age in load(self.database, Age, RetentionRow, RetentionRow.who != "",
                                            order=(RetentionRow.kind,))}  # fmt: skip
-        for kind in ages.keys() - said:
+        for kind in ages.keys() - set_by_users:
             self._write(Age(kind=kind, seconds=ages[kind]))
 
     def _write(self, age: Age) -> None:

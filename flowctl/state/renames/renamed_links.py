@@ -12,7 +12,7 @@ from msgspec import structs
 from flowctl.errors import Refused
 from flowctl.model.networks.flow import Plug, Processor
 from flowctl.model.networks.naming import kept_name, plug_queue
-from flowctl.recipe.load.canvases import called, renamed
+from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.syntax.expression import read, write
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import bump_revision, exactly, record, select, update, write_stamp
@@ -39,11 +39,13 @@ def rename(database: Database, old: str, new: str) -> None:
     plugs, callers = _plugs(database, old), _callers(database, old)
     for plug in plugs:
         if not is_visible(database, plug.network):
-            raise _hidden(f"a plug that you cannot see connects {_end(plug, old)}")
+            raise _hidden_refusal(f"a plug that you cannot see connects {_end(plug, old)}")
         _rename_end(database, plug, old, new)
     for processor in callers:
         if not is_visible(database, processor.network):
-            raise _hidden(f"a canvas that you cannot see calls sockets of {old.rstrip('/.')}")
+            raise _hidden_refusal(
+                f"a canvas that you cannot see calls sockets of {old.rstrip('/.')}"
+            )
         _rename_steps(database, processor, old, new)
     for network in sorted(_networks(plugs, callers)):
         bump_revision(database, network)
@@ -68,7 +70,11 @@ def _callers(database: Database, address: str) -> list[Processor]:
     others = ProcessorRow.network != address.partition("/")[0]
     mentions = ProcessorRow.spec.cast("TEXT").contains(address)
     found = flow_queries.processors(database.unlimited, others, mentions)
-    return [item for item in found if any(name.startswith(address) for name in called([item.spec]))]
+    return [
+        item
+        for item in found
+        if any(name.startswith(address) for name in called_sockets([item.spec]))
+    ]
 
 
 def is_visible(database: Database, network: str) -> bool:
@@ -76,7 +82,7 @@ def is_visible(database: Database, network: str) -> bool:
     return bool(select(database, [NetworkRow.name], NetworkRow.name == network))
 
 
-def _hidden(reason: str) -> Refused:
+def _hidden_refusal(reason: str) -> Refused:
     return Refused(f"{reason}, in another network", remedy="ask an administrator")
 
 
@@ -93,8 +99,8 @@ def _rename_end(database: Database, plug: Plug, old: str, new: str) -> None:
 
 def _rename_steps(database: Database, processor: Processor, old: str, new: str) -> None:
     spec = processor.spec
-    names = {name: _address(name, old, new) for name in called([spec])}
-    canvas = write(renamed(read(spec.canvas), names))
+    names = {name: _address(name, old, new) for name in called_sockets([spec])}
+    canvas = write(rename_sockets(read(spec.canvas), names))
     changed = structs.replace(spec, canvas=canvas, sockets=())
     where = exactly(ProcessorRow, network=processor.network, name=processor.name)
     update(database, ProcessorRow, where, spec=changed, **write_stamp(database))

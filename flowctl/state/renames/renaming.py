@@ -25,14 +25,14 @@ from flowctl.model.networks.naming import (
     socket_queue,
 )
 from flowctl.model.networks.secret import Secret
-from flowctl.recipe.load.copied_plugs import waiting_for_all
+from flowctl.recipe.load.copied_plugs import wait_all_sockets
 from flowctl.recipe.load.new_names import (
     renamed_comments,
     renamed_plug,
     renamed_processor,
     with_own_steps,
 )
-from flowctl.state.calls.join_values import held, take
+from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.rows import (
@@ -110,7 +110,7 @@ class Renaming(Repository):
             place = exactly(SocketRow, network=network, name=f"{old}.{socket.name}")
             update(self.database, SocketRow, place, **values, **write_stamp(self.database))
         _rename_values(self.database, f"{network}.{old}", f"{network}.{new}")
-        joins = waiting_for_all(processor.spec for processor in found)
+        joins = wait_all_sockets(processor.spec for processor in found)
         names = {}
         for plug in plugs:
             changed_plug = renamed_plug(plug.spec, old, new)
@@ -205,7 +205,7 @@ class Renaming(Repository):
         A worker stores such values until it has read the new name of its processor.
         """
         inside = (SlotRow.socket >= beginning) & (SlotRow.socket < f"{beginning[:-1]}/")
-        if not (found := held(self.database, inside)):
+        if not (found := load_values(self.database, inside)):
             return 0
         take(self.database, [call for call, _ in found])
         inside = (GatheringRow.socket >= beginning) & (GatheringRow.socket < f"{beginning[:-1]}/")

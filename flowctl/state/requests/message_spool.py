@@ -29,7 +29,7 @@ class MessageSpool:
 
     def __init__(self, now: datetime) -> None:
         self._next = micros(now) - _BEFORE
-        with _translated():
+        with _translate_errors():
             # SQLite creates the file in TMPDIR, readable by its owner only, and deletes it at once.
             self._connection = sqlite3.connect("", isolation_level=None, check_same_thread=False)
             for setting in ("journal_mode = OFF", "synchronous = OFF", "cache_size = -16000"):
@@ -47,7 +47,7 @@ class MessageSpool:
     def add(self, rows: Sequence[Sequence[Any]]) -> None:
         """Add rows of the outbox; messages that are already here are skipped."""
         marks = ", ".join("?" * len(COLUMNS))
-        with _translated():
+        with _translate_errors():
             self._connection.execute("BEGIN")
             self._connection.executemany(
                 f"INSERT OR IGNORE INTO message ({_NAMES}) VALUES ({marks})", rows
@@ -57,13 +57,13 @@ class MessageSpool:
     def contains(self, call_id: str) -> bool:
         """Return whether there is a message that runs a call; a dead letter does not."""
         query = "SELECT 1 FROM message WHERE message_id = ? AND queue NOT LIKE ? LIMIT 1"
-        with _translated():
+        with _translate_errors():
             found = self._connection.execute(query, (call_id, f"%{DEAD}")).fetchone()
         return found is not None
 
     def pages(self) -> Iterator[list[tuple[Any, ...]]]:
         """Yield all rows in the order of `COLUMNS`."""
-        with _translated():
+        with _translate_errors():
             cursor = self._connection.execute(f"SELECT {_NAMES} FROM message ORDER BY place")
             while page := cursor.fetchmany(_PAGE):
                 yield page
@@ -82,7 +82,7 @@ def outbox_row(outgoing: Outgoing, owner: str, created_at: int) -> tuple[Any, ..
 
 
 @contextmanager
-def _translated() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     try:
         yield
     except sqlite3.Error as error:

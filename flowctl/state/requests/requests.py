@@ -113,10 +113,10 @@ class Requests(Repository):
         Raises:
             Conflict: another leader follows that of `term`.
         """
-        return self._accept(now, term) if self._unaccepted(now) and self.are_checked() else []
+        return self._accept(now, term) if self._list_unaccepted(now) and self.are_checked() else []
 
     @reading
-    def _unaccepted(self, now: datetime) -> list[Request]:
+    def _list_unaccepted(self, now: datetime) -> list[Request]:
         is_new = ~DaemonRequestRow.is_accepted
         return self._open(now, DaemonRequestRow.kind == RequestKind.QUEUE, is_new)
 
@@ -125,7 +125,7 @@ class Requests(Repository):
         check_term(self.database, term)
         # Other accounts cannot see, and so not delete, the requests for queues that one has left.
         delete(self.database, DaemonRequestRow, DaemonRequestRow.expires_at < now)
-        found = self._unaccepted(now)
+        found = self._list_unaccepted(now)
         where = [DaemonRequestRow.id.in_([request.id for request in found])]
         update(self.database, DaemonRequestRow, where, is_accepted=True)
         return found
@@ -137,7 +137,7 @@ class Requests(Repository):
         return bool(select(self.database, [DaemonRequestRow.id], *where))
 
     @reading
-    def unanswered(self, now: datetime) -> list[Request]:
+    def list_unanswered(self, now: datetime) -> list[Request]:
         """Return the requests for queues that were accepted and have no response."""
         answered = DaemonResponseRow.select(DaemonResponseRow.request_id)
         where = [DaemonRequestRow.is_accepted, DaemonRequestRow.id.not_in(answered)]

@@ -34,7 +34,7 @@ class ActionRunner:
     def start(self, action: Action) -> None:
         """Run an action on the selection of the view."""
         view = self._screen.view
-        self.start_with(action, view.targets(), view.hidden())
+        self.start_with(action, view.targets(), view.hidden_targets())
 
     def start_with(
         self,
@@ -48,14 +48,14 @@ class ActionRunner:
         if why := confirmation.refusal(action, action_state):
             self._screen.show_message(why, Tone.WARN)
             return
-        effect, chosen = action.effect, confirmation.fitting(action, targets)
+        effect, chosen = action.effect, confirmation.applicable_targets(action, targets)
         assert effect is not None
         if effect.argument and not argument:
-            self._screen.ask(
+            self._screen.open_prompt(
                 Question(
                     sign=f"{effect.verb} {chosen[0].address} {effect.argument}: ",
                     done=lambda text: self._decide(action, chosen, hidden, text.strip()),
-                    hint=confirmation.managed(action, chosen[0]),
+                    hint=confirmation.managed_warning(action, chosen[0]),
                 )
             )
         else:
@@ -75,14 +75,14 @@ class ActionRunner:
             self._screen.show_message("nothing was changed")
             return
         orders = [(action, target, argument) for target in targets]
-        if not (hidden or confirmation.asks(action, targets, argument)):
+        if not (hidden or confirmation.needs_confirmation(action, targets, argument)):
             self.do(orders)
             return
         screen = self._screen
         screen.confirm(
             confirmation.question(action, targets, hidden, screen.cockpit.cluster),
             lambda: self.do(orders),
-            confirmation.spelled(action, targets, screen.cockpit.guard),
+            confirmation.required_text(action, targets, screen.cockpit.guard),
             commands=[*map(screen.in_shell, confirmation.commands(action, targets, argument))],
         )
 
@@ -92,14 +92,19 @@ class ActionRunner:
         """Stage a higher or lower concurrency for the selection."""
         screen, targets = self._screen, self._screen.view.targets()
         action = screen.cockpit.registry["stage.more" if step > 0 else "stage.less"]
-        if why := confirmation.refusal(action, screen.action_state(targets, screen.view.hidden())):
+        if why := confirmation.refusal(
+            action, screen.action_state(targets, screen.view.hidden_targets())
+        ):
             screen.show_message(why, Tone.WARN)
             return
-        known = [screen.stage.add(target, step) for target in confirmation.fitting(action, targets)]
+        known = [
+            screen.stage.add(target, step)
+            for target in confirmation.applicable_targets(action, targets)
+        ]
         if not any(known):
             screen.show_message("the concurrency is not known yet", Tone.WARN)
         screen.view.staged_changed()
-        screen.changed()
+        screen.repaint_bars()
 
     def apply_staged(self) -> None:
         """Apply staged concurrency; to 0 only after a confirmation. Refused changes stay staged."""
@@ -110,12 +115,14 @@ class ActionRunner:
             return
         staged = screen.stage.take()
         screen.view.staged_changed()
-        screen.changed()
-        orders = [(action, change.target, str(change.wanted)) for change in staged]
-        if ended := [change.target for change in staged if change.wanted == 0]:
-            asked = confirmation.question(action, ended, (), screen.cockpit.cluster)
+        screen.repaint_bars()
+        orders = [(action, change.target, str(change.desired)) for change in staged]
+        if ended := [change.target for change in staged if change.desired == 0]:
+            question = confirmation.question(action, ended, (), screen.cockpit.cluster)
             command = screen.in_shell(confirmation.commands(action, ended, "0")[0])
-            screen.confirm(asked, lambda: self.do(orders), screen.cockpit.guard, commands=[command])
+            screen.confirm(
+                question, lambda: self.do(orders), screen.cockpit.guard, commands=[command]
+            )
         else:
             self.do(orders)
 
@@ -147,15 +154,15 @@ class ActionRunner:
         screen, command = self._screen, f"flowctl {verb}"
 
         def job(control: Control) -> None:
-            found = find(control.acting("ui", command))
+            found = find(control.for_user("ui", command))
 
             def go() -> None:
                 self.shift(command, lambda control: act(control, found.entries))
 
-            here = found.made.face == "ui" and found.made.at >= screen.cockpit.begun
-            asked = confirmation.reversal(verb, found, control.clock.now())
+            here = found.made.interface == "ui" and found.made.at >= screen.cockpit.begun
+            question = confirmation.reversal(verb, found, control.clock.now())
             guard = screen.cockpit.guard
-            then = go if here and not found.over else lambda: screen.confirm(asked, go, guard)
+            then = go if here and not found.over else lambda: screen.confirm(question, go, guard)
             screen.call_later(then)
 
         if screen.cockpit.readonly:
@@ -185,7 +192,7 @@ class ActionRunner:
 
     def carry_out(self, act: Callable[[Control], str], command: str) -> None:
         """Run a function in a thread and report its result."""
-        self._begin(self._told(act, command), command)
+        self._begin(self._with_report(act, command), command)
 
     def _begin(self, job: Callable[[Control], None], command: str) -> None:
         """Run a change in a thread; it is pending until it returns."""
@@ -202,7 +209,7 @@ class ActionRunner:
 
         def end() -> None:
             self.pending_changes.end(number)
-            screen.call_later(screen.changed)
+            screen.call_later(screen.repaint_bars)
 
         screen.threads.submit(whole, on_error)
 
@@ -216,31 +223,33 @@ class ActionRunner:
         whole = "; ".join(written)
 
         def job(control: Control) -> None:
-            acting = control.acting("ui", whole)
+            acting = control.for_user("ui", whole)
             for (action, target, argument), command in zip(orders, written, strict=True):
                 assert action.effect is not None
                 act = partial(_act, action.effect, target, argument)
-                self._say(acting, act, command, whole=action.effect.whole)
+                self._run_and_report(acting, act, command, whole=action.effect.whole)
 
         self._begin(job, whole)
 
-    def _told(self, act: Callable[[Control], str], command: str) -> Callable[[Control], None]:
-        return lambda control: self._say(control.acting("ui", command), act, command)
+    def _with_report(
+        self, act: Callable[[Control], str], command: str
+    ) -> Callable[[Control], None]:
+        return lambda control: self._run_and_report(control.for_user("ui", command), act, command)
 
     def _unable(self, error: FlowError) -> None:
         self._screen.report(sentence(error), Tone.BAD)
 
-    def _say(
+    def _run_and_report(
         self, control: Control, act: Callable[[Control], str], command: str, *, whole: bool = False
     ) -> None:
         """Run a function and report its result."""
         try:
-            said, tone = act(control), Tone.GOOD
+            message, tone = act(control), Tone.GOOD
         except FlowError as error:
-            said, tone = confirmation.failure(error, whole=whole), Tone.BAD
+            message, tone = confirmation.failure(error, whole=whole), Tone.BAD
         except Exception as error:  # noqa: BLE001 - an act that fails must not end the cockpit
-            said, tone = sentence(Unexpected(error)), Tone.BAD
-        self._screen.report(said, tone, command)
+            message, tone = sentence(Unexpected(error)), Tone.BAD
+        self._screen.report(message, tone, command)
 
 
 def _act(effect: Effect, target: Target, argument: str, control: Control) -> str:

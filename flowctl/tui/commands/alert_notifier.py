@@ -38,7 +38,7 @@ class AlertNotifier:
     def _look(self, control: Control) -> None:
         """Read the active alerts; keep the former ones if that fails."""
         try:
-            self._screen.call_later(self._take, alerts.listed(control))
+            self._screen.call_later(self._take, alerts.list_alerts(control))
         except FlowError:
             return
 
@@ -54,4 +54,4 @@ class AlertNotifier:
             self._screen.show_message(f"alert: {fresh[0].sentence}{more}; :alerts", Tone.BAD)
             if self._screen.cockpit.alert_bell:
                 self._screen.app.bell()
-        self._screen.changed()
+        self._screen.repaint_bars()

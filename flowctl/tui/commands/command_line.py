@@ -141,7 +141,7 @@ class CommandLine:
         """Open the prompt for a command."""
         screen, words = self._screen, self.words
         self._read_names()
-        screen.ask(
+        screen.open_prompt(
             Question(
                 sign=":",
                 done=self.run,
@@ -177,15 +177,15 @@ class CommandLine:
     def _carry_out(self, meaning: commands.Meaning) -> None:
         navigation = self._navigation
         match meaning:
-            case commands.Open(view, wanted, network):
+            case commands.Open(view, filter_text, network):
                 if network:
                     self._screen.network = "" if network == "all" else network
-                navigation.go(ViewPlace(view, filter=wanted))
+                navigation.go(ViewPlace(view, filter=filter_text))
             case commands.Look(view, _, ""):
                 navigation.do_open(view)
             case commands.Look(view, kind, name):
                 navigation.go(ViewPlace(view, self._target(kind, name)), inside=True)
-            case commands.Change():
+            case commands.ChangeCommand():
                 self._change(meaning)
             case commands.CockpitCommand(word, rest):
                 self._own(word, rest)
@@ -210,7 +210,7 @@ class CommandLine:
         network, slash, own = name.rpartition("/")
         return Target(kind, own if slash else name, network or self._screen.network)
 
-    def _change(self, change: commands.Change) -> None:
+    def _change(self, change: commands.ChangeCommand) -> None:
         screen = self._screen
         known = [a for a in screen.cockpit.registry if a.effect and a.effect.verb == change.verb]
         if not change.names:
@@ -248,7 +248,7 @@ class CommandLine:
             "readonly": self._only_look,
             "reload": self._reload,
             "write": lambda: self._write_to(rest),
-            "keymap": self._tell_keymap,
+            "keymap": self._show_keymap,
         }[word]()
 
     def _only_look(self) -> None:
@@ -263,7 +263,7 @@ class CommandLine:
             f"keys, columns and plugins reloaded from {screen.cockpit.folder}", Tone.GOOD
         )
 
-    def _tell_keymap(self) -> None:
+    def _show_keymap(self) -> None:
         cockpit = self._screen.cockpit
         lines = every_key(cockpit.registry, cockpit.keymap, cockpit.folder / keymap.FILE)
         self._screen.open_panel(TextSheet("All actions with their IDs and keys", lines))
@@ -281,12 +281,12 @@ class CommandLine:
             self._screen.call_after_refresh(self._attempt, partial(self._write, name))
             return
 
-        def done(text: str) -> None:
+        def on_answer(text: str) -> None:
             if text.strip():
                 self.run(f"write {text}")
 
         hint = "file name with the extension csv, json, txt, ansi or svg"
-        self._screen.ask(Question(sign="write to: ", done=done, hint=hint))
+        self._screen.open_prompt(Question(sign="write to: ", done=on_answer, hint=hint))
 
     def _write(self, name: str) -> None:
         self._screen.cockpit.refuse_remote("writing files")

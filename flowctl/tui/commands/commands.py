@@ -37,7 +37,7 @@ class Look:
 
 
 @dataclass(frozen=True)
-class Change:
+class ChangeCommand:
     """Change objects; without names, the selected ones."""
 
     verb: str
@@ -61,7 +61,7 @@ class Shell:
     words: tuple[str, ...]
 
 
-Meaning = Open | Look | Change | CockpitCommand | Shell
+Meaning = Open | Look | ChangeCommand | CockpitCommand | Shell
 OF_ONE_KIND = {"ctx": "context", "theme": "theme"}
 """Commands that take one name, and its kind."""
 NOW = "!"
@@ -111,14 +111,14 @@ class Words:
 def is_act(meaning: Meaning) -> bool:
     """Return whether a line changes more than what the screen shows."""
     writes = isinstance(meaning, CockpitCommand) and meaning.word == "write"
-    return writes or isinstance(meaning, Change | Shell)
+    return writes or isinstance(meaning, ChangeCommand | Shell)
 
 
 def needs_cursor(meaning: Meaning) -> bool:
     """Return whether a line is about the object under the cursor."""
     if isinstance(meaning, Look):
         return not meaning.name
-    return isinstance(meaning, Change) and not meaning.names
+    return isinstance(meaning, ChangeCommand) and not meaning.names
 
 
 def parse(text: str, words: Words, names: Mapping[str, Iterable[str]] = NO_NAMES) -> Meaning:
@@ -136,7 +136,7 @@ def parse(text: str, words: Words, names: Mapping[str, Iterable[str]] = NO_NAMES
     if head in words.shell and _is_shell(head, rest):
         return Shell(_split(text))
     if view and not (head in words.looks and _is_object(rest)):
-        return _named(view, rest, names) if view in ("logs", "errors") else _open(view, rest)
+        return _parse_names(view, rest, names) if view in ("logs", "errors") else _open(view, rest)
     return _act(text, head, rest, words)
 
 
@@ -196,16 +196,16 @@ def _end_of_json(text: str) -> int:
 
 
 def _open(view: str, rest: str) -> Open:
-    network, slash, wanted = rest.partition("/")
+    network, slash, filter_text = rest.partition("/")
     network = network.strip()
     if network and not _NETWORK.fullmatch(network):
         raise InvalidInput(
             f'invalid network name "{network}"', remedy=f"{view} [NETWORK] [/FILTER]"
         )
-    return Open(view, wanted if slash else "", network)
+    return Open(view, filter_text if slash else "", network)
 
 
-def _named(view: str, rest: str, names: Mapping[str, Iterable[str]]) -> Meaning:
+def _parse_names(view: str, rest: str, names: Mapping[str, Iterable[str]]) -> Meaning:
     """Parse the arguments of `logs` and `errors`: a network, as for any view, or names, as in `flowctl`."""
     networks = names.get("network", ())
     if not (rest and networks) or "/" in rest or rest in ("all", *networks):
@@ -259,7 +259,7 @@ def _change(text: str, words: Words) -> Meaning:
         raise InvalidInput(
             f"{verb} takes one value for all names", remedy="enter one command for each value"
         )
-    return Change(verb, tuple(names), "".join(amounts))
+    return ChangeCommand(verb, tuple(names), "".join(amounts))
 
 
 def complete(

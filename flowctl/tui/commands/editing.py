@@ -17,7 +17,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.networks.changes import plan_text
 from flowctl.services.control import Control
 from flowctl.services.editing import editing
-from flowctl.services.editing.editor import edited
+from flowctl.services.editing.editor import edit_text
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Plan
 from flowctl.text.formatting import printable
@@ -50,7 +50,7 @@ class ObjectEditor:
             return
         (target,) = targets
         self._command = command_line("flowctl", "edit", f"{target.kind}/{target.address}")
-        self._warning = confirmation.managed(action, target)
+        self._warning = confirmation.managed_warning(action, target)
 
         def read(control: Control) -> None:
             draft = editing.draft(control, target.kind, target.address)
@@ -59,12 +59,12 @@ class ObjectEditor:
         self._in_thread(read)
 
     def _in_terminal(self, text: str) -> str:
-        return lend(self._screen.app, lambda: edited(text, ".yaml"))
+        return lend(self._screen.app, lambda: edit_text(text, ".yaml"))
 
-    def _edit(self, draft: editing.Draft) -> None:
+    def _edit(self, draft: editing.TextDraft) -> None:
         screen = self._screen
         try:
-            changed = draft.changed(self.open(draft.page))
+            changed = draft.with_page(self.open(draft.page))
         except SuspendNotSupported:
             screen.show_message("no terminal is available for an editor", Tone.WARN, self._command)
             return
@@ -76,22 +76,22 @@ class ObjectEditor:
 
         def plan(control: Control) -> None:
             try:
-                found = recipes.with_affected(control, editing.planned(control, changed))
+                found = recipes.with_affected(control, editing.plan_edit(control, changed))
             except RecipeError as error:
                 wrong = replace(changed, problems=error.problems)
-                screen.call_later(self._complain, wrong)
+                screen.call_later(self._show_problems, wrong)
             else:
-                screen.call_later(self._ask, found)
+                screen.call_later(self._confirm, found)
 
         self._in_thread(plan)
 
-    def _complain(self, wrong: editing.Draft) -> None:
+    def _show_problems(self, wrong: editing.TextDraft) -> None:
         lines = [line((complaint, Tone.BAD)) for complaint in wrong.complaints]
-        asked = [*lines, line(""), line("Edit it again?")]
+        question = [*lines, line(""), line("Edit it again?")]
         title = f"{wrong.name} has errors"
-        self._screen.confirm(asked, lambda: self._edit(wrong), title=title)
+        self._screen.confirm(question, lambda: self._edit(wrong), title=title)
 
-    def _ask(self, found: Plan) -> None:
+    def _confirm(self, found: Plan) -> None:
         screen = self._screen
         rows = plan_lines(found)
         if self._warning:
@@ -131,8 +131,13 @@ def _lines(text: str, most: int | None) -> list[Line]:
     others = [row for row in body if row not in effects]
     left_out = len(others[most:]) if most else 0
     more = [line((f"  and {left_out} more", Tone.DIM))] if left_out else []
-    return [*map(_toned, others[:most]), *more, *map(_toned, effects), line((total, Tone.STRONG))]
+    return [
+        *map(_colorize, others[:most]),
+        *more,
+        *map(_colorize, effects),
+        line((total, Tone.STRONG)),
+    ]
 
 
-def _toned(row: str) -> Line:
+def _colorize(row: str) -> Line:
     return line((row, _TONES.get(row.strip()[:1], Tone.PLAIN)))

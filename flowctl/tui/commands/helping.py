@@ -14,7 +14,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.services.operations import Danger
 from flowctl.text.formatting import with_article
 from flowctl.tui.core.actions import Action, Group
-from flowctl.tui.core.keymap import Keymap, written
+from flowctl.tui.core.keymap import Keymap, format_key
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
@@ -53,11 +53,11 @@ def help_lines(
         found.append(line((str(group), Tone.HEAD), (why, Tone.WARN)))
         for action in members:
             if keys := keymap.of(action):
-                shown = "  ".join(written(key) for key in keys)
+                shown = "  ".join(format_key(key) for key in keys)
                 tone = Tone.WARN if action.danger >= Danger.MODERATE else Tone.PLAIN
                 under = Tone.DIM if refused else Tone.PLAIN
-                told = (action.words, Tone.DIM if refused else tone)
-                found.append(line((f"  {shown:<16} ", under), told))
+                description = (action.words, Tone.DIM if refused else tone)
+                found.append(line((f"  {shown:<16} ", under), description))
         found.append(line(""))
     found += [line(text) for text in _FOOT]
     return found
@@ -70,16 +70,16 @@ def every_key(actions: Iterable[Action], keymap: Keymap, file: Path) -> list[Lin
     rows = [
         line(
             (f"{action.id:<{room}}  ", Tone.NAME),
-            (f"{'  '.join(map(written, keymap.of(action))) or '-':<14}  ", Tone.HEAD),
+            (f"{'  '.join(map(format_key, keymap.of(action))) or '-':<14}  ", Tone.HEAD),
             action.words,
         )
         for action in known
     ]
-    told = line(
+    description = line(
         f"Change keys in {file} under [keys], for example", ('  "look.logs" = ["L"]', Tone.NOTE)
     )
     return [
-        told,
+        description,
         line("Actions that change objects accept only certain keys. :reload reads the file again."),
         line(""),
         *rows,
@@ -99,7 +99,7 @@ def no_use(
     key: str, actions: Sequence[Action], scopes: frozenset[str], target: Target | None
 ) -> str:
     """Return why a key has no effect here; `actions` are all actions with this key."""
-    shown = written(key)
+    shown = format_key(key)
     if here := [action for action in actions if action.scope in scopes]:
         kinds = ", ".join(sorted({kind for action in here for kind in action.kinds}))
         whom = f"on {with_article(target.kind)}" if target else "without a selection"
@@ -123,15 +123,15 @@ Option = tuple[Line, Callable[[], None]]
 
 def option_lines(screen: PartScreen, text: str) -> list[Option]:
     """Return the entries of the palette that match a text: available actions and all views."""
-    return sifted([*_actions(screen, screen.active()), *view_options(screen)], text)
+    return filter_options([*_actions(screen, screen.active()), *view_options(screen)], text)
 
 
-def sifted(options: list[Option], text: str) -> list[Option]:
+def filter_options(options: list[Option], text: str) -> list[Option]:
     """Return the matching options, the best first."""
     if not text:
         return options
-    wanted = parse(" ".join(f"~{word}" for word in text.split()))
-    found = [option for option in options if wanted.matches(option[0].text, {})]
+    row_filter = parse(" ".join(f"~{word}" for word in text.split()))
+    found = [option for option in options if row_filter.matches(option[0].text, {})]
     return sorted(found, key=lambda option: _rank(option[0].text.lower(), text.lower()))
 
 
@@ -155,7 +155,7 @@ def object_options(screen: PartScreen, text: str) -> list[Option]:
         for action in screen.active()
         if action.group is group and action.scope not in _MOVING
     ]
-    return sifted(_actions(screen, found), text)
+    return filter_options(_actions(screen, found), text)
 
 
 def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
@@ -169,7 +169,7 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
             continue
         if action.when is not None and (target is None or not action.when(target)):
             continue
-        key = keymap.shown(action)
+        key = keymap.key_label(action)
         command = action.effect.command(target, "N") if action.effect and target else ""
         shown = line(
             (f"{key:>6}  ", Tone.HEAD), f"{action.words}  ", (command or action.id, Tone.DIM)

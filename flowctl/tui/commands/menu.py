@@ -7,7 +7,7 @@ from functools import partial
 
 from flowctl.render.basics.lines import line
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.commands.helping import Option, object_options, sifted, view_options
+from flowctl.tui.commands.helping import Option, filter_options, object_options, view_options
 from flowctl.tui.core.screen_protocols import CommandScreen
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.panels import Chooser
@@ -21,7 +21,7 @@ def options(screen: CommandScreen, text: str) -> list[Option]:
     keyed = [option for option in views if option[0].text.strip()[0].isdigit()]
     first = sorted(keyed, key=lambda option: option[0].text)
     rest = [option for option in views if option not in first]
-    return sifted([*first, *_others(screen), *rest], text)
+    return filter_options([*first, *_others(screen), *rest], text)
 
 
 class Menu(Chooser):
@@ -52,16 +52,16 @@ def _others(screen: CommandScreen) -> list[Option]:
     navigation, cockpit = screen.navigation, screen.cockpit
     dead = ViewPlace("queues", filter="role=dead ready>0")
     readonly = "on until you quit" if cockpit.readonly else "off; Enter turns it on"
-    key = {name: cockpit.keymap.shown(cockpit.registry[name]) for name in _ACTIONS}
-    cure = "" if cockpit.readonly else f"; {key['queue.requeue']} requeues them"
+    key = {name: cockpit.keymap.key_label(cockpit.registry[name]) for name in _ACTIONS}
+    remedy = "" if cockpit.readonly else f"; {key['queue.requeue']} requeues them"
     act = {name: partial(screen.run, cockpit.registry[name]) for name in _ACTIONS}
-    apply = _option("", "apply", "apply a recipe", partial(_typed, screen, "apply -y "))
+    apply = _option("", "apply", "apply a recipe", partial(_start_command, screen, "apply -y "))
     target = screen.view.target()
     selected = f"{target.kind} {target.name}" if target else "the selected object"
     return [
         _option(key["actions"], "actions", f"all actions for {selected}; or right-click it", act["actions"]),
-        _option("", "dead letters", f"messages that could not be processed{cure}", partial(navigation.go, dead)),
-        _option("", "plan", "show what a recipe would change", partial(_typed, screen, "plan ")),
+        _option("", "dead letters", f"messages that could not be processed{remedy}", partial(navigation.go, dead)),
+        _option("", "plan", "show what a recipe would change", partial(_start_command, screen, "plan ")),
         *([] if cockpit.readonly else [apply]),
         _option(key["context"], "context", f"cluster and network: {screen.context}", act["context"]),
         _option("", "theme", f"{cockpit.color_theme.name}: {cockpit.color_theme.words}", partial(themes, screen)),
@@ -76,9 +76,9 @@ def _option(key: str, word: str, words: str, act: Callable[[], None]) -> Option:
     return line((f"{key:>6}  ", Tone.HEAD), f"{word:<14}", (words, Tone.DIM)), act
 
 
-def _typed(screen: CommandScreen, start: str) -> None:
+def _start_command(screen: CommandScreen, start: str) -> None:
     """Open the prompt with the beginning of a command."""
-    screen.ask(
+    screen.open_prompt(
         Question(sign=":", done=screen.run_command, start=start, hint="recipe file or directory")
     )
 
@@ -94,12 +94,12 @@ class Themes(Chooser):
     foot = "Up, Down preview   Enter select   Esc cancel"
 
     def __init__(self, screen: CommandScreen) -> None:
-        super().__init__("Choose a theme", self._named)
+        super().__init__("Choose a theme", self._theme_options)
         self._cockpit = screen.cockpit
         self._before = screen.cockpit.color_theme.name
         self._chosen = list(THEMES).index(self._before)
 
-    def _named(self, text: str) -> list[Option]:
+    def _theme_options(self, text: str) -> list[Option]:
         return [
             (
                 line(f"{name:<12}", (color_theme.words, Tone.DIM)),
@@ -114,5 +114,5 @@ class Themes(Chooser):
         super().key(key, character)
         if key == "escape":
             self._cockpit.set_theme(self._before)
-        elif key != "enter" and (found := self._named(self.typed.text)):
+        elif key != "enter" and (found := self._theme_options(self.typed.text)):
             found[min(self._chosen, len(found) - 1)][1]()

@@ -14,7 +14,7 @@ from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.clipboard import for_terminal, hand_over, keep, native
 from flowctl.tui.commands.helping import help_lines
 from flowctl.tui.core import messages
-from flowctl.tui.core.background_reads import Reading
+from flowctl.tui.core.background_reads import FeedReading
 from flowctl.tui.core.screen_protocols import NavigationScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import FORMER_LIFE, Stop, ViewPlace
@@ -41,7 +41,7 @@ class Navigation:
 
     def __init__(self, screen: NavigationScreen, action_runner: ActionRunner) -> None:
         self._screen, self._action_runner = screen, action_runner
-        self._read: dict[tuple[ViewPlace, str], Reading] = {}
+        self._read: dict[tuple[ViewPlace, str], FeedReading] = {}
         """The data of the last views, shown at once when the user returns."""
         self._network = ""
         """The network that the view was opened for."""
@@ -154,7 +154,7 @@ class Navigation:
         if self._screen.stage:
             self._screen.stage.take()
             self._screen.view.staged_changed()
-            self._screen.changed()
+            self._screen.repaint_bars()
         elif not self._screen.view.clear():
             self.do_quit()
 
@@ -184,7 +184,7 @@ class Navigation:
         hint = (
             "text  !not  ~fuzzy  key=value  ready>10" if "list" in view.scopes else "text or regex"
         )
-        self._screen.ask(
+        self._screen.open_prompt(
             Question(
                 sign="/",
                 done=view.search,
@@ -208,13 +208,15 @@ class Navigation:
     def do_leave(self) -> None:
         """Quit after a confirmation."""
         screen = self._screen
-        asked = [line("Quit the cockpit? All daemons and networks keep running.")]
+        question = [line("Quit the cockpit? All daemons and networks keep running.")]
         if staged := screen.stage.all():
             chips = ", ".join(f"{change.target.address} {change.text}" for change in staged)
-            asked.append(
+            question.append(
                 line((f"Staged changes are not applied and will be lost: {chips}", Tone.WARN))
             )
-        screen.confirm([*asked, *self._action_runner.pending_changes.left()], screen.app.exit)
+        screen.confirm(
+            [*question, *self._action_runner.pending_changes.quit_warnings()], screen.app.exit
+        )
 
     def do_end(self) -> None:
         """Quit; ask for confirmation if changes are staged or pending."""

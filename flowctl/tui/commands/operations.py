@@ -19,7 +19,7 @@ from flowctl.services.cluster import fleet, health
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
 from flowctl.services.networks.recipes import Plan
-from flowctl.services.queues.cancelled_runs import left_out
+from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.text.formatting import plural
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
@@ -62,23 +62,23 @@ def _change(
     return change(name, key, words, operation.danger, effect, when, operation.kinds)
 
 
-def _reached(control: Control, _target: Target, found: Processor) -> str:
-    return f"{found.network}/{health.reached(control, found.network, found.name).sentence}"
+def _progress_message(control: Control, _target: Target, found: Processor) -> str:
+    return f"{found.network}/{health.check_progress(control, found.network, found.name).sentence}"
 
 
-def _scaled(_control: Control, target: Target, found: Processor) -> str:
-    return f"{target.address} scaled to concurrency {found.spec.cpus:,}"
+def _scaled_message(_control: Control, target: Target, found: Processor) -> str:
+    return f"{target.address} scaled to concurrency {found.spec.concurrency:,}"
 
 
-def _restarted(_control: Control, target: Target, _found: Processor) -> str:
+def _restarted_message(_control: Control, target: Target, _found: Processor) -> str:
     return f"{target.address}: restart requested"
 
 
-def _renamed(_control: Control, target: Target, _network: str) -> str:
+def _renamed_message(_control: Control, target: Target, _network: str) -> str:
     return f"{target.kind} {target.address} renamed"
 
 
-def _copied(_control: Control, target: Target, made: Copied) -> str:
+def _copied_message(_control: Control, target: Target, made: Copied) -> str:
     name = f"{made.network}/{made.name}" if made.name else made.network
     return f"{target.kind} {target.address} copied to {name}"
 
@@ -87,51 +87,51 @@ def _all_requested(verb: str) -> Report:
     return lambda _control, target, done: done.sentence(target.name, verb)
 
 
-def _purged(_control: Control, target: Target, count: int) -> str:
+def _purged_message(_control: Control, target: Target, count: int) -> str:
     return f"{target.name}: {plural(count, 'message')} removed"
 
 
-def _requeued(control: Control, _target: Target, sent: tuple[str, int]) -> str:
+def _requeued_message(control: Control, _target: Target, sent: tuple[str, int]) -> str:
     queue, count = sent
-    said = f"{queue}: {plural(count, 'message')} sent back"
-    return "; ".join(filter(None, [said, left_out(control, queue)]))
+    message = f"{queue}: {plural(count, 'message')} sent back"
+    return "; ".join(filter(None, [message, describe_left_out(control, queue)]))
 
 
-def _moved(control: Control, target: Target, sent: tuple[str, int]) -> str:
+def _moved_message(control: Control, target: Target, sent: tuple[str, int]) -> str:
     goal, count = sent
-    said = f"{target.name}: {plural(count, 'message')} moved to {goal}"
-    return "; ".join(filter(None, [said, left_out(control, target.name, goal)]))
+    message = f"{target.name}: {plural(count, 'message')} moved to {goal}"
+    return "; ".join(filter(None, [message, describe_left_out(control, target.name, goal)]))
 
 
-def _serving(_control: Control, _target: Target, found: Agent) -> str:
-    return fleet.expected(found)
+def _agent_message(_control: Control, _target: Target, found: Agent) -> str:
+    return fleet.describe_effect(found)
 
 
-def _forgotten(_control: Control, target: Target, _result: None) -> str:
+def _forgotten_message(_control: Control, target: Target, _result: None) -> str:
     return f"agent {target.name} forgotten"
 
 
-def _deleted(_control: Control, target: Target, _result: None) -> str:
+def _deleted_message(_control: Control, target: Target, _result: None) -> str:
     return f"{target.kind} {target.address} deleted"
 
 
-def _killed(_control: Control, target: Target, found: Worker) -> str:
+def _killed_message(_control: Control, target: Target, found: Worker) -> str:
     return f"worker {target.name}: agent {found.agent} was asked to kill process {found.pid}"
 
 
-def _cancelled(_control: Control, _target: Target, gone: CancelledCall) -> str:
+def _cancelled_message(_control: Control, _target: Target, gone: CancelledCall) -> str:
     return cancelled_call(gone)
 
 
-def _restored(_control: Control, target: Target, planned: Plan) -> str:
+def _restored_message(_control: Control, target: Target, planned: Plan) -> str:
     return f"{target.name} restored: {summary(planned.changes, applied=True)}"
 
 
-def _requested(*wanted: str) -> Callable[[Target], bool]:
-    return lambda target: str(target.document.get("requested_status", "")) in wanted
+def _has_requested_status(*statuses: str) -> Callable[[Target], bool]:
+    return lambda target: str(target.document.get("requested_status", "")) in statuses
 
 
-def _waiting(target: Target) -> str:
+def _waiting_warning(target: Target) -> str:
     ready = target.document.get("ready")
     return "" if ready is None else f"{plural(int(ready), 'message')} waiting"
 
@@ -147,31 +147,31 @@ CHANGES = (
         "stage.less", ("-",), "lower the concurrency by 1; Enter applies", Group.CHANGE, "object",
         _PROCESSOR, handler=on(ActionRunner, lambda runner: runner.do_stage(-1)),
     ),
-    _change("processor.scale", "S", "scale: set the concurrency", _scaled, argument="concurrency (4, +2, -1)"),
-    _change("processor.pause", "P", "pause: keep the workers, start no new calls", _reached, when=_requested("running")),
-    _change("processor.resume", "P", "resume: start new calls again", _reached, when=_requested("paused", "stopped")),
-    _change("processor.restart", "R", "restart the workers after their running calls", _restarted),
-    _change("processor.stop", "K", "stop the workers; queues keep their messages", _reached),
-    _change("processor.delete", "D", "delete the processor, its sockets and plugs", _deleted),
-    _change("processor.rename", "M", "rename; waiting messages move along", _renamed, argument="new name"),
-    _change("processor.copy", "B", "copy with its settings, sockets and inner plugs", _copied, argument="name of the copy"),
-    _change("socket.delete", "D", "delete the socket and its plugs", _deleted),
-    _change("plug.delete", "D", "delete the plug", _deleted),
+    _change("processor.scale", "S", "scale: set the concurrency", _scaled_message, argument="concurrency (4, +2, -1)"),
+    _change("processor.pause", "P", "pause: keep the workers, start no new calls", _progress_message, when=_has_requested_status("running")),
+    _change("processor.resume", "P", "resume: start new calls again", _progress_message, when=_has_requested_status("paused", "stopped")),
+    _change("processor.restart", "R", "restart the workers after their running calls", _restarted_message),
+    _change("processor.stop", "K", "stop the workers; queues keep their messages", _progress_message),
+    _change("processor.delete", "D", "delete the processor, its sockets and plugs", _deleted_message),
+    _change("processor.rename", "M", "rename; waiting messages move along", _renamed_message, argument="new name"),
+    _change("processor.copy", "B", "copy with its settings, sockets and inner plugs", _copied_message, argument="name of the copy"),
+    _change("socket.delete", "D", "delete the socket and its plugs", _deleted_message),
+    _change("plug.delete", "D", "delete the plug", _deleted_message),
     _change("network.pause", "P", "pause the running processors", _all_requested("pause")),
     _change("network.start", "S", "start all processors", _all_requested("start")),
     _change("network.restart", "R", "restart all workers after their running calls", _all_requested("restart")),
     _change("network.stop", "K", "stop all processors; queues keep their messages", _all_requested("stop")),
-    _change("network.rename", "M", "rename; waiting messages move along", _renamed, argument="new name"),
-    _change("network.copy", "B", "copy with everything in it", _copied, argument="name of the copy"),
-    _change("network.delete", "D", "delete the network and everything in it", _deleted),
-    _change("queue.purge", "X", "purge: move all waiting messages to the trash", _purged, warning=_waiting),
-    _change("queue.requeue", "Q", "requeue: send dead letters back to their socket", _requeued, warning=_waiting),
-    _change("queue.move", "M", "move waiting messages to another queue", _moved, argument="to queue", warning=_waiting),
-    _change("agent.drain", "C", "drain: keep running workers, accept no new ones", _serving, when=_requested("running")),
-    _change("agent.resume", "C", "resume: accept new workers again", _serving, when=_requested("paused", "stopped")),
-    _change("agent.stop", "K", "stop the agent and its workers", _serving),
-    _change("agent.forget", "D", "forget: remove an agent that no longer exists", _forgotten),
-    _change("worker.kill", "K", "kill the worker; its agent starts a new one", _killed),
-    _change("version.restore", "R", "restore this version as a new one", _restored),
-    _change("call.cancel", "K", "cancel the call", _cancelled),
+    _change("network.rename", "M", "rename; waiting messages move along", _renamed_message, argument="new name"),
+    _change("network.copy", "B", "copy with everything in it", _copied_message, argument="name of the copy"),
+    _change("network.delete", "D", "delete the network and everything in it", _deleted_message),
+    _change("queue.purge", "X", "purge: move all waiting messages to the trash", _purged_message, warning=_waiting_warning),
+    _change("queue.requeue", "Q", "requeue: send dead letters back to their socket", _requeued_message, warning=_waiting_warning),
+    _change("queue.move", "M", "move waiting messages to another queue", _moved_message, argument="to queue", warning=_waiting_warning),
+    _change("agent.drain", "C", "drain: keep running workers, accept no new ones", _agent_message, when=_has_requested_status("running")),
+    _change("agent.resume", "C", "resume: accept new workers again", _agent_message, when=_has_requested_status("paused", "stopped")),
+    _change("agent.stop", "K", "stop the agent and its workers", _agent_message),
+    _change("agent.forget", "D", "forget: remove an agent that no longer exists", _forgotten_message),
+    _change("worker.kill", "K", "kill the worker; its agent starts a new one", _killed_message),
+    _change("version.restore", "R", "restore this version as a new one", _restored_message),
+    _change("call.cancel", "K", "cancel the call", _cancelled_message),
 )  # fmt: skip

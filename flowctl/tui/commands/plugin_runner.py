@@ -32,10 +32,10 @@ class PluginRunner:
         """Run a plugin for each object of the selection."""
         screen = self._screen
         targets: list[Target | None] = list(screen.view.targets()) if plugin.about else [None]
-        hidden = screen.view.hidden() if plugin.about else []
+        hidden = screen.view.hidden_targets() if plugin.about else []
         try:
             if not targets:
-                raise InvalidInput(confirmation.nothing(hidden))
+                raise InvalidInput(confirmation.no_target_reason(hidden))
             lines = [plugin.line(target) for target in targets]
         except FlowError as error:
             screen.show_message(f"{plugin.name}: {error.message}", Tone.WARN)
@@ -43,8 +43,8 @@ class PluginRunner:
         if why := self._refusal(plugin, targets):
             screen.show_message(why, Tone.WARN)
         elif plugin.confirm or hidden or len(targets) > 1:
-            asked = _question(plugin, lines, len(hidden))
-            screen.confirm(asked, lambda: self._do(plugin, targets))
+            question = _question(plugin, lines, len(hidden))
+            screen.confirm(question, lambda: self._do(plugin, targets))
         else:
             self._do(plugin, targets)
 
@@ -65,9 +65,9 @@ class PluginRunner:
             elif plugin.background:
                 self._behind(plugin, target)
             else:
-                self._shown(plugin.program(target))
+                self._show_output(plugin.program(target))
 
-    def _shown(self, words: Sequence[str]) -> None:
+    def _show_output(self, words: Sequence[str]) -> None:
         cockpit = self._screen.cockpit
         env = self._environment()
         execution = Execution(lambda: answer(words, env)[1], cockpit.clock.now)
@@ -87,7 +87,7 @@ class PluginRunner:
         except OSError as error:
             screen.show_message(f"{plugin.name}: {words[0]}: {error.strerror}", Tone.BAD)
         else:
-            screen.show_message(*_ended(plugin.name, code), command=plugin.line(target))
+            screen.show_message(*_exit_message(plugin.name, code), command=plugin.line(target))
 
     def _behind(self, plugin: Plugin, target: Target | None) -> None:
         screen, words = self._screen, plugin.program(target)
@@ -95,14 +95,14 @@ class PluginRunner:
         shown = plugin.line(target)
 
         def job(_control: Control) -> None:
-            code, said = answer(words, env)
-            text, tone = _ended(plugin.name, code)
-            screen.report(f"{text}: {said[-1]}" if said else text, tone, shown)
+            code, output = answer(words, env)
+            text, tone = _exit_message(plugin.name, code)
+            screen.report(f"{text}: {output[-1]}" if output else text, tone, shown)
 
         screen.threads.submit(job)
 
 
-def _ended(name: str, code: int) -> tuple[str, Tone]:
+def _exit_message(name: str, code: int) -> tuple[str, Tone]:
     return (f"{name}: done", Tone.GOOD) if code == 0 else (f"{name}: exit code {code}", Tone.BAD)
 
 
@@ -114,4 +114,4 @@ def _question(plugin: Plugin, lines: Sequence[str], unseen: int) -> list[Line]:
     ]
     if len(lines) > confirmation.SHOWN:
         found.append(line(f"  and {len(lines) - confirmation.SHOWN} more"))
-    return [*found, *confirmation.left_alone(unseen)]
+    return [*found, *confirmation.hidden_warning(unseen)]

@@ -45,7 +45,7 @@ class SplitView(Widget, inherit_bindings=False):
         self.word = ""
         """The name of the view; empty if none is open."""
         self.view: View | None = None
-        self._wanted: tuple[object, ViewPlace] | None = None
+        self._pending: tuple[object, ViewPlace] | None = None
         self._timer: Timer | None = None
 
     def compose(self) -> Iterator[Widget]:
@@ -70,7 +70,7 @@ class SplitView(Widget, inherit_bindings=False):
             )
             return
         turn, close = (
-            self.main_screen.cockpit.keymap.shown(self.main_screen.cockpit.registry[name])
+            self.main_screen.cockpit.keymap.key_label(self.main_screen.cockpit.registry[name])
             for name in ("beside", "beside.close")
         )
         self.main_screen.show_message(
@@ -86,10 +86,10 @@ class SplitView(Widget, inherit_bindings=False):
         """Show the object under the cursor; called whenever that may have changed."""
         screen = self.main_screen
         target = screen.view.target() if self.word and "pick" in screen.view.scopes else None
-        wanted = (screen.threads, self._place(target)) if target else None
-        if wanted != self._wanted:
-            self._wanted = wanted
-            self.styles.display = "block" if wanted else "none"
+        pending = (screen.threads, self._place(target)) if target else None
+        if pending != self._pending:
+            self._pending = pending
+            self.styles.display = "block" if pending else "none"
             if self._timer is not None:
                 self._timer.stop()
             self._timer = self.set_timer(PAUSE, self._show)
@@ -109,8 +109,8 @@ class SplitView(Widget, inherit_bindings=False):
         old, self.view = self.view, None
         if old is not None:
             old.remove()
-        if self._wanted is not None:
-            place = self._wanted[1]
+        if self._pending is not None:
+            place = self._pending[1]
             self.view = self.main_screen.cockpit.views[place.view](place)
             self.mount(self.view)
         self._entitle()
@@ -133,5 +133,5 @@ class SplitView(Widget, inherit_bindings=False):
 
     def open(self) -> None:
         """Open the second view as the main one."""
-        if self._wanted is not None:
-            self.main_screen.navigation.go(self._wanted[1], inside=True)
+        if self._pending is not None:
+            self.main_screen.navigation.go(self._pending[1], inside=True)

@@ -20,7 +20,7 @@ def choose(screen: CommandScreen, networks: Callable[[], Iterable[str]]) -> None
     """Let the user choose the cluster, or one of the networks, to show."""
     try:
         cockpit = screen.cockpit
-        known = [] if cockpit.is_remote else contexts.listed(cockpit.settings)
+        known = [] if cockpit.is_remote else contexts.list_contexts(cockpit.settings)
     except FlowError as error:
         screen.show_message(f"{error.message}; {error.remedy}", Tone.BAD)
         return
@@ -42,8 +42,8 @@ def move(screen: CommandScreen, name: str) -> None:
     dropped = bool(screen.stage)
     cockpit.move(name)
     screen.reset()
-    told = "; staged changes were discarded" if dropped else ""
-    screen.show_message(f"switched to {name}{told}", Tone.GOOD)
+    suffix = "; staged changes were discarded" if dropped else ""
+    screen.show_message(f"switched to {name}{suffix}", Tone.GOOD)
 
 
 def _cluster(screen: CommandScreen, context: Context) -> Option:

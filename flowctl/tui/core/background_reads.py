@@ -1,7 +1,7 @@
 """Background threads for everything that may block.
 
 Each thread of the pool has its own `Control`. A `PeriodicReader` reads the same data periodically and passes each
-`Reading` to the screen. The thread of the screen never uses the database or the broker, so neither can
+`FeedReading` to the screen. The thread of the screen never uses the database or the broker, so neither can
 freeze it.
 """
 
@@ -42,7 +42,7 @@ class Link(StrEnum):
 
 
 @dataclass(frozen=True)
-class Reading:
+class FeedReading:
     """The newest value of a feed, its time, and the error since then."""
 
     value: Any = None
@@ -171,7 +171,7 @@ class PeriodicReader:
     """Reads periodically until it is stopped; `deliver` is called in a thread of the pool."""
 
     def __init__(
-        self, threads: ThreadPool, read: Read, period: float, deliver: Callable[[Reading], None]
+        self, threads: ThreadPool, read: Read, period: float, deliver: Callable[[FeedReading], None]
     ) -> None:
         self.read = read
         """May be replaced at any time; the next read uses the new one."""
@@ -195,12 +195,12 @@ class PeriodicReader:
         """Deliver the error, and try again later."""
         if not self._stopped:
             self._wake.clear()
-            self._deliver(Reading(error=error))
+            self._deliver(FeedReading(error=error))
             self._wake.wait(max(self.period, 1.0))
             self._threads.submit(self._run, self._retry)
 
     def _run(self, control: Control) -> None:
-        last = Reading()
+        last = FeedReading()
         while not self._stopped:
             self._wake.clear()
             last = read_once(control, self.read, last)
@@ -209,14 +209,14 @@ class PeriodicReader:
                 self._wake.wait(self.period)
 
 
-def read_once(control: Control, read: Read, last: Reading) -> Reading:
+def read_once(control: Control, read: Read, last: FeedReading) -> FeedReading:
     """Read once; return the new value, or the old one with the error."""
     try:
-        return Reading(read(control), control.clock.now())
+        return FeedReading(read(control), control.clock.now())
     except FlowError as error:
-        return Reading(last.value, last.at, error)
+        return FeedReading(last.value, last.at, error)
     except Exception as error:  # noqa: BLE001 - a view that cannot be read must not end the cockpit
-        return Reading(last.value, last.at, Unexpected(error))
+        return FeedReading(last.value, last.at, Unexpected(error))
 
 
 class Unexpected(FlowError):

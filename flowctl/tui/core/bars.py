@@ -81,7 +81,7 @@ def _right(state: State, *, brief: bool) -> list[Span]:
         right = [Span(f"! {plural(state.alerts, 'alert')}  ", Tone.BAD), *right]
     if state.readonly:
         right.append(Span("  read-only", Tone.WARN))
-    return [*right, Span(f"  {_standing(state)} ", _TONES[state.link])]
+    return [*right, Span(f"  {_link_text(state)} ", _TONES[state.link])]
 
 
 def _trail(trail: Sequence[str], room: int, heading: str) -> list[Span]:
@@ -98,7 +98,7 @@ def _trail(trail: Sequence[str], room: int, heading: str) -> list[Span]:
     return found
 
 
-def _standing(state: State) -> str:
+def _link_text(state: State) -> str:
     if state.link.fresh or state.age < 1:
         return str(state.link)
     for_ = duration(float(int(state.age)))
@@ -115,10 +115,10 @@ def spread(left: Sequence[Span], right: Sequence[Span], width: int) -> Line:
     return Line((*kept, Span(" " * room), *right))
 
 
-def recent(said: Sequence[Notice], now: datetime) -> Notice | None:
+def recent(notices: Sequence[Notice], now: datetime) -> Notice | None:
     """Return the newest message if it is still to be shown."""
-    if said and (now - said[-1].at).total_seconds() < STAYS:
-        return said[-1]
+    if notices and (now - notices[-1].at).total_seconds() < STAYS:
+        return notices[-1]
     return None
 
 
@@ -152,9 +152,9 @@ def hints(
             continue
         if action.when is not None and (target is None or not action.when(target)):
             continue
-        key = keymap.shown(action)
+        key = keymap.key_label(action)
         if action.id == "stage.more":
-            key = f"{key} {keymap.shown(known['stage.less'])}"
+            key = f"{key} {keymap.key_label(known['stage.less'])}"
         if key:
             sought = action.id == "prompt.filter" and "text.next" in known
             found.append((key, "search" if sought else _HINTED[action.id]))
@@ -162,7 +162,7 @@ def hints(
 
 
 def bottom(
-    chips: Sequence[Span], said: Notice | None, keys: Sequence[tuple[str, str]], width: int
+    chips: Sequence[Span], notice: Notice | None, keys: Sequence[tuple[str, str]], width: int
 ) -> Line:
     """Return the bottom bar: staged changes, else the latest message, else key hints.
 
@@ -171,23 +171,23 @@ def bottom(
     """
     if chips:
         end = max((n for n, span in enumerate(chips) if span.tone is Tone.CHIP), default=-1) + 2
-        told = [*chips[:end], Span(f" {said.text}", said.tone)] if said else chips
-        return cut_off(Line((Span(" "), *told)), width)
-    if said is None:
-        return Line((Span(" "), *_hints(_fitting(keys, width - 1))))
-    text = said.text if size(said.text) < width else without_address(said.text)
-    told = cut_off(Line((Span(f" {text}", said.tone),)), width).spans
-    left = width - sum(size(span.text) for span in told) - 3
-    fitting = _fitting(keys, left)
+        spans = [*chips[:end], Span(f" {notice.text}", notice.tone)] if notice else chips
+        return cut_off(Line((Span(" "), *spans)), width)
+    if notice is None:
+        return Line((Span(" "), *_hints(_fitting_hints(keys, width - 1))))
+    text = notice.text if size(notice.text) < width else without_address(notice.text)
+    spans = cut_off(Line((Span(f" {text}", notice.tone),)), width).spans
+    left = width - sum(size(span.text) for span in spans) - 3
+    fitting = _fitting_hints(keys, left)
     room = left - sum(_room(key) for key in fitting)
     if not fitting or room < 0:
-        return Line(tuple(told))
-    return Line((*told, Span(" " * (room + 3)), *_hints(fitting)))
+        return Line(tuple(spans))
+    return Line((*spans, Span(" " * (room + 3)), *_hints(fitting)))
 
 
 def hints_within(keys: Sequence[tuple[str, str]], width: int) -> list[Span]:
     """Return the hints that there is room for, the most useful first."""
-    return [*_hints(_fitting(keys, width))]
+    return [*_hints(_fitting_hints(keys, width))]
 
 
 def _hints(keys: Sequence[tuple[str, str]]) -> Iterator[Span]:
@@ -199,7 +199,7 @@ def _room(hint: tuple[str, str]) -> int:
     return len(hint[0]) + len(hint[1]) + 3
 
 
-def _fitting(keys: Sequence[tuple[str, str]], width: int) -> list[tuple[str, str]]:
+def _fitting_hints(keys: Sequence[tuple[str, str]], width: int) -> list[tuple[str, str]]:
     """Return the hints that fit; the one for the help is always included."""
     kept = list(keys)
     while len(kept) > 1 and sum(map(_room, kept)) > width:

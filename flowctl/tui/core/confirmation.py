@@ -34,7 +34,7 @@ class ActionState:
     readonly: bool = False
 
 
-def fitting(action: Action, targets: Sequence[Target]) -> list[Target]:
+def applicable_targets(action: Action, targets: Sequence[Target]) -> list[Target]:
     """Return the targets that an action applies to in their present state."""
     return [
         target
@@ -52,18 +52,22 @@ def refusal(action: Action, action_state: ActionState) -> str:
     if not action_state.link.fresh:
         return f"{action_state.link}: the data is {action_state.age:.0f}s old; changes are disabled until it is current"
     if not action_state.targets:
-        return nothing(action_state.hidden)
-    return "" if fitting(action, action_state.targets) else _misfit(action, action_state.targets[0])
+        return no_target_reason(action_state.hidden)
+    return (
+        ""
+        if applicable_targets(action, action_state.targets)
+        else _not_applicable(action, action_state.targets[0])
+    )
 
 
-def nothing(hidden: Sequence[Target]) -> str:
+def no_target_reason(hidden: Sequence[Target]) -> str:
     """Return why there is no target."""
     if hidden:
         return f"the filter hides all {len(hidden)} marked rows: Esc clears the filter, U unmarks"
     return "nothing is selected"
 
 
-def _misfit(action: Action, target: Target) -> str:
+def _not_applicable(action: Action, target: Target) -> str:
     verb = action.effect.verb if action.effect else action.id
     if not action.applies(target.kind):
         return f"{verb} does not apply to {with_article(target.kind)}"
@@ -71,7 +75,7 @@ def _misfit(action: Action, target: Target) -> str:
     return f"cannot {verb} {target.address}: it is {state}"
 
 
-def asks(action: Action, targets: Sequence[Target], argument: str = "") -> bool:
+def needs_confirmation(action: Action, targets: Sequence[Target], argument: str = "") -> bool:
     """Return whether an action needs a confirmation."""
     to_nothing = action.id == "processor.scale" and argument.strip() == "0"
     return action.danger >= Danger.MODERATE or len(targets) > 1 or to_nothing
@@ -103,18 +107,22 @@ def question(
         line(""),
     ]
     for target in targets[:SHOWN]:
-        told = effect.warning(target) if effect else ""
+        effect_warning = effect.warning(target) if effect else ""
         found.append(
-            line("  ", (target.address, Tone.NAME), (f"  {told}" if told else "", Tone.WARN))
+            line(
+                "  ",
+                (target.address, Tone.NAME),
+                (f"  {effect_warning}" if effect_warning else "", Tone.WARN),
+            )
         )
     if len(targets) > SHOWN:
         found.append(line(f"  and {len(targets) - SHOWN} more"))
-    if warning := managed(action, targets[0]):
+    if warning := managed_warning(action, targets[0]):
         found.append(line((warning, Tone.WARN)))
-    return [*found, *left_alone(len(hidden))]
+    return [*found, *hidden_warning(len(hidden))]
 
 
-def managed(action: Action, target: Target) -> str:
+def managed_warning(action: Action, target: Target) -> str:
     """Return a warning if an action changes what a recipe file manages, as far as the view knows it."""
     file = target.document.get("managed_by")
     if not file or (action.effect and action.effect.verb not in _IN_RECIPES):
@@ -122,7 +130,7 @@ def managed(action: Action, target: Target) -> str:
     return f"managed by {file}: change it there, too"
 
 
-def left_alone(hidden: int) -> list[Line]:
+def hidden_warning(hidden: int) -> list[Line]:
     """Return the warning about hidden marks."""
     return (
         [line((f"not included: {hidden} marked, hidden by the filter", Tone.WARN))]
@@ -133,8 +141,8 @@ def left_alone(hidden: int) -> list[Line]:
 
 def reversal(verb: str, found: Due, now: datetime) -> list[Line]:
     """Return the text of the confirmation before an undo or redo."""
-    said = verb.capitalize()
-    lines = [line((f"{said} the change made {age(found.made.at, now)} ago?", Tone.STRONG))]
+    title = verb.capitalize()
+    lines = [line((f"{title} the change made {age(found.made.at, now)} ago?", Tone.STRONG))]
     if found.over:
         why = f"a later change cannot be undone: {found.over.action}, {found.over.result}"
         lines.append(line((why, Tone.WARN)))
@@ -149,7 +157,7 @@ def reversal(verb: str, found: Due, now: datetime) -> list[Line]:
     return lines
 
 
-def spelled(action: Action, targets: Sequence[Target], guard: str = "") -> str:
+def required_text(action: Action, targets: Sequence[Target], guard: str = "") -> str:
     """Return what the user must type: the name, or the number of objects; empty if `y` is enough.
 
     `guard` is the name of a production context, to type instead of `y`.

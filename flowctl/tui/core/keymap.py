@@ -86,9 +86,9 @@ class Keymap:
         """Return the keys of an action."""
         return self.keys.get(action.id, action.keys)
 
-    def shown(self, action: Action) -> str:
+    def key_label(self, action: Action) -> str:
         """Return the displayed name of the first key of an action."""
-        return written(self.of(action)[0]) if self.of(action) else ""
+        return format_key(self.of(action)[0]) if self.of(action) else ""
 
     def among(self, actions: Iterable[Action]) -> Keymap:
         """Return the keys where these actions are available: a key that the user chose is removed from other actions."""
@@ -119,8 +119,8 @@ def load(registry: Registry, path: Path | None, preset: str = "") -> Keymap:
         Misconfigured: the file cannot be read, or names an unknown action or preset.
     """
     source = written_file.read(path) if path is not None else Written(FILE)
-    told = source.document
-    chosen = preset or str(told.get("preset", "default"))
+    document = source.document
+    chosen = preset or str(document.get("preset", "default"))
     if chosen not in PRESETS:
         near = ", ".join(PRESETS)
         wrong = f'unknown keymap preset "{chosen}"'
@@ -128,7 +128,7 @@ def load(registry: Registry, path: Path | None, preset: str = "") -> Keymap:
             raise Misconfigured(wrong, remedy=f"one of {near}")
         raise source.wrong(["preset"], wrong, remedy=f"one of {near}")
     keys = dict(PRESETS[chosen])
-    own = told.get("keys", {})
+    own = document.get("keys", {})
     if not isinstance(own, dict):
         raise source.wrong(["keys"], "[keys] must be a table of action IDs", remedy="id = [keys]")
     for name, value in own.items():
@@ -155,12 +155,12 @@ def _own(
         wrong = f"{name} must be a key or a list of keys"
         raise source.wrong(["keys", name], wrong, remedy='"x"')
     for key in words:
-        if why := _misplaced(action, key, preset):
+        if why := _key_conflict(action, key, preset):
             raise source.wrong(["keys", name], why[0], remedy=why[1], word=key)
     return tuple(words)
 
 
-def _misplaced(action: Action, key: str, preset: frozenset[str]) -> tuple[str, str] | None:
+def _key_conflict(action: Action, key: str, preset: frozenset[str]) -> tuple[str, str] | None:
     """Return why an action cannot have a key, and an alternative."""
     if len(key) != 1 and key not in _NAMES:
         near = nearest(key, [*_NAMES])
@@ -171,9 +171,9 @@ def _misplaced(action: Action, key: str, preset: frozenset[str]) -> tuple[str, s
         )
     if action.group is Group.CHANGE and key not in preset and not is_safe(key):
         wrong = (
-            f"{action.id} changes something, and {written(key)} is harmless in vim, less or tmux"
+            f"{action.id} changes something, and {format_key(key)} is harmless in vim, less or tmux"
         )
-        return wrong, f"one of {_kept()}, or F1 to F24"
+        return wrong, f"one of {_reserved_keys()}, or F1 to F24"
     return None
 
 
@@ -182,7 +182,7 @@ def is_safe(key: str) -> bool:
     return key in CHANGING or is_function_key(key)
 
 
-def _kept() -> str:
+def _reserved_keys() -> str:
     return " ".join(sorted(CHANGING, key=lambda key: (not key.isalpha(), key)))
 
 
@@ -202,12 +202,12 @@ def clash(
     changes = action.danger is not Danger.NONE
     for key in keys.of(action):
         if key in NEVER:
-            return f"{written(key)} does not work in every terminal"
+            return f"{format_key(key)} does not work in every terminal"
         if (key in CHANGING) != changes:
-            return f"{written(key)}: the keys {_kept()} are for changes only, and changes use no others"
+            return f"{format_key(key)}: the keys {_reserved_keys()} are for changes only, and changes use no others"
         for other in _neighbours(action, registry, places):
             if key in keys.of(other) and not _gives_way(other):
-                return f"{written(key)} is already bound to {other.id} ({other.words})"
+                return f"{format_key(key)} is already bound to {other.id} ({other.words})"
     return ""
 
 
@@ -258,10 +258,10 @@ def key_of(shown: str) -> str:
     return next((key for key, word in _WRITTEN.items() if word == shown), shown)
 
 
-def written(key: str) -> str:
+def format_key(key: str) -> str:
     """Return the displayed name of a key.
 
-    >>> written("ctrl+r"), written("escape"), written("j"), written("f1")
+    >>> format_key("ctrl+r"), format_key("escape"), format_key("j"), format_key("f1")
     ('Ctrl-R', 'Esc', 'j', 'F1')
     """
     if key.startswith("ctrl+"):

@@ -11,7 +11,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.render.basics.filters import Filter, parse
 from flowctl.render.basics.kinds import plural_of
 from flowctl.render.basics.lines import Span
-from flowctl.render.basics.listing import Board, Row, SortOrder, board, laid_out, next_order
+from flowctl.render.basics.listing import Board, Row, SortOrder, board, next_order, select_columns
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.text.formatting import count, plural
@@ -38,7 +38,7 @@ class ListView(View):
         super().__init__(place)
         self.body = self.grid = self.make_grid()
         self.grid.filter = parse(place.filter)
-        self.grid.excuse = self.excuse
+        self.grid.empty_reason = self.empty_reason
         self._unfit = ""
         """The problem of its settings in `views.toml`; empty if there is none."""
 
@@ -70,22 +70,22 @@ class ListView(View):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows with the configured columns."""
-        laid = self._laid_out(value)
+        laid = self._apply_layout(value)
         if self.grid.filter.text and laid.columns != self.grid.board.columns:
             # The names in a filter refer to columns, which may be unknown when it is entered.
-            self.grid.filter = self.sifted(self.grid.filter.text, laid)
+            self.grid.filter = self.parse_filter(self.grid.filter.text, laid)
         self.grid.set_board(laid, stale=stale)
         self.staged_changed()
 
-    def _laid_out(self, whole: Board) -> Board:
+    def _apply_layout(self, whole: Board) -> Board:
         """Apply `views.toml` to a listing; if its settings are invalid, report it and change nothing."""
         try:
-            look = self.main_screen.cockpit.user_config.layouts.checked(self.word, whole)
+            look = self.main_screen.cockpit.user_config.layouts.check_layout(self.word, whole)
         except Misconfigured as error:
             self._unfit = error.message
             return whole
         self._unfit = ""
-        return laid_out(whole, look.columns)
+        return select_columns(whole, look.columns)
 
     def on_mount(self) -> None:
         """Sort as configured in `views.toml`, unless the user chose another order before."""
@@ -109,20 +109,20 @@ class ListView(View):
 
     def targets(self) -> list[Target]:
         """Return the visible marked objects, or the one under the cursor."""
-        return [self.row_target(row) for row in self.grid.meant()]
+        return [self.row_target(row) for row in self.grid.selected_rows()]
 
-    def hidden(self) -> list[Target]:
+    def hidden_targets(self) -> list[Target]:
         """Return marked objects that the filter hides."""
         return [self.row_target(row) for row in self.grid.hidden_marks()]
 
-    def excuse(self) -> str:
+    def empty_reason(self) -> str:
         """Return why nothing is listed."""
         grid, keys = self.grid, self.main_screen.cockpit.keymap
         hidden = plural(len(grid.board.rows), self.kind)
         if grid.board.rows and grid.filter.text:
             return f"the filter hides {hidden}: Esc clears the filter"
         if grid.board.rows:
-            key = keys.shown(self.main_screen.cockpit.registry["list.faults"])
+            key = keys.key_label(self.main_screen.cockpit.registry["list.faults"])
             return f"no problems: {key} shows all ({hidden})"
         return self.none or f"no {self.word}"
 
@@ -170,7 +170,9 @@ class ListView(View):
         self.grid.order = memory.get("order", SortOrder())
         self.grid.wide = memory.get("wide", False)
         self.grid.faults = memory.get("faults", False)
-        self.grid.filter = self.sifted(memory.get("filter", self.place.filter), self.grid.board)
+        self.grid.filter = self.parse_filter(
+            memory.get("filter", self.place.filter), self.grid.board
+        )
 
     def search_start(self) -> str:
         """Return the present filter."""
@@ -178,11 +180,11 @@ class ListView(View):
 
     def search(self, text: str) -> None:
         """Filter."""
-        self.grid.filter = self.sifted(text, self.grid.board)
-        self.grid.sift()
-        self.main_screen.changed()
+        self.grid.filter = self.parse_filter(text, self.grid.board)
+        self.grid.apply_filter()
+        self.main_screen.repaint_bars()
 
-    def sifted(self, text: str, listed: Board) -> Filter:
+    def parse_filter(self, text: str, listed: Board) -> Filter:
         """Parse a filter for a listing."""
         return parse(text, [column.key for column in listed.columns if column.key])
 
@@ -212,7 +214,7 @@ class ListView(View):
     def do_faults(self) -> None:
         """Toggle between all objects and those with problems."""
         self.grid.faults = not self.grid.faults
-        self.grid.sift()
+        self.grid.apply_filter()
 
     def do_fault(self, step: int) -> None:
         """Move to the next or previous object with a problem."""

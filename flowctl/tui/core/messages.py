@@ -22,10 +22,10 @@ class Notice:
     """The equivalent shell command."""
 
 
-def lines(said: Sequence[Notice]) -> list[Line]:
+def lines(notices: Sequence[Notice]) -> list[Line]:
     """Return messages as lines, oldest first."""
     found = []
-    for message in said:
+    for message in notices:
         found.append(
             line(
                 (f"{time_of_day(message.at, message.at)}  ", Tone.DIM), (message.text, message.tone)

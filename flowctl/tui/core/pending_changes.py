@@ -46,7 +46,7 @@ class PendingChanges:
         """All pending changes, oldest first."""
         return list(self._begun.values())
 
-    def told(self, now: datetime) -> Notice | None:
+    def late_notice(self, now: datetime) -> Notice | None:
         """Return a message about the oldest change that is late."""
         late = [
             pending_change
@@ -62,7 +62,7 @@ class PendingChanges:
             Tone.WARN,
         )
 
-    def left(self) -> list[Line]:
+    def quit_warnings(self) -> list[Line]:
         """Return the warnings to show before the user quits."""
         return [
             line(

@@ -81,7 +81,7 @@ class Plugin:
     def line(self, target: Target | None) -> str:
         """Return the command line, for the confirmation and the message."""
         if self.command:
-            return _filled(self.command, target, shlex.quote)
+            return _fill_template(self.command, target, shlex.quote)
         return shlex.join(self.program(target)) if self.run else self.program(target)[2]
 
     def program(self, target: Target | None) -> list[str]:
@@ -91,11 +91,11 @@ class Plugin:
             InvalidInput: the object lacks a value, or it is not safe in a command.
         """
         if self.run:
-            return [_filled(word, target, str) for word in self.run]
-        return ["sh", "-c", _filled(self.shell, target, shlex.quote)]
+            return [_fill_template(word, target, str) for word in self.run]
+        return ["sh", "-c", _fill_template(self.shell, target, shlex.quote)]
 
 
-def _filled(text: str, target: Target | None, quote: Any) -> str:
+def _fill_template(text: str, target: Target | None, quote: Any) -> str:
     return _FIELD.sub(lambda found: quote(_value(found[1], target)), text)
 
 
@@ -132,9 +132,9 @@ def read(source: Written, views: Iterable[str]) -> list[Plugin]:
     return [_plugin(source, name, value, words) for name, value in source.document.items()]
 
 
-def _check(source: Written, name: str, said: Mapping[str, Any]) -> None:
+def _check(source: Written, name: str, declaration: Mapping[str, Any]) -> None:
     """Check that all keys are known and their values have the right type."""
-    for key, value in said.items():
+    for key, value in declaration.items():
         if key == "run" and not isinstance(value, list):
             raise source.wrong([name, key], f"{name}: run is a list of words", remedy=_EXAMPLE)
         if key not in _KEYS or not isinstance(value, _KEYS[key]):
@@ -142,40 +142,42 @@ def _check(source: Written, name: str, said: Mapping[str, Any]) -> None:
                                remedy="one of " + ", ".join(_KEYS))  # fmt: skip
 
 
-def _plugin(source: Written, name: str, said: Any, views: frozenset[str]) -> Plugin:
-    if not isinstance(said, dict):
+def _plugin(source: Written, name: str, declaration: Any, views: frozenset[str]) -> Plugin:
+    if not isinstance(declaration, dict):
         raise source.wrong([name], f"{name} must be a table", remedy=f"[{name}]")
-    _check(source, name, said)
-    ways = [way for way in _WAYS if said.get(way)]
+    _check(source, name, declaration)
+    ways = [way for way in _WAYS if declaration.get(way)]
     if len(ways) != 1:
         raise source.wrong(
             [name], f"{name} needs exactly one of command, run and shell", remedy=_EXAMPLE
         )
-    if ways == ["command"] and not said["command"].startswith(":"):
+    if ways == ["command"] and not declaration["command"].startswith(":"):
         raise source.wrong([name, "command"], f"{name}: command must begin with a colon",
                            remedy='command = ":queues /dead"')  # fmt: skip
-    run = tuple(said.get("run", ()))
+    run = tuple(declaration.get("run", ()))
     if not all(isinstance(word, str) for word in run):
         raise source.wrong([name, "run"], f"{name}: run is a list of words", remedy=_EXAMPLE)
-    if said.get("terminal") and said.get("background"):
+    if declaration.get("terminal") and declaration.get("background"):
         raise source.wrong([name], f"{name}: terminal and background exclude each other")
     return Plugin(
         name=name,
-        action=_action(source, name, said, views),
-        command=said.get("command", ""),
+        action=_action(source, name, declaration, views),
+        command=declaration.get("command", ""),
         run=run,
-        shell=said.get("shell", ""),
-        confirm=said.get("confirm", False) or said.get("dangerous", False),
-        background=said.get("background", False),
-        terminal=said.get("terminal", False),
+        shell=declaration.get("shell", ""),
+        confirm=declaration.get("confirm", False) or declaration.get("dangerous", False),
+        background=declaration.get("background", False),
+        terminal=declaration.get("terminal", False),
     )
 
 
 _EXAMPLE = 'run = ["ssh", "{name}"]'
 
 
-def _action(source: Written, name: str, said: Mapping[str, Any], views: frozenset[str]) -> Action:
-    view, kinds = said.get("in", ""), _listed(said.get("on", []))
+def _action(
+    source: Written, name: str, declaration: Mapping[str, Any], views: frozenset[str]
+) -> Action:
+    view, kinds = declaration.get("in", ""), _as_list(declaration.get("on", []))
     if view and view not in views:
         raise source.wrong([name, "in"], f'{name}: unknown view "{view}"',
                            remedy="one of " + ", ".join(sorted(views)))  # fmt: skip
@@ -183,18 +185,18 @@ def _action(source: Written, name: str, said: Mapping[str, Any], views: frozense
         if not is_kind(kind):
             raise source.wrong([name, "on"], f'{name}: unknown kind "{kind}"',
                                remedy="flowctl explain kinds")  # fmt: skip
-    keys = _listed(said.get("key", []))
+    keys = _as_list(declaration.get("key", []))
     if not all(isinstance(key, str) and key for key in keys):
         raise source.wrong([name, "key"], f"{name}: key must be a key or a list of keys")
     return Action(
-        f"{PREFIX}{name}", tuple(keys), said.get("words", name), Group.PLUGINS,
+        f"{PREFIX}{name}", tuple(keys), declaration.get("words", name), Group.PLUGINS,
         scope=view or ("object" if kinds else "global"),
         kinds=frozenset(kind_of(kind) for kind in kinds),
-        danger=Danger.MODERATE if said.get("dangerous") else Danger.NONE,
+        danger=Danger.MODERATE if declaration.get("dangerous") else Danger.NONE,
     )  # fmt: skip
 
 
-def _listed(value: Any) -> Sequence[Any]:
+def _as_list(value: Any) -> Sequence[Any]:
     return [value] if isinstance(value, str) else list(value)
 
 

@@ -12,9 +12,9 @@ from concurrent.futures import Future
 from datetime import datetime
 
 from flowctl.config.settings import Settings
-from flowctl.tui.core.background_reads import Reading
+from flowctl.tui.core.background_reads import FeedReading
 
-PATIENCE = 120.0
+RUN_TIMEOUT = 120.0
 """Seconds that a program may run."""
 
 
@@ -22,14 +22,14 @@ class Execution:
     """One execution of a program, which starts immediately. Several views may show its output."""
 
     def __init__(self, run: Callable[[], list[str]], now: Callable[[], datetime]) -> None:
-        self._output: Future[Reading] = Future()
+        self._output: Future[FeedReading] = Future()
 
         def work() -> None:
-            self._output.set_result(Reading(run(), now()))
+            self._output.set_result(FeedReading(run(), now()))
 
         threading.Thread(target=work, name="program", daemon=True).start()
 
-    def then(self, deliver: Callable[[Reading], None]) -> None:
+    def then(self, deliver: Callable[[FeedReading], None]) -> None:
         """Pass the output to `deliver` when the program has ended; called in any thread."""
         self._output.add_done_callback(lambda output: deliver(output.result()))
 
@@ -50,11 +50,11 @@ def answer(
     try:
         done = subprocess.run(
             words, env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-            errors="replace", timeout=PATIENCE, check=False,
+            errors="replace", timeout=RUN_TIMEOUT, check=False,
         )  # fmt: skip
     except subprocess.TimeoutExpired as error:
         printed = [*_lines(error.stdout), *_lines(error.stderr)]
-        why = f"ended after {PATIENCE:.0f} s, the time limit in the cockpit"
+        why = f"ended after {RUN_TIMEOUT:.0f} s, the time limit in the cockpit"
         return 124, [*printed, why, f"run it in a shell: {in_shell or shlex.join(words)}"]
     except (OSError, ValueError) as error:  # ValueError: a word holds a null character
         return 127, [f"{words[0]}: {getattr(error, 'strerror', error)}"]
@@ -74,5 +74,5 @@ def shell(
     env = {**os.environ, **settings.same_person(), "COLUMNS": str(width), "NO_COLOR": "1"}
     env |= {"FLOWCTL_READONLY": "1"} if readonly else {}
     line = [sys.executable, "-P", "-m", "flowctl", "--no-input", *words]
-    code, said = answer(line, env, in_shell)
-    return said if not code else [*said, "", f"exit code {code}"]
+    code, output = answer(line, env, in_shell)
+    return output if not code else [*output, "", f"exit code {code}"]

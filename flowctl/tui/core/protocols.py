@@ -110,7 +110,7 @@ class Application(Protocol):
     def set_theme(self, name: str) -> None:
         """Change the theme."""
 
-    def interrupted(self) -> None:
+    def handle_interrupt(self) -> None:
         """Handle Ctrl-C."""
 
 
@@ -209,7 +209,7 @@ class ViewScreen(Protocol):
     def now(self) -> datetime:
         """Return the current time."""
 
-    def changed(self) -> None:
+    def repaint_bars(self) -> None:
         """Paint the bars again."""
 
     def run(self, action: Action) -> None:
@@ -218,7 +218,7 @@ class ViewScreen(Protocol):
     def show_message(self, text: str, tone: Tone = Tone.PLAIN, command: str = "") -> None:
         """Show a message in the bottom bar and add it to the list of messages."""
 
-    def ask(self, question: Question) -> None:
+    def open_prompt(self, question: Question) -> None:
         """Open the prompt."""
 
     def open_panel(self, panel: Panel) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
-from flowctl.services.cluster.processors import MOST_CPUS
+from flowctl.services.cluster.processors import MAX_CONCURRENCY
 from flowctl.tui.core.targets import Target
 
 
@@ -18,12 +18,12 @@ class Staged:
 
     target: Target
     has: int
-    wanted: int
+    desired: int
 
     @property
     def text(self) -> str:
         """The change as text: `4>6`."""
-        return f"{self.has}>{self.wanted}"
+        return f"{self.has}>{self.desired}"
 
 
 class ScaleStaging:
@@ -46,26 +46,26 @@ class ScaleStaging:
 
     def add(self, target: Target, step: int) -> bool:
         """Change the staged concurrency by `step`; return false if the present one is unknown."""
-        has = cpus_of(target)
+        has = concurrency_of(target)
         if has is None:
             return False
         before = self._staged.get(target.address) or Staged(target, has, has)
-        wanted = max(0, min(before.wanted + step, MOST_CPUS))
-        self._staged[target.address] = replace(before, wanted=wanted)
-        if wanted == before.has:
+        desired = max(0, min(before.desired + step, MAX_CONCURRENCY))
+        self._staged[target.address] = replace(before, desired=desired)
+        if desired == before.has:
             del self._staged[target.address]
         return True
 
-    def seen(self, present: Iterable[Target]) -> None:
+    def reconcile(self, present: Iterable[Target]) -> None:
         """Compare with new data: remove what is reached, and update the present concurrency."""
         for target in present:
-            staged, has = self._staged.get(target.address), cpus_of(target)
+            staged, has = self._staged.get(target.address), concurrency_of(target)
             if staged is None or has is None:
                 continue
-            if has == staged.wanted:
+            if has == staged.desired:
                 del self._staged[target.address]
             else:
-                self._staged[target.address] = Staged(target, has, staged.wanted)
+                self._staged[target.address] = Staged(target, has, staged.desired)
 
     def take(self) -> list[Staged]:
         """Return everything staged, and clear it."""
@@ -86,8 +86,8 @@ _HINT = (
 )  # fmt: skip
 
 
-def cpus_of(target: Target) -> int | None:
+def concurrency_of(target: Target) -> int | None:
     """Return the desired concurrency from the data of a processor."""
-    told: Any = target.document.get("cpus", target.document.get("spec"))
-    found = told.get("cpus") if isinstance(told, dict) else told
+    value: Any = target.document.get("cpus", target.document.get("spec"))
+    found = value.get("cpus") if isinstance(value, dict) else value
     return found if isinstance(found, int) else None

@@ -56,7 +56,9 @@ class SearchableView(View):
     def do_save_text(self) -> None:
         """Ask for a file and write the text to it."""
         name = self.place.crumb.replace("/", ".").replace(" ", "-")
-        self.main_screen.ask(Question(sign="save to: ", done=self._save, start=f"{name}.txt"))
+        self.main_screen.open_prompt(
+            Question(sign="save to: ", done=self._save, start=f"{name}.txt")
+        )
 
     def _save(self, name: str) -> None:
         try:
@@ -110,7 +112,7 @@ class TextView(SearchableView):
         """Highlight matches and go to the next one."""
         self._searched = text
         self.pager.search(text)
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
     def clear(self) -> bool:
         """End the search."""

@@ -8,7 +8,7 @@ from functools import partial
 
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action
-from flowctl.tui.core.keymap import written
+from flowctl.tui.core.keymap import format_key
 from flowctl.tui.core.messages import Notice
 from flowctl.tui.core.pending_changes import LATE
 from flowctl.tui.core.screen_protocols import PartScreen
@@ -37,14 +37,14 @@ class TypeAhead:
         action = screen.cockpit.keymap.find(key, screen.active(), screen.view.target())
         if self._waiting and action is screen.cockpit.registry["back"]:
             self.clear()
-            screen.changed()
+            screen.repaint_bars()
             return True
         if action is not None and action.switches_view:
             self.clear()
             return False
         if _needs_no_data(action) and not self._waiting:
             return False
-        return self.defer(written(key), partial(screen.take, key, character))
+        return self.defer(format_key(key), partial(screen.take, key, character))
 
     def defer(self, typed: str, act: Callable[[], None]) -> bool:
         """Keep a function that needs the selection, if there is no data yet; return whether it was kept."""
@@ -97,7 +97,7 @@ class TypeAhead:
     def _typed(self) -> str:
         return " ".join(typed for typed, _ in self._waiting)
 
-    def told(self, now: datetime) -> Notice | None:
+    def late_notice(self, now: datetime) -> Notice | None:
         """Return a message if the data is late."""
         if not self._waiting or not self._since or (now - self._since).total_seconds() < LATE:
             return None

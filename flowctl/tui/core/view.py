@@ -12,7 +12,7 @@ from textual.widget import Widget
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, Handler, on
-from flowctl.tui.core.background_reads import Link, PeriodicReader, Read, Reading, is_outage
+from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, Read, is_outage
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
@@ -56,14 +56,14 @@ class View(Widget, inherit_bindings=False):
     class Fresh(Message, bubble=False):
         """New data was read."""
 
-        def __init__(self, reading: Reading) -> None:
+        def __init__(self, reading: FeedReading) -> None:
             super().__init__()
             self.reading = reading
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__()
         self.place = place
-        self.reading = Reading()
+        self.reading = FeedReading()
         self.answered = False
         """Whether the first read has ended, successfully or not."""
         self._feed: PeriodicReader | None = None
@@ -109,7 +109,7 @@ class View(Widget, inherit_bindings=False):
         found = self.target()
         return [found] if found else []
 
-    def hidden(self) -> list[Target]:
+    def hidden_targets(self) -> list[Target]:
         """Return marked objects that the filter hides."""
         return []
 
@@ -150,7 +150,7 @@ class View(Widget, inherit_bindings=False):
     def staged_changed(self) -> None:
         """Show staged changes at their objects."""
 
-    def staged(self) -> list[Span]:
+    def staged_spans(self) -> list[Span]:
         """Return its own staged changes for the bottom bar."""
         return []
 
@@ -162,7 +162,7 @@ class View(Widget, inherit_bindings=False):
 
     def on_scrollable_moved(self) -> None:
         """Update the bars."""
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
     def on_scrollable_opened(self) -> None:
         """Open what was double-clicked."""
@@ -217,7 +217,7 @@ class View(Widget, inherit_bindings=False):
         period = self.period or 3600.0
         self._feed = PeriodicReader(self.main_screen.threads, self.reader(), period, self._deliver)
 
-    def _deliver(self, reading: Reading) -> None:
+    def _deliver(self, reading: FeedReading) -> None:
         """Pass a reading to the thread of the screen."""
         self.post_message(View.Fresh(reading))
 
@@ -236,7 +236,7 @@ class View(Widget, inherit_bindings=False):
         stale = not self.link().fresh
         if self.reading.at is not None:
             self.show(self.reading.value, stale=stale)
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
         if not self.answered:
             self.answered = True
             if self.reading.at is not None and (text := self.search_start()):

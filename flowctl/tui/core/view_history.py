@@ -95,12 +95,12 @@ class History:
         if len(self._trail) < 2:
             return None
         trail = self._trail[:-1]
-        wanted = trail[-1]
-        known = [n for n, stop in enumerate(self._stops) if stop.place == wanted]
+        last_place = trail[-1]
+        known = [n for n, stop in enumerate(self._stops) if stop.place == last_place]
         if known:
             stop = self._jump(known[-1])
         else:
-            self.go(wanted, inside=False)
+            self.go(last_place, inside=False)
             stop = self.here
         self._trail = trail
         return stop

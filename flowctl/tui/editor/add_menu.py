@@ -74,36 +74,38 @@ class AddMenu:
                 panel.draw()
 
         def read(control: Control) -> None:
-            others = [other.name for other in networks.listed(control) if other.name != network]
-            self._screen.call_later(show, library.listed(control), others)
+            others = [
+                other.name for other in networks.list_networks(control) if other.name != network
+            ]
+            self._screen.call_later(show, library.list_entries(control), others)
 
         def on_error(error: FlowError) -> None:
-            said = f"cannot list the library and the networks: {sentence(error)}"
-            self._screen.report(said, Tone.WARN)
+            message = f"cannot list the library and the networks: {sentence(error)}"
+            self._screen.report(message, Tone.WARN)
 
         self._screen.threads.submit(read, on_error)
 
     def _options(self, text: str) -> list[Option]:
         """Return a new processor first, then what matches the text, then the types without code."""
         name = text.strip()
-        known = self._known(name.lower().split())
+        known = self._library_options(name.lower().split())
         if not name:
             hint = "type the name of a new processor"
             hint += "" if self._network_editor.network else " as NETWORK/NAME"
             return [(line((hint, Tone.DIM)), self.do_add_processor), *known]
         if " " in name:  # words to search, which are no name
             return known
-        ask_code = partial(self._processor_editor.ask_code, name)
-        code = self._option(name, "", "new processor; enter its code next", ask_code)
-        ask_conditions = partial(self._processor_editor.ask_code, name, ProcessorType.ROUTER)
-        router = self._option(name, "router", _ROUTER, ask_conditions)
+        prompt_code = partial(self._processor_editor.prompt_code, name)
+        code = self._option(name, "", "new processor; enter its code next", prompt_code)
+        prompt_conditions = partial(self._processor_editor.prompt_code, name, ProcessorType.ROUTER)
+        router = self._option(name, "router", _ROUTER, prompt_conditions)
         others = [
             self._option(name, str(type_), does, partial(self._begin, name, type_))
             for type_, does in _WITHOUT_CODE.items()
         ]
         return [code, *known, router, *others]
 
-    def _known(self, words: Sequence[str]) -> list[Option]:
+    def _library_options(self, words: Sequence[str]) -> list[Option]:
         """Return the entries of the library and the other networks that contain all of these words."""
         entries = [
             self._option(entry.name, "library", entry.description, partial(self._choose_network, entry))
@@ -146,21 +148,21 @@ class AddMenu:
             self._insert(entry, network)
             return
 
-        def done(text: str) -> None:
+        def on_answer(text: str) -> None:
             self._network_editor.attempt(partial(self._insert, entry, text.strip()))
 
-        self._screen.ask(Question(sign=f"new network for {entry.name}: ", done=done))
+        self._screen.open_prompt(Question(sign=f"new network for {entry.name}: ", done=on_answer))
 
     def _insert(self, entry: LibraryEntry, network: str) -> None:
         """Put the processors of an entry into the draft; names that are in use get a number."""
         check_name(network)
         spec = self._network_editor.draft_of(network).spec
-        grown = library.inserting(entry)(spec)
+        grown = library.insertion_edit(entry)(spec)
         added = [processor for processor in grown.processors if processor not in spec.processors]
         words = f"add {entry.address} from the library"
         self._network_editor.edit(network, words, lambda _spec: grown, Item(added[0].name))
         if names := library.to_adapt(added):
-            said = (
+            message = (
                 f"the code of {', '.join(names)} selects plugs by name: adapt it to the new names"
             )
-            self._screen.show_message(said, Tone.WARN)
+            self._screen.show_message(message, Tone.WARN)

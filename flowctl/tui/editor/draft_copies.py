@@ -21,13 +21,13 @@ from flowctl.tui.editor.network_editor import NetworkEditor, check_name
 from flowctl.tui.widgets.prompt import Question
 
 
-def selected(editor: NetworkEditor) -> tuple[NetworkSpec, list[str]]:
+def selection(editor: NetworkEditor) -> tuple[NetworkSpec, list[str]]:
     """Return the network with its draft, and the marked processors or else the selected one.
 
     Raises:
         Refused: there is none, or the draft deletes it.
     """
-    source, chosen = editor.draft_of(editor.network).spec, editor.view.chosen()
+    source, chosen = editor.draft_of(editor.network).spec, editor.view.selected_processors()
     if not chosen:
         raise Refused("no processor is selected")
     present = {processor.name for processor in source.processors}
@@ -44,11 +44,11 @@ class DraftCopies:
 
     def do_copy_drafted(self) -> None:
         """Ask for the name of the copy, or for several processors for the network."""
-        self._network_editor.attempt(self._ask)
+        self._network_editor.attempt(self._prompt)
 
-    def _ask(self) -> None:
+    def _prompt(self) -> None:
         editor = self._network_editor
-        source, chosen = selected(editor)
+        source, chosen = selection(editor)
         present = [processor.name for processor in source.processors]
         if len(chosen) == 1:
             sign, start = f"copy {chosen[0]} to: ", free_names(chosen, present)[chosen[0]]
@@ -57,10 +57,10 @@ class DraftCopies:
             sign, start = f"copy {plural(len(chosen), 'processor')} to network: ", source.name
             hint = "the name of a network"
 
-        def done(text: str) -> None:
+        def on_answer(text: str) -> None:
             editor.attempt(partial(self._choose, source, chosen, text.strip()))
 
-        self._screen.ask(Question(sign=sign, done=done, start=start, hint=hint))
+        self._screen.open_prompt(Question(sign=sign, done=on_answer, start=start, hint=hint))
 
     def _choose(self, source: NetworkSpec, chosen: Sequence[str], text: str) -> None:
         """Copy to a place such as `price-2` or `billing/price`; for several processors it is a network."""

@@ -12,7 +12,7 @@ from flowctl.recipe.editing.draft import Draft
 from flowctl.render.basics.lines import line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.networks import recipe_files, recipes
-from flowctl.services.networks.recipe_files import DIFFS, Change
+from flowctl.services.networks.recipe_files import DIFFS, FileChange
 from flowctl.services.networks.recipes import Recipe
 from flowctl.tui.core import saving
 from flowctl.tui.core.screen_protocols import PartScreen
@@ -26,17 +26,17 @@ Attempt = Callable[[Callable[[], None]], None]
 """Runs a function and reports its errors."""
 
 
-def ask(screen: PartScreen, draft: Draft, manager: str, attempt: Attempt) -> None:
+def prompt_for_file(screen: PartScreen, draft: Draft, manager: str, attempt: Attempt) -> None:
     """Ask for the file to save a draft in; `manager` is the recipe that the network was applied from."""
 
-    def done(place: str) -> None:
+    def on_answer(place: str) -> None:
         if place.strip():
             attempt(lambda: _save(screen, draft, place.strip()))
 
     start = manager if manager and _exists(manager) else f"{draft.network}.yaml"
     hint = f"add {DIFFS[0]} for a diff of the file"
     sign = "save the draft as a recipe to: "
-    screen.ask(Question(sign=sign, done=done, start=start, hint=hint))
+    screen.open_prompt(Question(sign=sign, done=on_answer, start=start, hint=hint))
 
 
 def _exists(place: str) -> bool:
@@ -52,16 +52,16 @@ def _save(screen: PartScreen, draft: Draft, place: str) -> None:
         recipe = place.removesuffix(Path(place).suffix)
         if not _exists(recipe):
             raise InvalidInput(f"there is no recipe {recipe}", remedy=f"enter FILE.yaml{DIFFS[0]}")
-        file = saving.save(place, recipe_files.changed(draft, recipe).diff)
+        file = saving.save(place, recipe_files.plan_change(draft, recipe).diff)
         screen.show_message(f"saved: {file}; to apply it: git apply {place}", Tone.GOOD)
     elif _exists(place):
-        _change(screen, recipe_files.changed(draft, place))
+        _change(screen, recipe_files.plan_change(draft, place))
     else:
         file = saving.save(place, recipes.text(Recipe(spec=draft.spec, source="")))
         screen.show_message(f"saved: {file}", Tone.GOOD)
 
 
-def _change(screen: PartScreen, change: Change) -> None:
+def _change(screen: PartScreen, change: FileChange) -> None:
     """Change a recipe file after a confirmation with the diff."""
     if change.after == change.before:
         screen.show_message(f"{change.file} contains these edits already", Tone.GOOD)
@@ -73,7 +73,7 @@ def _change(screen: PartScreen, change: Change) -> None:
     screen.confirm(lines, partial(_write, screen, change), title=f"Change {change.file}?")
 
 
-def _write(screen: PartScreen, change: Change) -> None:
+def _write(screen: PartScreen, change: FileChange) -> None:
     try:
         change.write()
     except FlowError as error:

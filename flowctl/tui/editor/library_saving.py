@@ -12,7 +12,7 @@ from flowctl.services.editing import library
 from flowctl.text.formatting import first_of
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.screen_protocols import PartScreen
-from flowctl.tui.editor.draft_copies import selected
+from flowctl.tui.editor.draft_copies import selection
 from flowctl.tui.editor.network_editor import NetworkEditor, check_name
 from flowctl.tui.widgets.prompt import Question
 
@@ -28,17 +28,17 @@ class LibrarySaving:
 
     def do_save_to_library(self) -> None:
         """Ask for the name of the entry."""
-        self._network_editor.attempt(self._ask)
+        self._network_editor.attempt(self._prompt)
 
-    def _ask(self) -> None:
-        source, chosen = selected(self._network_editor)
+    def _prompt(self) -> None:
+        source, chosen = selection(self._network_editor)
 
-        def done(text: str) -> None:
+        def on_answer(text: str) -> None:
             self._network_editor.attempt(partial(self._save, source, chosen, text.strip()))
 
-        self._screen.ask(
+        self._screen.open_prompt(
             Question(
-                sign=f"save {first_of(chosen)} to the library as: ", done=done,
+                sign=f"save {first_of(chosen)} to the library as: ", done=on_answer,
                 start=chosen[0] if len(chosen) == 1 else "",
                 hint="the name of an entry; a present one gets a new version",
             )

@@ -48,12 +48,14 @@ class MessageSender:
         # With the copies of other networks, whose functions may need several arguments.
         processors = tuple(processor.spec for processor in seen.live.processors)
         running = replace(seen.spec, processors=processors)
-        choose_socket(self._screen, seen.spec, "Send to which socket?", partial(self._ask, running))
+        choose_socket(
+            self._screen, seen.spec, "Send to which socket?", partial(self._prompt, running)
+        )
 
-    def _ask(self, spec: NetworkSpec, socket: str, typed: str = "") -> None:
+    def _prompt(self, spec: NetworkSpec, socket: str, typed: str = "") -> None:
         names = needed_arguments(spec, socket)
         what = f"JSON object with {', '.join(names)}" if names else 'JSON, such as {"id": 7}'
-        self._screen.ask(
+        self._screen.open_prompt(
             Question(
                 sign=f"send to {socket}: ", hint=what, start=typed,
                 done=partial(self._read, spec, socket),
@@ -69,7 +71,7 @@ class MessageSender:
             payload = with_arguments(spec, socket, calls.json_payload(text))
         except InvalidInput as error:
             self._screen.show_message(error.message, Tone.WARN)
-            self._ask(spec, socket, text)
+            self._prompt(spec, socket, text)
             return
         address = f"{spec.name}/{socket}"
 

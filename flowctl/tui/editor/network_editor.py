@@ -103,7 +103,7 @@ class NetworkEditor:
 
     def _warn_of_file(self) -> None:
         """Report that the network is managed by a recipe file, which the draft does not change by itself."""
-        key = self._screen.cockpit.keymap.shown(self._screen.cockpit.registry["draft.save"])
+        key = self._screen.cockpit.keymap.key_label(self._screen.cockpit.registry["draft.save"])
         self._screen.show_message(
             f"{self.network} is managed by {Path(self._manager()).name}: {key} saves the draft there",
             Tone.WARN,
@@ -157,16 +157,16 @@ class NetworkEditor:
             draft = self.draft_of(self.network)
             if not draft.steps:
                 raise Refused("the draft has no edits")
-            self._keep(drafted.stepped_back(draft), drafted_graph.restored(draft.steps[-1]))
+            self._keep(drafted.undo_edit(draft), drafted_graph.restored_item(draft.steps[-1]))
             self._screen.show_message(f"undone in the draft: {draft.steps[-1].words}")
 
         self.attempt(act)
 
     def do_rename(self) -> None:
         """Ask for the new name of a processor, or of a socket that the draft adds."""
-        self.attempt(self._ask_new_name)
+        self.attempt(self._prompt_new_name)
 
-    def _ask_new_name(self) -> None:
+    def _prompt_new_name(self) -> None:
         target, draft = self.view.target(), self.draft_of(self.network)
         assert target is not None, "the action needs one"
         added = {change.name for change in draft.changes.changes if change.action == "add"}
@@ -177,10 +177,12 @@ class NetworkEditor:
             )
         before, dot, own = target.name.rpartition(".")
 
-        def done(text: str) -> None:
+        def on_answer(text: str) -> None:
             self.attempt(lambda: self._rename(target.name, f"{before}{dot}", text.strip()))
 
-        self._screen.ask(Question(sign=f"rename {target.name} to: ", done=done, start=own))
+        self._screen.open_prompt(
+            Question(sign=f"rename {target.name} to: ", done=on_answer, start=own)
+        )
 
     def _rename(self, old: str, before: str, new: str) -> None:
         check_name(new)
@@ -189,7 +191,7 @@ class NetworkEditor:
         words, item = f"rename {old} to {before}{new}", Item(f"{before}{new}")
         draft = self.draft_of(self.network)
         if any(spec.name == old for spec in draft.start.processors):
-            self._keep(drafted.renamed(draft, old, new, words), item)
+            self._keep(drafted.rename_processor(draft, old, new, words), item)
         else:
             self.edit(self.network, words, lambda spec: with_new_name(spec, old, new), item)
 
@@ -201,7 +203,7 @@ class NetworkEditor:
 
         def change(spec: NetworkSpec) -> NetworkSpec:
             changed = [
-                replace(processor, cpus=max(0, processor.cpus + step))
+                replace(processor, concurrency=max(0, processor.concurrency + step))
                 if processor.name == name
                 else processor
                 for processor in spec.processors
@@ -229,12 +231,12 @@ class NetworkEditor:
     def do_save_draft(self) -> None:
         """Save the draft in a recipe file, or as a diff of one."""
         draft = self.draft_of(self.network)
-        draft_saving.ask(self._screen, draft, self._manager(), self.attempt)
+        draft_saving.prompt_for_file(self._screen, draft, self._manager(), self.attempt)
 
     def _manager(self) -> str:
         """Return the recipe file that the network was applied from; empty if there is none."""
         seen = self.view.snapshot
-        return recipe_files.manager(seen.live.network) if seen else ""
+        return recipe_files.source_file(seen.live.network) if seen else ""
 
     # Apply
 
@@ -282,7 +284,7 @@ class NetworkEditor:
         removes = any(change.action == "remove" for change in planned.changes.changes)
 
         def act(control: Control) -> str:
-            done = drafts.apply(control.commenting(drafts.comment(draft)), planned)
+            done = drafts.apply(control.with_comment(drafts.comment(draft)), planned)
             screen.call_later(self._forget, draft)
             return done
 

@@ -9,14 +9,14 @@ from flowctl.errors import FlowError, Refused
 from flowctl.graph.cursor import Item
 from flowctl.model.networks.embedding import owner
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
-from flowctl.recipe.editing.connections import connected, possible_plugs
+from flowctl.recipe.editing.connections import add_plug, possible_plugs
 from flowctl.recipe.editing.plug_ends import PlugEnds
-from flowctl.recipe.load.arguments import function_of, joined
+from flowctl.recipe.load.arguments import function_of, join_arguments
 from flowctl.render.basics.lines import Line, Span, line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import embedded_recipes, recipes
-from flowctl.tui.commands.helping import Option, sifted
+from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.editor.network_editor import NetworkEditor
@@ -58,17 +58,17 @@ class PlugMenu:
                 panel.draw()
 
         def read(control: Control) -> None:
-            self._screen.call_later(show, embedded_recipes.used(control, spec))
+            self._screen.call_later(show, embedded_recipes.used_networks(control, spec))
 
         def on_error(error: FlowError) -> None:
-            said = f"cannot read the networks that {spec.name} uses: {sentence(error)}"
-            self._screen.report(said, Tone.WARN)
+            message = f"cannot read the networks that {spec.name} uses: {sentence(error)}"
+            self._screen.report(message, Tone.WARN)
             self._screen.call_later(show, {})
 
         self._screen.threads.submit(read, on_error)
 
     def _choose(self, name: str, options: list[Option]) -> Chooser:
-        panel = Chooser(f"Connect {name}", lambda text: sifted(options, text))
+        panel = Chooser(f"Connect {name}", lambda text: filter_options(options, text))
         self._screen.open_panel(panel)
         return panel
 
@@ -93,12 +93,12 @@ class PlugMenu:
         if not plugs:
             raise Refused(f"{name} can be connected to nothing else", remedy="A adds a processor")
         needed = {
-            name: joined(end.socket, function_of(end.processor, end.socket, read))
+            name: join_arguments(end.socket, function_of(end.processor, end.socket, read))
             for name in {plug.target for plug in plugs if plug.argument}
             for end in [ends.sockets[name]]
         }
         return [
-            (_described(plug, needed.get(plug.target, ())), partial(self._connect, plug, ends))
+            (_plug_line(plug, needed.get(plug.target, ())), partial(self._connect, plug, ends))
             for plug in plugs
         ]
 
@@ -107,12 +107,12 @@ class PlugMenu:
         words, item = f"connect {plug.source} to {plug.target}", Item(owner(plug.target))
 
         def change(spec: NetworkSpec) -> NetworkSpec:
-            return connected(ends.with_names(spec, plug), plug)
+            return add_plug(ends.with_names(spec, plug), plug)
 
         editor.attempt(lambda: editor.edit(editor.network, words, change, item))
 
 
-def _described(plug: PlugSpec, needed: Sequence[str]) -> Line:
+def _plug_line(plug: PlugSpec, needed: Sequence[str]) -> Line:
     """Return the line of a plug, with those of the `needed` arguments that it leaves without a value."""
     shown = drafted_graph.plug_line(plug)
     if plug.argument or not needed:

@@ -17,8 +17,8 @@ from flowctl.graph.cursor import Item
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Source, SourceKind
 from flowctl.model.networks.nodes import ProcessorType
-from flowctl.recipe.editing.draft_edits import offered, with_functions, with_processor
-from flowctl.recipe.editing.form_text import typed
+from flowctl.recipe.editing.draft_edits import callable_functions, with_functions, with_processor
+from flowctl.recipe.editing.form_text import parse_value
 from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem
@@ -58,10 +58,10 @@ class ProcessorEditor:
         """Code with errors by network and processor, to continue with."""
 
     def _in_terminal(self, text: str) -> str | None:
-        if self._screen.cockpit.is_remote or not editor.chosen():
+        if self._screen.cockpit.is_remote or not editor.editor_command():
             return None
         try:
-            return lend(self._screen.app, lambda: editor.edited(text, _ENDING))
+            return lend(self._screen.app, lambda: editor.edit_text(text, _ENDING))
         except SuspendNotSupported:
             return None
         finally:
@@ -84,7 +84,7 @@ class ProcessorEditor:
             raise InvalidInput(f"processor {name} exists", remedy="choose another name")
         return network, name
 
-    def ask_code(self, text: str, type_: ProcessorType = ProcessorType.TASK) -> None:
+    def prompt_code(self, text: str, type_: ProcessorType = ProcessorType.TASK) -> None:
         """Ask for the code of a new processor, which is added then; its name is as for `new_place`."""
         network, name = self.new_place(text)
         spec = ProcessorSpec(name=name, type=type_, source=drafts.typed_code(name, ""))
@@ -97,60 +97,60 @@ class ProcessorEditor:
         )
         if not self._screen.cockpit.is_remote:
             question.complete = _python_files
-        self._screen.ask(question)
+        self._screen.open_prompt(question)
 
     def _add(self, network: str, spec: ProcessorSpec, place: str) -> None:
         """Add a processor with the code of a repository, image, program or file, or else typed in an editor."""
         if _GIT.match(place):
             url, _, ref = place.partition(" ")
             source = Source(kind=SourceKind.GIT, url=url, ref=ref.strip())
-            self._ask_git_module(network, replace(spec, source=source))
+            self._prompt_git_module(network, replace(spec, source=source))
         elif place.startswith(_IMAGE):
             container = Container(image=place.removeprefix(_IMAGE).strip())
-            self._ask_image_module(network, replace(spec, container=container))
+            self._prompt_image_module(network, replace(spec, container=container))
         elif place.startswith(_COMMAND):
-            words = typed(scalars.COMMAND, place.removeprefix(_COMMAND))
+            words = parse_value(scalars.COMMAND, place.removeprefix(_COMMAND))
             source = Source(kind=SourceKind.COMMAND, command=tuple(shlex.split(words)))
-            self._ask_sockets(network, replace(spec, source=source))
+            self._prompt_sockets(network, replace(spec, source=source))
         elif place:
             self._screen.cockpit.refuse_remote("files of this machine")
             self._offer_functions(network, replace(spec, source=drafts.file_code(place)))
         else:
             self._type(network, spec)
 
-    def _ask_git_module(self, network: str, spec: ProcessorSpec) -> None:
+    def _prompt_git_module(self, network: str, spec: ProcessorSpec) -> None:
         """Let the user choose a module of a repository, which is fetched for that."""
 
-        def ask(repository: Repository | None) -> None:
+        def choose_module(repository: Repository | None) -> None:
             def use(module: str) -> None:
                 found = replace(spec, source=replace(spec.source, module=module))
                 if repository:
                     self._offer(network, found, repository.read(module))
                 else:
-                    self._ask_functions(network, found)
+                    self._prompt_functions(network, found)
 
             modules = repository.modules if repository else ()
-            self._ask_module(use, modules)
+            self._prompt_module(use, modules)
 
-        self._read(spec.source.url, partial(Repository, spec.source), ask)
+        self._read(spec.source.url, partial(Repository, spec.source), choose_module)
 
-    def _ask_image_module(self, network: str, spec: ProcessorSpec) -> None:
+    def _prompt_image_module(self, network: str, spec: ProcessorSpec) -> None:
         """Ask for a module that is installed in an image; its functions are imported."""
         image = spec.container.image
 
         def use(module: str) -> None:
             def offer(code: str | None) -> None:
                 if code is None:
-                    self._ask_functions(network, spec, module)
+                    self._prompt_functions(network, spec, module)
                 else:
-                    names = [function.name for function in offered(code)]
-                    self._offer(network, _importing(spec, module, names), code)
+                    names = [function.name for function in callable_functions(code)]
+                    self._offer(network, _with_imports(spec, module, names), code)
 
             self._read(f"{module} of {image}", partial(read_from_image, image, module), offer)
 
-        self._ask_module(use, ())
+        self._prompt_module(use, ())
 
-    def _ask_module(self, use: Callable[[str], None], modules: Sequence[str]) -> None:
+    def _prompt_module(self, use: Callable[[str], None], modules: Sequence[str]) -> None:
         def complete(text: str) -> list[str]:
             return [name for name in modules if text in name and name != text][:_MOST]
 
@@ -160,9 +160,9 @@ class ProcessorEditor:
         )  # fmt: skip
         if modules:
             question.complete = complete
-        self._screen.ask(question)
+        self._screen.open_prompt(question)
 
-    def _ask_sockets(self, network: str, spec: ProcessorSpec) -> None:
+    def _prompt_sockets(self, network: str, spec: ProcessorSpec) -> None:
         """Ask for the sockets of a program, which gets their names with each call."""
 
         def keep(text: str) -> None:
@@ -170,18 +170,18 @@ class ProcessorEditor:
             self._put(network, replace(spec, sockets=sockets))
 
         hint = "their names, separated by spaces"
-        self._screen.ask(Question(sign=f"sockets of {spec.name}: ", done=keep, hint=hint))
+        self._screen.open_prompt(Question(sign=f"sockets of {spec.name}: ", done=keep, hint=hint))
 
-    def _ask_functions(self, network: str, spec: ProcessorSpec, module: str = "") -> None:
+    def _prompt_functions(self, network: str, spec: ProcessorSpec, module: str = "") -> None:
         """Ask for functions whose code cannot be read here; with a module they are imported from it."""
 
         def keep(text: str) -> None:
             names = text.split()
-            self._keep(network, _importing(spec, module, names) if module else spec, names)
+            self._keep(network, _with_imports(spec, module, names) if module else spec, names)
 
         sign = f"functions of {module or spec.source.module}: "
         hint = "their names, separated by spaces"
-        self._screen.ask(Question(sign=sign, done=keep, hint=hint))
+        self._screen.open_prompt(Question(sign=sign, done=keep, hint=hint))
 
     def _read(self, what: str, read: Callable[[], T], use: Callable[[T | None], None]) -> None:
         """Read code in a thread and pass it on; None if that is impossible, which is reported."""
@@ -255,7 +255,7 @@ class ProcessorEditor:
             changed = replace(spec, source=replace(spec.source, code=code))
             self._offer_functions(network, changed)
 
-        def done(page: str) -> None:
+        def on_edited(page: str) -> None:
             text = page.replace(_HINT, "").strip("\n")
             is_same = text == spec.source.code.strip("\n")
             if text:
@@ -263,7 +263,7 @@ class ProcessorEditor:
                     partial(use, spec.source.code if is_same else f"{text}\n")
                 )
 
-        self.write(f"Code of {spec.name}", code, done, f"\n{_HINT}")
+        self.write(f"Code of {spec.name}", code, on_edited, f"\n{_HINT}")
 
     def write(self, title: str, text: str, done: Callable[[str], None], empty: str = "") -> None:
         """Open a text in the user's editor, or in a panel if there is none.
@@ -283,15 +283,15 @@ class ProcessorEditor:
     def _offer(self, network: str, spec: ProcessorSpec, code: str) -> None:
         """Put a processor into the draft with these functions as sockets, and offer to choose among them."""
         try:
-            found = offered(code, spec.source.module.partition(":")[2])
+            found = callable_functions(code, spec.source.module.partition(":")[2])
         except SyntaxProblem as problem:
-            self._complain(network, spec, f"line {problem.line}: {problem.reason}")
+            self._show_problem(network, spec, f"line {problem.line}: {problem.reason}")
             return
         if spec.type is ProcessorType.DATA:
             self._put(network, spec)
             return
         if not found:
-            self._complain(network, spec, "it defines no function")
+            self._show_problem(network, spec, "it defines no function")
             return
         present = self._present(network, spec.name) or spec
         used = [function.name for function in found if _is_used(function, present)]
@@ -329,7 +329,7 @@ class ProcessorEditor:
 
         self._network_editor.attempt(act)
 
-    def _complain(self, network: str, spec: ProcessorSpec, what: str) -> None:
+    def _show_problem(self, network: str, spec: ProcessorSpec, what: str) -> None:
         """Report a problem of the code, and offer to edit it again."""
         if spec.source.kind is not SourceKind.CODE:
             raise InvalidInput(f"the code of {spec.name} cannot be used: {what}")
@@ -339,7 +339,7 @@ class ProcessorEditor:
         self._screen.confirm(lines, again, title=f"The code of {spec.name} cannot be used")
 
 
-def _importing(spec: ProcessorSpec, module: str, names: Sequence[str]) -> ProcessorSpec:
+def _with_imports(spec: ProcessorSpec, module: str, names: Sequence[str]) -> ProcessorSpec:
     """Return a processor that imports functions of a module of its image."""
     code = f"from {module} import {', '.join(names)}\n" if names else f"import {module}\n"
     return replace(spec, source=replace(spec.source, code=code))

@@ -15,7 +15,7 @@ from flowctl.model.networks.flow import NetworkSpec, Source, SourceKind
 from flowctl.recipe.editing import form
 from flowctl.recipe.editing.form import Field, Setting
 from flowctl.recipe.editing.form_document import Path
-from flowctl.services.hosts.host_limits import usable_cpus
+from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import network_edits
 from flowctl.services.networks.network_edits import Edit
 from flowctl.tui.core.confirmation import sentence
@@ -92,9 +92,9 @@ class DraftSettings:
 
     def fields(self, path: Path) -> Sequence[Field]:
         """Return the fields of a form, with the settings that wait; each painting needs them several times."""
-        spec, wanted = self._spec, (path, self._waiting)
-        if self._read is None or self._read[0] is not spec or self._read[1] != wanted:
-            self._read = spec, wanted, form.fields(spec, path, self._waiting)
+        spec, pending = self._spec, (path, self._waiting)
+        if self._read is None or self._read[0] is not spec or self._read[1] != pending:
+            self._read = spec, pending, form.fields(spec, path, self._waiting)
         return self._read[2]
 
     def reason(self, error: FlowError) -> str:
@@ -115,7 +115,7 @@ class DraftSettings:
         self.apply(setting)
         if field.is_new and setting.value == {}:
             path = setting.path
-        found = form.followed(path, before, self._spec)
+        found = form.follow_path(path, before, self._spec)
         if found != path:
             self._editor.view.draft_changed(Item(found[1], is_edge=True))
         return found
@@ -133,7 +133,7 @@ class DraftSettings:
             words = f"{'delete' if settings[0].value is UNSET else 'add'} {kind} {name}"
         item = Item(name) if kind == "processor" and not rest else None
         try:
-            self._editor.edit(self._network, words, partial(self._changed, settings), item)
+            self._editor.edit(self._network, words, partial(self._apply_settings, settings), item)
         except RecipeError as error:
             if form.is_about(error, setting):
                 raise
@@ -145,10 +145,12 @@ class DraftSettings:
         self._waiting = settings if is_missing else ()
         self.problem = f"{setting.path[-1]} has no settings" if is_missing else ""
 
-    def _changed(self, settings: Sequence[Setting], present: NetworkSpec) -> NetworkSpec:
+    def _apply_settings(self, settings: Sequence[Setting], present: NetworkSpec) -> NetworkSpec:
         """Return the network after settings; remote users must not use files of this machine."""
         folder = "" if self._cockpit.is_remote else str(Folder.cwd())
-        found = form.with_settings(present, settings, folder=folder, auto_cpus=usable_cpus())
+        found = form.with_settings(
+            present, settings, folder=folder, auto_concurrency=usable_cores()
+        )
         if _folders(found) - _folders(present):
             self._cockpit.refuse_remote("files of this machine")
         return found

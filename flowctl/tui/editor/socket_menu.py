@@ -14,7 +14,7 @@ from flowctl.render.basics.lines import line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import embedded_recipes
-from flowctl.tui.commands.helping import Option, sifted
+from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.panels import Chooser
@@ -45,7 +45,7 @@ def choose_socket(
         act(names[0])
     else:
         options = [*first, *_options({name: name for name in names}, act)]
-        screen.open_panel(Chooser(title, lambda text: sifted(options, text)))
+        screen.open_panel(Chooser(title, lambda text: filter_options(options, text)))
 
 
 def _options(sockets: Mapping[str, str], act: Act) -> list[Option]:
@@ -56,7 +56,7 @@ def _choose_entry(screen: PartScreen, spec: NetworkSpec, user: str, title: str, 
     """Read the entries of a network; the keys that the user types in the meantime search the list."""
     again = partial(_choose_entry, screen, spec, user, title, act)
     options: list[Option] = [(line(("reading networks", Tone.DIM)), again)]
-    panel = Chooser(title, lambda text: sifted(options, text))
+    panel = Chooser(title, lambda text: filter_options(options, text))
     screen.open_panel(panel)
 
     def show(entries: Mapping[str, str], why_none: str) -> None:
@@ -73,7 +73,7 @@ def _choose_entry(screen: PartScreen, spec: NetworkSpec, user: str, title: str, 
             screen.show_message(why_none, Tone.WARN)
 
     def read(control: Control) -> None:
-        ends = PlugEnds(spec, embedded_recipes.used(control, spec).get)
+        ends = PlugEnds(spec, embedded_recipes.used_networks(control, spec).get)
         screen.call_later(
             show, ends.entries(user), f"{user} has no socket that values can enter by"
         )

@@ -85,7 +85,7 @@ class TrialRunner:
             self._screen,
             spec,
             "Try which socket?",
-            lambda socket: self._ask_input(Start(spec, socket)),
+            lambda socket: self._prompt_input(Start(spec, socket)),
             self._again(spec),
         )
 
@@ -99,10 +99,10 @@ class TrialRunner:
         shown = line((f"run {start.socket} again with ", Tone.NOTE), text)
         return [(shown, partial(self._run, start, payload))]
 
-    def _ask_input(self, start: Start, typed: str = "") -> None:
+    def _prompt_input(self, start: Start, typed: str = "") -> None:
         """Let the user type JSON, or choose the last input or a recorded one."""
         last, trial = self._last.get(start.address), self._screen.trials.get(start.spec.name)
-        options = [self._option(start, item) for item in (*_scheduled(start), _NONE)]
+        options = [self._option(start, item) for item in (*_scheduled_inputs(start), _NONE)]
         if trial:
             shown = line(("show the calls of the last run", Tone.NOTE))
             options.insert(0, (shown, partial(self._show_calls, trial)))
@@ -112,13 +112,13 @@ class TrialRunner:
         if self._began.get(start.spec.name) != start.socket:
             options[bool(last) : bool(last)] = self._again(start.spec)
 
-        def matching(text: str) -> list[Option]:
+        def options_for(text: str) -> list[Option]:
             if not text:
                 return options
             own: Option = (line("run with ", (text, Tone.STRONG)), partial(self._read, start, text))
-            return [own, *_matching(options, text)]
+            return [own, *_filter_options(options, text)]
 
-        chooser = Chooser(f"Try {start.socket} on this machine", matching)
+        chooser = Chooser(f"Try {start.socket} on this machine", options_for)
         chooser.foot = "type JSON, or search   Enter run   Esc close"
         chooser.typed = InputText(typed, len(typed))
         self._screen.open_panel(chooser)
@@ -154,7 +154,7 @@ class TrialRunner:
             payload = calls.json_payload(text)
         except InvalidInput as error:
             self._screen.show_message(error.message, Tone.WARN)
-            self._ask_input(start, text)
+            self._prompt_input(start, text)
         else:
             self._run(start, payload)
 
@@ -197,7 +197,7 @@ class TrialRunner:
         view.trial_changed()
         if item:
             view.go_to(item)
-        self._screen.changed()
+        self._screen.repaint_bars()
         return True
 
     def _show(self, start: Start, cancelled: Event, trial: Trial) -> None:
@@ -239,7 +239,7 @@ class TrialRunner:
 _NONE = KnownInput(id="", status="no input", payload=NULL)
 
 
-def _scheduled(start: Start) -> Iterator[KnownInput]:
+def _scheduled_inputs(start: Start) -> Iterator[KnownInput]:
     """Yield the input of the scheduled calls of a socket, if it has one."""
     for processor in start.spec.processors:
         for socket in processor.sockets:
@@ -249,5 +249,5 @@ def _scheduled(start: Start) -> Iterator[KnownInput]:
                 yield KnownInput(id="", status="the input of its schedule", payload=payload)
 
 
-def _matching(options: Sequence[Option], text: str) -> list[Option]:
+def _filter_options(options: Sequence[Option], text: str) -> list[Option]:
     return [option for option in options if text.lower() in option[0].text.lower()]

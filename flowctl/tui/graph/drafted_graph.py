@@ -22,7 +22,7 @@ from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.topology import topology_of
 from flowctl.recipe.changes.change_text import SIGNS
 from flowctl.recipe.changes.diff import Action
-from flowctl.recipe.editing.draft import Draft, DraftEdit, counted
+from flowctl.recipe.editing.draft import Draft, DraftEdit, summarize_counts
 from flowctl.render.basics.lines import Line, Span, line
 from flowctl.render.basics.tones import Tone
 from flowctl.text.formatting import one_line
@@ -35,27 +35,27 @@ _MARKS: dict[Action, tuple[str, Tone]] = {
 }
 
 
-def missing(network: str, now: datetime) -> Topology:
+def empty_topology(network: str, now: datetime) -> Topology:
     """Return the topology of a network that does not exist."""
     return topology_of(NetworkSpec(name=network), now)
 
 
-def combined(live: Topology, draft: Draft | None) -> Topology:
+def combine(live: Topology, draft: Draft | None) -> Topology:
     """Return a network as its draft describes it, with the objects that the draft removes."""
     if draft is None:
         return live
     if draft.names:
-        live = _renamed(live, draft)
-    drafted = topology_of(_changed(live, draft.spec), live.network.created_at)
+        live = _apply_renames(live, draft)
+    drafted = topology_of(_changed_only(live, draft.spec), live.network.created_at)
     return replace(
         live,
-        processors=_merged(live.processors, drafted.processors),
-        sockets=_merged(live.sockets, drafted.sockets),
-        plugs=_merged(live.plugs, drafted.plugs),
+        processors=_merge(live.processors, drafted.processors),
+        sockets=_merge(live.sockets, drafted.sockets),
+        plugs=_merge(live.plugs, drafted.plugs),
     )
 
 
-def _changed(live: Topology, spec: NetworkSpec) -> NetworkSpec:
+def _changed_only(live: Topology, spec: NetworkSpec) -> NetworkSpec:
     """Return a network with only those processors and plugs that are new or differ: each record takes time."""
     processors = {record.name: record.spec for record in live.processors}
     plugs = {record.name: record.spec for record in live.plugs}
@@ -66,23 +66,23 @@ def _changed(live: Topology, spec: NetworkSpec) -> NetworkSpec:
     )
 
 
-def _renamed(live: Topology, draft: Draft) -> Topology:
+def _apply_renames(live: Topology, draft: Draft) -> Topology:
     """Return a network in which renamed processors have their new names."""
     known = topology_of(draft.start, live.network.created_at)
 
-    def chosen(present: Iterable[R], renamed: Iterable[R]) -> tuple[R, ...]:
+    def choose(present: Iterable[R], renamed: Iterable[R]) -> tuple[R, ...]:
         records = {record.name: record for record in present}
         return tuple(records.get(record.name, record) for record in renamed)
 
     return replace(
         live,
-        processors=chosen(live.processors, known.processors),
-        sockets=chosen(live.sockets, known.sockets),
-        plugs=chosen(live.plugs, known.plugs),
+        processors=choose(live.processors, known.processors),
+        sockets=choose(live.sockets, known.sockets),
+        plugs=choose(live.plugs, known.plugs),
     )
 
 
-def _merged(live: Iterable[R], drafted: Iterable[R]) -> tuple[R, ...]:
+def _merge(live: Iterable[R], drafted: Iterable[R]) -> tuple[R, ...]:
     """Return the records of a network with the specs of its draft."""
     found = {record.name: record for record in live}
     for record in drafted:
@@ -102,7 +102,7 @@ def marks(draft: Draft) -> dict[Item, Span]:
     }
 
 
-def restored(step: DraftEdit) -> Item | None:
+def restored_item(step: DraftEdit) -> Item | None:
     """Return the processor or socket that exists again after an edit is undone."""
     if step.renamed:
         return Item(step.renamed[0])
@@ -111,7 +111,7 @@ def restored(step: DraftEdit) -> Item | None:
     return Item(min(names)) if names else None
 
 
-def described(draft: Draft, item: Item) -> str:
+def describe_item(draft: Draft, item: Item) -> str:
     """Return what the draft contains of an object; empty if it does not contain it."""
     if item.is_edge:
         plug = next((plug for plug in draft.spec.plugs if plug_name(plug) == item.name), None)
@@ -127,13 +127,13 @@ def described(draft: Draft, item: Item) -> str:
     if found.network:
         return f"network {found.network} as a processor"
     sockets = ", ".join(socket.name for socket in found.sockets) or "none"
-    return one_line(f"concurrency {found.cpus}, sockets: {sockets}", 60)
+    return one_line(f"concurrency {found.concurrency}, sockets: {sockets}", 60)
 
 
 def summary(draft: Draft) -> Span:
     """Return the number of changes of a draft, for the bottom bar."""
     renamed = f"{len(draft.names)} renamed" if draft.names else ""
-    words = ", ".join(filter(None, (counted(draft.changes), renamed))) or "no changes"
+    words = ", ".join(filter(None, (summarize_counts(draft.changes), renamed))) or "no changes"
     return Span(f" draft: {words} ", Tone.CHIP)
 
 

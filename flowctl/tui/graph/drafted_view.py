@@ -12,7 +12,7 @@ from flowctl.graph.live import Overlay
 from flowctl.model.local_run import Trial
 from flowctl.model.networks.flow import NetworkSpec, Topology
 from flowctl.recipe.editing.draft import Draft
-from flowctl.recipe.load.arguments import unfed
+from flowctl.recipe.load.arguments import unfed_arguments
 from flowctl.render.basics.lines import Span, line
 from flowctl.render.basics.text_width import size
 from flowctl.render.basics.tones import Tone
@@ -25,7 +25,7 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.graph import drafted_graph, trial_notes
 from flowctl.tui.graph.graph_zoom import GraphRequest
-from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketched
+from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketch_graph
 
 _STAGED = {
     "draft.apply": "apply", "graph.try": "try", "draft.add": "add", "draft.connect": "connect",
@@ -81,32 +81,34 @@ class DraftedView(GraphView):
         seen: NetworkSnapshot = value
         before = self.main_screen.drafts.of(seen.spec.name)
         draft = drafts.follow(self.main_screen.drafts, seen.spec, seen.revision)
-        if changes := drafts.merged(before, draft):
+        if changes := drafts.describe_merge(before, draft):
             self.main_screen.show_message(f"merged from the network: {changes}", Tone.NOTE)
         if draft is not seen.draft:
-            shown = drafted_graph.combined(seen.live, draft)
-            drawn = sketched(shown, self.wish(), self.graph_widget.sketch or seen.sketch)
+            shown = drafted_graph.combine(seen.live, draft)
+            drawn = sketch_graph(
+                shown, self.graph_request(), self.graph_widget.sketch or seen.sketch
+            )
             seen = replace(seen, topology=shown, sketch=drawn, draft=draft)
         super().show(seen, stale=stale)
 
     def draft_changed(self, item: Item | None = None) -> None:
         """Draw the draft again, with the cursor on an item; a trial run of the former draft is outdated."""
         self.end_trial()
-        self._wanted, self.marked = item, frozenset()
+        self._pending_item, self.marked = item, frozenset()
         if self.reading.at is not None:
             self.display_reading()
-        if self._wanted is not None and self.hops:  # the item is outside of the drawn part
+        if self._pending_item is not None and self.hops:  # the item is outside of the drawn part
             self.hops, self.middle = 0, ""
             self.redraw()
-            self.go_to(self._wanted)
+            self.go_to(self._pending_item)
         if self.draft:  # the picture shows it already
             self.read_later()
         else:
             self.read_again()
 
-    def wish(self) -> GraphRequest:
+    def graph_request(self) -> GraphRequest:
         """Return what is to be drawn: larger cards during a trial run."""
-        return replace(super().wish(), noted=self.trial is not None)
+        return replace(super().graph_request(), noted=self.trial is not None)
 
     def search(self, text: str) -> None:
         """Go to a match; a trial run stays highlighted."""
@@ -120,7 +122,7 @@ class DraftedView(GraphView):
             self.marked ^= {target.name.partition(".")[0]}
             self.staged_changed()
 
-    def chosen(self) -> list[str]:
+    def selected_processors(self) -> list[str]:
         """Return the marked processors, or else the one of the selected card."""
         target = self.target()
         here = [target.name.partition(".")[0]] if target and target.kind in _CARDS else []
@@ -147,7 +149,7 @@ class DraftedView(GraphView):
         """With a draft, keys edit it; they do not change the objects of the network."""
         return self.scopes - {"object"} | {"draft"} if self.draft else self.scopes
 
-    def staged(self) -> list[Span]:
+    def staged_spans(self) -> list[Span]:
         """Return the summary of the draft, and its keys."""
         chips = [trial_notes.summary(self.trial)] if self.trial else []
         chips += [self._summary] if self.draft else []
@@ -157,7 +159,7 @@ class DraftedView(GraphView):
         if self.trial and self.trial.ending is None:
             words = {"graph.try": "cancel"}
         cockpit = self.main_screen.cockpit
-        known = [(cockpit.keymap.shown(cockpit.registry[name]), words[name]) for name in words]
+        known = [(cockpit.keymap.key_label(cockpit.registry[name]), words[name]) for name in words]
         keys = known if self.draft else [key for key in known if key[1] != "apply"]
         left = self.size.width - sum(size(chip.text) for chip in chips) - 3
         return [*chips, Span("  "), *hints_within(keys, left)]
@@ -189,7 +191,7 @@ class DraftedView(GraphView):
 
     def trial_changed(self) -> None:
         """Show the trial run, with room for it on the cards."""
-        if self.seen and self.seen.sketch.wish != self.wish():
+        if self.seen and self.seen.sketch.request != self.graph_request():
             self.redraw()
         self.staged_changed()
 
@@ -214,7 +216,7 @@ class DraftedView(GraphView):
                 screen.show_message(words, Tone.WARN)
                 self.draft_changed()
                 return
-            key = screen.cockpit.keymap.shown(screen.cockpit.registry["undo"])
+            key = screen.cockpit.keymap.key_label(screen.cockpit.registry["undo"])
             again = f"; {key} restores it" if draft.steps else ""
             screen.show_message(f"draft discarded: nothing was changed{again}")
             if draft.steps:
@@ -266,6 +268,6 @@ def _warnings(draft: Draft) -> dict[Item, Span]:
     """Return a mark for each card of a draft with arguments that no plug fills."""
     return {
         Item(name): Span(f"! needs {', '.join(missing)}", Tone.WARN)
-        for socket, missing in unfed(draft.spec, recipes.source_text).items()
+        for socket, missing in unfed_arguments(draft.spec, recipes.source_text).items()
         for name in (socket, socket.partition(".")[0])
     }

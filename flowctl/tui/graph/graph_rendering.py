@@ -18,7 +18,7 @@ from flowctl.graph.layout import Box, Point, Wire
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.graph.minimap import Minimap
 from flowctl.graph.picture import Drawing, TextKind, Written, texts
-from flowctl.graph.renderer import padded, write
+from flowctl.graph.renderer import pad, write
 from flowctl.model.summaries import Trend
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.tones import Tone, tone_of
@@ -104,7 +104,7 @@ def _line(text: str, tones: list[Tone]) -> Line:
 def compose(scene: Scene) -> list[Line]:
     """Return the lines of the window."""
     window = scene.window
-    written = [_noted(scene, words) for words in texts(scene.drawing, scene.overlay, window)]
+    written = [_write_note(scene, words) for words in texts(scene.drawing, scene.overlay, window)]
     rows = write(scene.drawing.picture, [(words.slot, words.text) for words in written])
     sheet = _Sheet(rows[window.y : window.y + window.height], window)
     for frame in scene.drawing.layout.frames:
@@ -123,7 +123,7 @@ def _item(written: Written) -> Item:
     return Item(written.name, written.part is TextKind.LABEL)
 
 
-def _noted(scene: Scene, written: Written) -> Written:
+def _write_note(scene: Scene, written: Written) -> Written:
     """Write a note in place of the numbers; in a card of one line, after the name."""
     note = _note(scene, written)
     if note is None:
@@ -157,7 +157,7 @@ def _beside(name: str, note: str, width: int) -> str:
     return note if len(name) + len(note) < width else note.partition(" ")[0]
 
 
-def _stands_back(scene: Scene, item: Item) -> bool:
+def _is_dimmed(scene: Scene, item: Item) -> bool:
     return scene.only_found and item not in scene.found
 
 
@@ -217,7 +217,7 @@ def _tint_wires(scene: Scene, sheet: _Sheet) -> None:
 
 
 def _tint_box(scene: Scene, sheet: _Sheet, name: str, box: Box) -> None:
-    tone = Tone.DIM if _stands_back(scene, Item(name)) else box_tone(scene.standing.get(name))
+    tone = Tone.DIM if _is_dimmed(scene, Item(name)) else box_tone(scene.standing.get(name))
     for y in range(box.y, box.y + box.height):
         sheet.tint(box.x, y, box.width, tone)
 
@@ -226,9 +226,9 @@ def box_tone(numbers: ProcessorLive | None) -> Tone:
     """Return the color of a card: fine, changing or failed."""
     if numbers is None:
         return Tone.PLAIN
-    told = tone_of("status", numbers.status)
-    if told in (Tone.BAD, Tone.WARN):
-        return told
+    status_tone = tone_of("status", numbers.status)
+    if status_tone in (Tone.BAD, Tone.WARN):
+        return status_tone
     return Tone.WARN if numbers.limiting or numbers.failures else Tone.PLAIN
 
 
@@ -244,11 +244,11 @@ def label_tone(numbers: PlugLive | None) -> Tone:
 
 def _tint_text(scene: Scene, sheet: _Sheet, written: Written) -> None:
     slot, item = written.slot, _item(written)
-    text = padded(slot, written.text)
+    text = pad(slot, written.text)
     start = len(text) - len(text.lstrip(slot.fill + " "))
     shown = text.strip(slot.fill + " ")
     note = _note(scene, written)
-    if _stands_back(scene, item):
+    if _is_dimmed(scene, item):
         tone = Tone.DIM
     elif item in scene.found and not scene.only_found and written.part is TextKind.TITLE:
         tone = Tone.MATCH

@@ -12,7 +12,7 @@ from flowctl.graph.cursor import Item, Side, at, in_order, neighbours, place, st
 from flowctl.graph.layout import Box, Layout
 from flowctl.graph.live import Overlay
 from flowctl.graph.minimap import Minimap, minimap
-from flowctl.render.basics.lines import EMPTY, Line, Span, joined
+from flowctl.render.basics.lines import EMPTY, Line, Span, join_cells
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.graph.graph_rendering import Scene, compose, inset, overlap
 from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
@@ -90,8 +90,8 @@ class GraphWidget(Scrollable):
         layout, size = self.sketch.drawing.layout, self.size
         if self.cursor is not None:
             box = place(self.sketch.drawing.picture, self.cursor)
-            self.left = _seen(self.left, size.width, box.x, box.width)
-            self.top = _seen(self.top, size.height, box.y, box.height)
+            self.left = _window_start(self.left, size.width, box.x, box.width)
+            self.top = _window_start(self.top, size.height, box.y, box.height)
         self.left = max(0, min(self.left, layout.width - size.width))
         self.top = max(0, min(self.top, layout.height - size.height))
 
@@ -103,7 +103,7 @@ class GraphWidget(Scrollable):
         box = self._cursor_box()
         right = box is None or box.x - self.left < self.size.width / 2
         below = box is None or box.y - self.top < self.size.height / 2
-        framed = _framed(small, wide)
+        framed = _frame(small, wide)
         places = [
             Box(
                 x=self.size.width - wide - 2 if at_right else 0,
@@ -168,13 +168,13 @@ class GraphWidget(Scrollable):
             return
         here = self._cursor_box()
         assert here is not None
-        wanted = here.y + part * self.size.height
+        target_y = here.y + part * self.size.height
         boxes = self.sketch.drawing.layout.boxes
         ahead = [name for name, box in boxes.items() if (box.y - here.y) * part > 0]
         if ahead:
             near = min(
                 ahead,
-                key=lambda name: abs(boxes[name].y - wanted) + abs(boxes[name].x - here.x) / 8,
+                key=lambda name: abs(boxes[name].y - target_y) + abs(boxes[name].x - here.x) / 8,
             )
             self.go(Item(near))
 
@@ -195,7 +195,7 @@ class GraphWidget(Scrollable):
                 self.post_message(self.Opened())
 
 
-def _seen(first: int, room: int, at: int, size: int) -> int:
+def _window_start(first: int, room: int, at: int, size: int) -> int:
     """Return the start of a window that contains a span with a margin."""
     around = min(4, max(0, (room - size) // 2))
     if at - around < first:
@@ -205,7 +205,7 @@ def _seen(first: int, room: int, at: int, size: int) -> int:
     return first
 
 
-def _framed(lines: list[Line], width: int) -> list[Line]:
+def _frame(lines: list[Line], width: int) -> list[Line]:
     edge = Span("│", Tone.DIM)
     rows = [Line((edge, *line.spans, Span(" " * (width - len(line.text))), edge)) for line in lines]
     top, bottom = f"┌{'─' * width}┐", f"└{'─' * width}┘"
@@ -216,4 +216,4 @@ def _over(line: Line, small: Line, x: int, width: int) -> Line:
     """Return a line with a shorter one written over a part of it."""
     cells = line.cells()
     cells += [(" ", Tone.PLAIN)] * (x + width - len(cells))
-    return joined([*cells[:x], *small.cells(), *cells[x + width :]])
+    return join_cells([*cells[:x], *small.cells(), *cells[x + width :]])

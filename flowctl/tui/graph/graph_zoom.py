@@ -15,7 +15,7 @@ from msgspec import structs
 from flowctl.graph.build import Graph, VertexKind
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Orient
-from flowctl.graph.picture import Drawing, Options, draw
+from flowctl.graph.picture import Drawing, PictureOptions, draw
 from flowctl.model.networks.flow import Topology
 from flowctl.services.monitoring.flow_graphs import GraphSelection, graph
 
@@ -59,7 +59,7 @@ class GraphRequest:
 class RenderedGraph:
     """A drawing with its options."""
 
-    wish: GraphRequest
+    request: GraphRequest
     zoom: Zoom
     drawing: Drawing
     seeds: Mapping[VertexKind, Mapping[str, float]] = field(default_factory=dict)
@@ -73,32 +73,32 @@ class RenderedGraph:
     @property
     def fits(self) -> bool:
         """Return whether the whole drawing is on the screen."""
-        return _fits(self.drawing, self.wish)
+        return _fits(self.drawing, self.request)
 
 
 def sketch(
-    topology: Topology, wish: GraphRequest, before: RenderedGraph | None = None
+    topology: Topology, request: GraphRequest, before: RenderedGraph | None = None
 ) -> RenderedGraph:
     """Return the drawing for these options; the previous one if nothing has changed.
 
     Raises:
         NotFound: the object to focus on does not exist.
     """
-    grain = VertexKind.SOCKET if wish.zoom is Zoom.SOCKETS else VertexKind.PROCESSOR
-    shape = graph(topology, GraphSelection(grain, focus=wish.focus, hops=wish.hops))
-    roomy = _with_room(shape) if wish.noted else shape
-    if before is not None and before.wish == wish and before.graph in (shape, roomy):
+    grain = VertexKind.SOCKET if request.zoom is Zoom.SOCKETS else VertexKind.PROCESSOR
+    shape = graph(topology, GraphSelection(grain, focus=request.focus, hops=request.hops))
+    spaced = _with_room(shape) if request.noted else shape
+    if before is not None and before.request == request and before.graph in (shape, spaced):
         return before
     # A drawing for a screen without a size was never shown.
-    seeds = before.seeds if before is not None and before.wish.width else {}
-    drawing = _drawn(roomy, wish, seeds.get(grain))
-    if roomy is not shape and not (_fits(drawing, wish) and _has_cards(drawing)):
-        drawing = _drawn(shape, wish, seeds.get(grain))
-    if not wish.focus:
+    seeds = before.seeds if before is not None and before.request.width else {}
+    drawing = _best_drawing(spaced, request, seeds.get(grain))
+    if spaced is not shape and not (_fits(drawing, request) and _has_cards(drawing)):
+        drawing = _best_drawing(shape, request, seeds.get(grain))
+    if not request.focus:
         seeds = {**seeds, grain: drawing.layout.order}
     is_near = _has_cards(drawing)
-    near = wish.zoom if wish.zoom is not None else Zoom.CARDS if is_near else Zoom.BOXES
-    return RenderedGraph(wish, near, drawing, seeds)
+    near = request.zoom if request.zoom is not None else Zoom.CARDS if is_near else Zoom.BOXES
+    return RenderedGraph(request, near, drawing, seeds)
 
 
 def _with_room(shape: Graph) -> Graph:
@@ -117,48 +117,52 @@ def _has_cards(drawing: Drawing) -> bool:
     return any(len(slots) > 1 for slots in drawing.picture.cards.values())
 
 
-def _drawn(shape: Graph, wish: GraphRequest, seed: Mapping[str, float] | None) -> Drawing:
+def _best_drawing(shape: Graph, request: GraphRequest, seed: Mapping[str, float] | None) -> Drawing:
     """Return a drawing that fits, else the one that needs the least scrolling."""
     few = len(shape.vertices) <= FEW
-    for options in _fitting(wish) if few else ():
+    for options in _candidate_options(request) if few else ():
         drawing = draw(shape, options, seed)
-        mute = wish.zoom is Zoom.CARDS and drawing.level is Level.NONE
-        if _fits(drawing, wish) and not mute:
+        mute = request.zoom is Zoom.CARDS and drawing.level is Level.NONE
+        if _fits(drawing, request) and not mute:
             return drawing
         # The order is computed once; all other attempts keep it.
         seed = seed or drawing.layout.order
-    large = [draw(shape, options, seed) for options in _large(wish, few=few)]
+    large = [draw(shape, options, seed) for options in _large(request, few=few)]
     # A screen that scrolls only up and down cuts no names.
-    return min(large, key=lambda found: (_screens(found, wish), found.layout.width > wish.width))
+    return min(
+        large, key=lambda found: (_screens(found, request), found.layout.width > request.width)
+    )
 
 
-def _fitting(wish: GraphRequest) -> Iterator[Options]:
+def _candidate_options(request: GraphRequest) -> Iterator[PictureOptions]:
     """Yield the options to try, the most informative first: queue lengths matter more than the direction."""
-    whole = Options(
-        width=wish.width, height=wish.height, orient=wish.orient, ascii=wish.ascii, live=True,
-        level=wish.level, line=_LINE.get(wish.zoom),
+    whole = PictureOptions(
+        width=request.width, height=request.height, orient=request.orient, ascii=request.ascii, live=True,
+        level=request.level, line=_LINE.get(request.zoom),
     )  # fmt: skip
-    if wish.level is None:
-        if wish.orient is not Orient.TB:
+    if request.level is None:
+        if request.orient is not Orient.TB:
             yield structs.replace(whole, orient=Orient.LR, level=Level.FULL)
         yield structs.replace(whole, level=Level.SHORT)
     yield whole
 
 
-def _large(wish: GraphRequest, *, few: bool) -> Iterator[Options]:
+def _large(request: GraphRequest, *, few: bool) -> Iterator[PictureOptions]:
     """Yield drawings that may be larger than the screen, which then scrolls."""
-    chosen = _LINE.get(wish.zoom)
+    chosen = _LINE.get(request.zoom)
     for line in (False, True) if chosen is None and few else [bool(chosen)]:
-        for orient in [wish.orient] if wish.orient else list(Orient) if few else [Orient.LR]:
+        for orient in [request.orient] if request.orient else list(Orient) if few else [Orient.LR]:
             short = Level.SHORT if line or orient is Orient.LR else Level.RATE
-            level = wish.level or (Level.NONE if wish.zoom is Zoom.BOXES else short)
-            yield Options(orient=orient, ascii=wish.ascii, live=True, line=line, level=level)
+            level = request.level or (Level.NONE if request.zoom is Zoom.BOXES else short)
+            yield PictureOptions(
+                orient=orient, ascii=request.ascii, live=True, line=line, level=level
+            )
 
 
-def _fits(drawing: Drawing, wish: GraphRequest) -> bool:
-    return drawing.layout.width <= wish.width and drawing.layout.height <= wish.height
+def _fits(drawing: Drawing, request: GraphRequest) -> bool:
+    return drawing.layout.width <= request.width and drawing.layout.height <= request.height
 
 
-def _screens(drawing: Drawing, wish: GraphRequest) -> int:
+def _screens(drawing: Drawing, request: GraphRequest) -> int:
     layout = drawing.layout
-    return -(-layout.width // max(1, wish.width)) * -(-layout.height // max(1, wish.height))
+    return -(-layout.width // max(1, request.width)) * -(-layout.height // max(1, request.height))

@@ -55,7 +55,7 @@ class GraphSnapshot:
         """Return a processor of this network with its numbers."""
         numbers = self.reading.overlay.processors.get(processor.name)
         return Target("processor", processor.name, processor.network, {
-            "cpus": processor.spec.cpus, "running_cpus": processor.running_cpus, "status": str(processor.status),
+            "cpus": processor.spec.concurrency, "running_cpus": processor.running_concurrency, "status": str(processor.status),
             "requested_status": str(processor.requested_status), "failures": numbers.failures if numbers else 0,
         })  # fmt: skip
 
@@ -77,9 +77,9 @@ class GraphView(View):
         self.hops = 1 if inside else 0
         self.seen: GraphSnapshot | None = None
         self._searched = ""
-        self._wanted: Item | None = Item(place.filter) if place.filter else None
+        self._pending_item: Item | None = Item(place.filter) if place.filter else None
 
-    def wish(self) -> GraphRequest:
+    def graph_request(self) -> GraphRequest:
         """Return the options of the drawing."""
         size = self.graph_widget.size
         return GraphRequest(
@@ -92,17 +92,17 @@ class GraphView(View):
         """Show the drawing with new numbers."""
         seen: GraphSnapshot = value
         self.seen = seen
-        wish = self.wish()
-        if wish.width and seen.sketch.wish != wish and self._is_quick(seen.topology):
-            seen = replace(seen, sketch=sketched(seen.topology, wish, seen.sketch))
+        request = self.graph_request()
+        if request.width and seen.sketch.request != request and self._is_quick(seen.topology):
+            seen = replace(seen, sketch=sketch_graph(seen.topology, request, seen.sketch))
             self.seen = seen
             self.read_again()
         self.graph_widget.set_sketch(seen.sketch)
         self.graph_widget.overlay = seen.reading.overlay
-        if self._wanted is not None:
-            self.go_to(self._wanted)
+        if self._pending_item is not None:
+            self.go_to(self._pending_item)
         if self.main_screen.stage:
-            self.main_screen.stage.seen(self.processors())
+            self.main_screen.stage.reconcile(self.processors())
         self.staged_changed()
 
     @staticmethod
@@ -112,24 +112,24 @@ class GraphView(View):
     def redraw(self) -> None:
         """Draw with the present options: at once if that is quick, else in the reading thread."""
         if self.seen is not None and self._is_quick(self.seen.topology):
-            drawn = sketched(self.seen.topology, self.wish(), self.graph_widget.sketch)
+            drawn = sketch_graph(self.seen.topology, self.graph_request(), self.graph_widget.sketch)
             self.seen = replace(self.seen, sketch=drawn)
             self.graph_widget.set_sketch(drawn)
             self.graph_widget.draw()
         self.read_again()
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
     def memory(self) -> dict[str, Any]:
         """Return the selection and the zoom, for `recall`."""
         return {
-            "at": self.graph_widget.cursor or self._wanted, "zoom": self.zoom, "orient": self.orient, "middle": self.middle,
+            "at": self.graph_widget.cursor or self._pending_item, "zoom": self.zoom, "orient": self.orient, "middle": self.middle,
             "hops": self.hops, "sketch": self.graph_widget.sketch, "level": self.level,
         }  # fmt: skip
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore a state returned by `memory`."""
         if memory:
-            self._wanted = memory["at"]
+            self._pending_item = memory["at"]
             self.zoom, self.orient = memory["zoom"], memory["orient"]
             self.middle, self.hops = memory["middle"], memory["hops"]
             self.level = memory["level"]
@@ -156,7 +156,7 @@ class GraphView(View):
             return
         layout = drawn.drawing.layout
         if item.name in layout.boxes or item.name in layout.wires:
-            self._wanted = None
+            self._pending_item = None
             self.graph_widget.go(Item(item.name, item.name not in layout.boxes))
 
     def on_graph_widget_sized(self) -> None:
@@ -186,24 +186,24 @@ class GraphView(View):
         """Zoom in or out."""
         drawn = self.graph_widget.sketch
         near = drawn.zoom if drawn else Zoom.CARDS
-        wanted = Zoom(max(0, min(near + step, Zoom.SOCKETS)))
-        if wanted is near:
+        new_zoom = Zoom(max(0, min(near + step, Zoom.SOCKETS)))
+        if new_zoom is near:
             self.main_screen.show_message(
                 "already at the closest zoom; Enter opens the object"
                 if step > 0
                 else "already at the farthest zoom"
             )
             return
-        self._wanted = self._same(wanted, near)
-        self.zoom = wanted
+        self._pending_item = self._same(new_zoom, near)
+        self.zoom = new_zoom
         self.redraw()
-        if self._wanted is not None:
-            self.go_to(self._wanted)
+        if self._pending_item is not None:
+            self.go_to(self._pending_item)
 
-    def _same(self, wanted: Zoom, near: Zoom) -> Item | None:
+    def _same(self, new_zoom: Zoom, near: Zoom) -> Item | None:
         """Return the selected item as it is named at another zoom level."""
         item = self.graph_widget.cursor
-        if item is None or item.is_edge or (wanted is Zoom.SOCKETS) is (near is Zoom.SOCKETS):
+        if item is None or item.is_edge or (new_zoom is Zoom.SOCKETS) is (near is Zoom.SOCKETS):
             return item
         if near is Zoom.SOCKETS:
             return Item(item.name.partition(".")[0])
@@ -223,7 +223,7 @@ class GraphView(View):
             )
             self.middle = edge.source if edge else item.name
         self.hops = _HOPS[(self.hops + 1) % len(_HOPS)]
-        self._wanted = item
+        self._pending_item = item
         self.redraw()
         self.go_to(item)
 
@@ -246,11 +246,11 @@ class GraphView(View):
         drawn = self.graph_widget.sketch
         if drawn is None or self.graph_widget.cursor is None:
             return
-        wanted = list(self.graph_widget.found) if self._searched else self.problems()
-        found = cycle(self.way(drawn), wanted, self.graph_widget.cursor, by)
+        candidates = list(self.graph_widget.found) if self._searched else self.problems()
+        found = cycle(self.way(drawn), candidates, self.graph_widget.cursor, by)
         if found is None:
-            said = f'no match for "{self._searched}"' if self._searched else "no problems found"
-            self.main_screen.show_message(said, Tone.WARN if self._searched else Tone.GOOD)
+            message = f'no match for "{self._searched}"' if self._searched else "no problems found"
+            self.main_screen.show_message(message, Tone.WARN if self._searched else Tone.GOOD)
         else:
             self.graph_widget.go(found)
 
@@ -273,7 +273,7 @@ class GraphView(View):
         if found and self.graph_widget.cursor not in self.graph_widget.found:
             self.graph_widget.go(found[0])
         self.graph_widget.draw()
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
     def clear(self) -> bool:
         """End the search, or else show the whole network again."""
@@ -283,18 +283,20 @@ class GraphView(View):
         inside = self.place.about is not None and self.place.about.kind != "network"
         if self.hops and not inside:
             self.hops, self.middle = 0, ""
-            self._wanted = self.graph_widget.cursor
+            self._pending_item = self.graph_widget.cursor
             self.redraw()
             return True
         return False
 
 
-def sketched(topology: Topology, wish: GraphRequest, before: RenderedGraph | None) -> RenderedGraph:
+def sketch_graph(
+    topology: Topology, request: GraphRequest, before: RenderedGraph | None
+) -> RenderedGraph:
     """Return the drawing for these options; the whole network if the focused object no longer exists."""
     try:
-        return sketch(topology, wish, before)
+        return sketch(topology, request, before)
     except NotFound:
-        return sketch(topology, replace(wish, focus="", hops=1), before)
+        return sketch(topology, replace(request, focus="", hops=1), before)
 
 
 WALKING = (

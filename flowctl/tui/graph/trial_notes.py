@@ -40,7 +40,9 @@ def marks(trial: Trial) -> dict[Item, Span]:
     """
     results: dict[str, Result | None] = {records.call.id: records.result for records in trial.calls}
     return {
-        item: Span(_sent(found, results), Tone.NOTE) if item.is_edge else _outcome(_passed(found))
+        item: Span(_sent_text(found, results), Tone.NOTE)
+        if item.is_edge
+        else _outcome(_calls_through(found))
         for item, found in _by_item(trial).items()
     }
 
@@ -56,21 +58,21 @@ def prints(trial: Trial) -> dict[Item, Span]:
     return found
 
 
-def described(trial: Trial, item: Item) -> list[Span]:
+def describe_item(trial: Trial, item: Item) -> list[Span]:
     """Return what an object received, returned and printed."""
-    found = _passed(_by_item(trial).get(item, ()))
+    found = _calls_through(_by_item(trial).get(item, ()))
     if not found:
         return [Span("not reached", Tone.DIM)]
     chosen = next(iter(failures(found)), found[-1])
     spans = [Span(f"{plural(len(found), 'call')}, such as ", Tone.DIM)] if len(found) > 1 else []
-    spans.append(Span(_given(chosen)))
+    spans.append(Span(_input_text(chosen)))
     if item.is_edge:
         return spans
     call = chosen.call
     if call.failure:
         spans += [Span(" failed: ", Tone.DIM), Span(printable(failure_text(call)), Tone.BAD)]
     else:
-        spans += [Span(" -> ", Tone.DIM), Span(_returned(chosen), Tone.NOTE)]
+        spans += [Span(" -> ", Tone.DIM), Span(_result_text(chosen), Tone.NOTE)]
     if call.output:
         spans += [Span("  printed ", Tone.DIM), Span(printable(one_line(call.output)))]
     return spans
@@ -90,7 +92,7 @@ def _by_item(trial: Trial) -> dict[Item, list[CallRecords]]:
     return found
 
 
-def _passed(found: Records) -> Records:
+def _calls_through(found: Records) -> Records:
     """Return the calls of a card; for that of a network only the last ones, with the values that entered it."""
     if len({owner(records.call.socket) for records in found}) < 2:
         return found
@@ -120,11 +122,11 @@ def _outcome(found: Records) -> Span:
     if failed:
         return Span(f"! {failure_text(last.call)}", Tone.BAD)
     if last.call.status is CallStatus.FINISHED:
-        return Span(f"= {_returned(last)}", Tone.GOOD)
+        return Span(f"= {_result_text(last)}", Tone.GOOD)
     return Span(f"? {last.call.status}", Tone.WARN)
 
 
-def _sent(found: Records, results: Mapping[str, Result | None]) -> str:
+def _sent_text(found: Records, results: Mapping[str, Result | None]) -> str:
     """Return the only value of a line: the input of a call, or what its sender returned if it is part of a join."""
     if len(found) > 1:
         return f"{len(found)} values"
@@ -132,15 +134,15 @@ def _sent(found: Records, results: Mapping[str, Result | None]) -> str:
     result = results.get(call.parent) if call.parent else None
     if result and (given is None or given.content_type == ARGUMENTS):
         return body_text(result)
-    return _given(found[0])
+    return _input_text(found[0])
 
 
-def _given(records: CallRecords) -> str:
+def _input_text(records: CallRecords) -> str:
     given = records.given
     return body_text(given) if given else "a value"
 
 
-def _returned(records: CallRecords) -> str:
+def _result_text(records: CallRecords) -> str:
     """Return the result of a call, or its status if there is none."""
     result = records.result
     return body_text(result) if result else records.call.status.value

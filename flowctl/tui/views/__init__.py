@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from flowctl.tui.core.view import View
 from flowctl.tui.views.alerts import Alerts
-from flowctl.tui.views.calls import Calls, CallView
+from flowctl.tui.views.calls import CallsView, CallView
 from flowctl.tui.views.clusters import Clusters
 from flowctl.tui.views.details import CommandOutput, Describe, Yaml
 from flowctl.tui.views.errors import Failures
 from flowctl.tui.views.events import Events, History
 from flowctl.tui.views.flows import Networks
 from flowctl.tui.views.graph import Graph
-from flowctl.tui.views.hosts import Hosts
+from flowctl.tui.views.hosts import HostsView
 from flowctl.tui.views.lists import LISTED
 from flowctl.tui.views.logs import Logs
 from flowctl.tui.views.overview import OverviewView
@@ -33,7 +33,7 @@ VIEWS: tuple[type[View], ...] = (
     Graph,
     Queues,
     Processors,
-    Hosts,
+    HostsView,
     Tree,
     Users,
     Events,
@@ -45,7 +45,7 @@ VIEWS: tuple[type[View], ...] = (
     Workers,
     *LISTED,
     Logs,
-    Calls,
+    CallsView,
     CallView,
     Runs,
     Trace,

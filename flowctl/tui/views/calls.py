@@ -19,7 +19,7 @@ from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
 from flowctl.render.basics.filters import Filter, parse
 from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.listing import Board, board, depth_wanted, in_order
+from flowctl.render.basics.listing import Board, board, in_order, rows_to_read
 from flowctl.render.basics.table import MOST_COUNTED, builtin
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.callpage import call_lines
@@ -44,8 +44,8 @@ _LONGEST = 4_000
 """The maximum length of an input that is edited in the prompt."""
 
 
-def _status(*wanted: CallStatus) -> Any:
-    return lambda target: str(target.document.get("status", "")) in wanted
+def _status(*statuses: CallStatus) -> Any:
+    return lambda target: str(target.document.get("status", "")) in statuses
 
 
 def _again(control: Control, target: Target, argument: str) -> str:
@@ -120,7 +120,7 @@ class Repeating(View):
 
         def job(control: Control) -> None:
             try:
-                found = replays.given(control, calls.find(control, target.name))
+                found = replays.read_input(control, calls.find(control, target.name))
             except FlowError as error:
                 self.post_message(Repeating.Given(target, "", error.message))
             else:
@@ -141,7 +141,7 @@ class Repeating(View):
             return
         action, target = self.main_screen.cockpit.registry["call.again"], event.target
 
-        def done(text: str) -> None:
+        def on_edited(text: str) -> None:
             if text.strip() == event.text:
                 self.main_screen.show_message(
                     "input unchanged: press R to run the call again as it is"
@@ -149,7 +149,9 @@ class Repeating(View):
             elif text.strip():
                 self.main_screen.action_runner.start_with(action, [target], argument=text.strip())
 
-        self.main_screen.ask(Question(sign="run again with: ", done=done, start=event.text))
+        self.main_screen.open_prompt(
+            Question(sign="run again with: ", done=on_edited, start=event.text)
+        )
 
 
 def _editable(given: Value) -> str:
@@ -161,7 +163,7 @@ def _editable(given: Value) -> str:
     return text if len(text) <= _LONGEST else ""
 
 
-class Calls(ListView, Repeating):
+class CallsView(ListView, Repeating):
     """A row for each call, newest first."""
 
     word, also = "calls", ()
@@ -182,7 +184,7 @@ class Calls(ListView, Repeating):
 
     _depth = DEPTHS[0]
 
-    def wanted(self) -> CallFilter:
+    def call_filter(self) -> CallFilter:
         """Return the database filter; status, processor and run in the text filter apply to all calls."""
         about, text = self.place.about, self.grid.filter.text
         found = CallFilter(network=self.selection().network)
@@ -199,25 +201,27 @@ class Calls(ListView, Repeating):
 
     def reader(self) -> Read:
         """Read the newest of them."""
-        self._asked = self.wanted()
-        which = Selection(network=self.selection().network, calls=self._asked, rows=self._depth)
+        self._last_filter = self.call_filter()
+        which = Selection(
+            network=self.selection().network, calls=self._last_filter, rows=self._depth
+        )
         return lambda control: board(in_order(kinds.page(control, "call", which), _FIRST))
 
     def search(self, text: str) -> None:
         """Filter the rows, and read older calls if needed."""
         super().search(text)
-        if self.wanted() != self._asked:
+        if self.call_filter() != self._last_filter:
             self.read_again()
 
-    def sifted(self, text: str, listed: Board) -> Filter:
+    def parse_filter(self, text: str, listed: Board) -> Filter:
         """Return the text as a filter of calls."""
         return replace_tests(text, [column.key for column in listed.columns if column.key])
 
     def on_scrollable_moved(self) -> None:
         """Read older calls when the end becomes visible."""
         grid, read = self.grid, len(self.grid.board.rows)
-        seen, sifted = grid.top + grid.page, bool(grid.filter.tests) or grid.faults
-        depth = depth_wanted(DEPTHS, self._depth, seen, len(grid.rows), sifted=sifted)
+        seen, is_filtered = grid.top + grid.page, bool(grid.filter.tests) or grid.faults
+        depth = rows_to_read(DEPTHS, self._depth, seen, len(grid.rows), is_filtered=is_filtered)
         if depth == self._depth or (depth > self._depth and read < self._depth):
             return
         self._depth, self.period = depth, max(1.0, depth / _PER_SECOND)
@@ -240,7 +244,7 @@ class Calls(ListView, Repeating):
 
     def command(self) -> str:
         """Return the listing as a command."""
-        which = self.wanted()
+        which = self.call_filter()
         pairs = (
             ("-n", which.network), ("--processor", which.processor), ("--socket", which.socket),
             ("--run", which.run_id), ("--status", ",".join(which.status)),
@@ -250,9 +254,9 @@ class Calls(ListView, Repeating):
 
 def replace_tests(text: str, keys: Sequence[str]) -> Filter:
     """Return a filter in which `processor=` and `run=` match parts of columns."""
-    said = re.sub(r"(?<!\S)processor=([\w-]+)", r"socket=\1.*", text)
-    said = re.sub(r"(?<!\S)run=(\w+)", r"run_id=\1*", said)
-    found = parse(said, keys)
+    expanded = re.sub(r"(?<!\S)processor=([\w-]+)", r"socket=\1.*", text)
+    expanded = re.sub(r"(?<!\S)run=(\w+)", r"run_id=\1*", expanded)
+    found = parse(expanded, keys)
     return Filter(text.strip(), found.tests, found.note)
 
 

@@ -13,7 +13,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.cluster.clusters import Cluster, clusters
 from flowctl.services.access import contexts
 from flowctl.services.monitoring import overview
-from flowctl.tui.core.background_reads import Link, PeriodicReader, Reading, ThreadPool
+from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader, ThreadPool
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view_history import ViewPlace
 
@@ -27,31 +27,31 @@ class Clusters(ListView):
     kind = "cluster"
     lasting = False
 
-    class Heard(Message, bubble=False):
+    class OverviewRead(Message, bubble=False):
         """The overview of a cluster was read, or failed to be read."""
 
-        def __init__(self, cluster: str, reading: Reading) -> None:
+        def __init__(self, cluster: str, reading: FeedReading) -> None:
             super().__init__()
             self.cluster, self.reading = cluster, reading
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
-        self._heard: dict[str, Reading] = {}
+        self._readings: dict[str, FeedReading] = {}
         self._places: Mapping[str, str] = {}
-        self._offices: list[ThreadPool] = []
+        self._pools: list[ThreadPool] = []
         self._feeds: list[PeriodicReader] = []
 
     def listen(self) -> None:
         """Read all clusters instead of the current one."""
         cockpit = self.main_screen.cockpit
         try:
-            known = contexts.listed(cockpit.settings)
+            known = contexts.list_contexts(cockpit.settings)
         except FlowError as error:
             self.main_screen.show_message(f"{error.message}; {error.remedy}", Tone.BAD)
             return
         self._places = {context.name: contexts.place(context) for context in known}
         for name in self._places:
-            self._heard[name] = Reading()
+            self._readings[name] = FeedReading()
             self._watch(name)
         self._draw()
 
@@ -59,22 +59,22 @@ class Clusters(ListView):
         try:
             threads = self.main_screen.cockpit.threads_of(name)
         except FlowError as error:
-            self._heard[name] = Reading(error=error)
+            self._readings[name] = FeedReading(error=error)
             return
-        self._offices.append(threads)
+        self._pools.append(threads)
         self._feeds.append(
             PeriodicReader(threads, overview.read, 2.0, partial(self._deliver_of, name))
         )
 
-    def _deliver_of(self, name: str, reading: Reading) -> None:
+    def _deliver_of(self, name: str, reading: FeedReading) -> None:
         """Pass a reading to the thread of the screen."""
-        self.post_message(self.Heard(name, reading))
+        self.post_message(self.OverviewRead(name, reading))
 
-    def on_clusters_heard(self, event: Heard) -> None:
+    def on_clusters_overview_read(self, event: OverviewRead) -> None:
         """Show a new reading; the last known values stay if a cluster is lost."""
-        before, now = self._heard[event.cluster], event.reading
-        kept = now if now.value is not None else Reading(before.value, before.at, now.error)
-        self._heard[event.cluster] = kept
+        before, now = self._readings[event.cluster], event.reading
+        kept = now if now.value is not None else FeedReading(before.value, before.at, now.error)
+        self._readings[event.cluster] = kept
         self._draw()
 
     def _draw(self) -> None:
@@ -85,10 +85,10 @@ class Clusters(ListView):
                 reading.value,
                 reading.error.message if reading.error else "",
             )
-            for name, reading in self._heard.items()
+            for name, reading in self._readings.items()
         ]
         now = self.main_screen.now()
-        self.reading = Reading(board(clusters(rows, now)), now)
+        self.reading = FeedReading(board(clusters(rows, now)), now)
         self.display_reading()
 
     def link(self) -> Link:
@@ -104,7 +104,7 @@ class Clusters(ListView):
         """Stop reading, without waiting for responses."""
         for feed in self._feeds:
             feed.stop()
-        for threads in self._offices:
+        for threads in self._pools:
             threads.shutdown()
 
     def command(self) -> str:

@@ -9,7 +9,7 @@ from flowctl.presenters.kinds import sheet
 from flowctl.render.basics import lines as text
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.table import Sheet, Table, single
-from flowctl.render.basics.text_width import padded
+from flowctl.render.basics.text_width import pad
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.basics.yaml import to_yaml
 from flowctl.text.formatting import clock_time, printable
@@ -144,17 +144,17 @@ def _table_lines(table: Table) -> Iterator[Line]:
     kept = [n for n, column in enumerate(table.columns) if not column.wide]
     sizes = [max(len(table.columns[n].title), *(len(row[n]) for row in table.rows)) for n in kept]
     titles = [table.columns[n].title for n in kept]
-    yield text.line((_padded(titles, sizes), Tone.DIM))
+    yield text.line((_pad_cells(titles, sizes), Tone.DIM))
     for row, document in zip(table.rows, table.items, strict=True):
         pieces: list[tuple[str, Tone]] = [("  ", Tone.PLAIN)]
         for n, size in zip(kept, sizes, strict=True):
             key = table.columns[n].key
-            pieces.append((padded(printable(row[n]), size), tone_of(key, document.get(key))))
+            pieces.append((pad(printable(row[n]), size), tone_of(key, document.get(key))))
             pieces.append(("  ", Tone.PLAIN))
         yield text.line(*pieces)
 
 
-def _padded(cells: Sequence[str], sizes: Sequence[int]) -> str:
+def _pad_cells(cells: Sequence[str], sizes: Sequence[int]) -> str:
     return "  " + "  ".join(cell.ljust(size) for cell, size in zip(cells, sizes, strict=True))
 
 

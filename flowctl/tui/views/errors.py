@@ -10,7 +10,7 @@ from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import queues
-from flowctl.services.queues.cancelled_runs import left_out
+from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
@@ -29,8 +29,8 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
     if not kind:
         dead = queues.find(control, f"{target.network}/{socket}", dead=True)
         count = sum(queues.retry(control, dead, []).values())
-        said = f"{target.name}: {plural(count, 'call')} retried"
-        return "; ".join(filter(None, [said, left_out(control, dead)]))
+        message = f"{target.name}: {plural(count, 'call')} retried"
+        return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
     found = failures.of_group(control, target.network, socket, kind)
     found, ended = replays.by_cancelled_run(control, found)
     skipped = f"; {plural(len(ended), 'call')} of cancelled runs skipped" if ended else ""
@@ -48,7 +48,7 @@ def _forget(control: Control, target: Target, _argument: str) -> str:
 
 
 def _command(verb: str, dead: str) -> Callable[[Target, str], str]:
-    def written(target: Target, _argument: str) -> str:
+    def format_command(target: Target, _argument: str) -> str:
         socket, kind = _parts(target)
         scope = ["-n", target.network] if target.network else []
         sure = ["-y"] if verb == "rm" else []
@@ -56,7 +56,7 @@ def _command(verb: str, dead: str) -> Callable[[Target, str], str]:
             return line("flowctl", "queue", dead, f"{target.network}.{socket}.dead", *sure)
         return line("flowctl", *scope, "errors", verb, "--socket", socket, "--type", kind, *sure)
 
-    return written
+    return format_command
 
 
 def _amount(target: Target) -> str:

@@ -70,19 +70,19 @@ class EventList(ListView):
         self.following = not self.following
         if self.following:
             self.do_edge(-1)
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
     def do_move(self, step: int) -> None:
         """Move the cursor; leaving the newest row pauses."""
         super().do_move(step)
         self.following = self.grid.at == 0 and self.following
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
     def do_page(self, part: float) -> None:
         """Move by a part of the page."""
         super().do_page(part)
         self.following = self.grid.at == 0 and self.following
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
 
 class Events(EventList):
@@ -182,14 +182,14 @@ class History(EventList):
         number = int(str(row.document["id"]))
         command = f"flowctl {verb} {number}"
         act = partial(undo.undo if verb == "undo" else undo.redo, number=number)
-        asked = [
+        question = [
             words_line((f"{verb.capitalize()} change {number}?", Tone.STRONG)),
             words_line((str(row.document["result"]), Tone.DIM)),
             words_line(("$ ", Tone.DIM), (command, Tone.NOTE)),
         ]
         guard = self.main_screen.cockpit.guard
         self.main_screen.confirm(
-            asked, lambda: self.main_screen.action_runner.shift(command, act), guard
+            question, lambda: self.main_screen.action_runner.shift(command, act), guard
         )
 
 

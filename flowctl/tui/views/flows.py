@@ -24,6 +24,6 @@ class Networks(ListView):
         chosen = self.main_screen.network
 
         def read(control: Control) -> Board:
-            return board(flows_view(flows.listed(control, chosen), control.clock.now()))
+            return board(flows_view(flows.list_flows(control, chosen), control.clock.now()))
 
         return read

@@ -23,9 +23,9 @@ from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.graph import drafted_graph, trial_notes
 from flowctl.tui.graph.drafted_view import DraftedView, NetworkSnapshot
 from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
-from flowctl.tui.graph.graphview import WALKING, GraphSnapshot, sketched
+from flowctl.tui.graph.graphview import WALKING, GraphSnapshot, sketch_graph
 from flowctl.tui.graph.legend import about, limit_text, problems
-from flowctl.tui.views.past import ask_for_moment, place_at
+from flowctl.tui.views.past import place_at, prompt_for_moment
 
 _WORDS = {Zoom.MAP: "map", Zoom.BOXES: "boxes", Zoom.CARDS: "cards", Zoom.SOCKETS: "sockets"}
 _NO_NUMBERS = Reading(Overlay(), None, broker=True, sockets={})
@@ -79,18 +79,18 @@ class Graph(DraftedView):
 
     def reader(self) -> Read:
         """Read the network and its numbers, with a new layout if it has changed."""
-        wanted, wish, last = self.network, self.wish(), self.graph_widget.sketch
+        network, request, last = self.network, self.graph_request(), self.graph_widget.sketch
         kept = self.main_screen.drafts.all()
         shown = self.snapshot.spec.name if self.snapshot else ""
-        spec, revision = NetworkSpec(name=wanted or shown), 0
+        spec, revision = NetworkSpec(name=network or shown), 0
 
         def read(control: Control) -> NetworkSnapshot:
             nonlocal last, spec, revision
-            names = [network.name for network in networks.listed(control)]
+            names = [network.name for network in networks.list_networks(control)]
             known = [*names, *kept]
             # A network that another user adds must not replace the one that is being edited.
-            name = wanted or (spec.name if spec.name in known else next(iter(known), ""))
-            live, reading = drafted_graph.missing(name, control.clock.now()), _NO_NUMBERS
+            name = network or (spec.name if spec.name in known else next(iter(known), ""))
+            live, reading = drafted_graph.empty_topology(name, control.clock.now()), _NO_NUMBERS
             if name in names or (name and name not in kept):
                 live = networks.topology(control, name)
                 reading = measure(control, live)
@@ -99,8 +99,8 @@ class Graph(DraftedView):
             else:
                 spec, revision = NetworkSpec(name=name), 0
             draft = kept.get(name)
-            topology = drafted_graph.combined(live, draft)
-            last = sketched(topology, wish, last)
+            topology = drafted_graph.combine(live, draft)
+            last = sketch_graph(topology, request, last)
             return NetworkSnapshot(topology, reading, last, len(names), live, spec, revision, draft)
 
         return read
@@ -110,7 +110,9 @@ class Graph(DraftedView):
     @property
     def recipe(self) -> str:
         """The name of the recipe file that manages the network; empty if there is none."""
-        return Path(recipe_files.manager(self.snapshot.live.network)).name if self.snapshot else ""
+        return (
+            Path(recipe_files.source_file(self.snapshot.live.network)).name if self.snapshot else ""
+        )
 
     def target(self) -> Target | None:
         """Return the selected processor, socket or plug."""
@@ -155,20 +157,22 @@ class Graph(DraftedView):
         if not seen.reading.broker:
             found.append(Span("  the broker does not respond: depths are unknown", Tone.WARN))
         if item is not None:
-            found += [Span("  "), *self._selected(seen, drawn, item)]
+            found += [Span("  "), *self._describe_selected(seen, drawn, item)]
         limit = seen.reading.limit
         if limit and not self.trial and (item is None or item.name != limit.processor):
             found.append(Span(f"  b {limit.processor} limits the flow", Tone.WARN))
         return found
 
-    def _selected(self, seen: GraphSnapshot, drawn: RenderedGraph, item: Item) -> list[Span]:
+    def _describe_selected(
+        self, seen: GraphSnapshot, drawn: RenderedGraph, item: Item
+    ) -> list[Span]:
         """Describe the selected item: its part in the trial, what the draft does to it, or else its numbers."""
         if self.trial:
-            return [Span(f"{item.name}  ", Tone.HERE), *trial_notes.described(self.trial, item)]
+            return [Span(f"{item.name}  ", Tone.HERE), *trial_notes.describe_item(self.trial, item)]
         mark = self.graph_widget.notes.get(item)
         if self.draft is None or mark is None:
             return about(drawn.graph, seen.reading, item)
-        words = drafted_graph.described(self.draft, item)
+        words = drafted_graph.describe_item(self.draft, item)
         return [Span(item.name, Tone.HERE), Span(f"  {mark.text}  ", mark.tone), Span(words)]
 
     def _picture(self, seen: GraphSnapshot, drawn: RenderedGraph) -> list[Span]:
@@ -178,13 +182,16 @@ class Graph(DraftedView):
             found.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
         if self.trial:
             found += [Span(" "), Span(" trial, live queues unchanged ", Tone.CHIP)]
-        if drawn.wish.zoom is not None:
+        if drawn.request.zoom is not None:
             found.append(Span(f" as {_WORDS[drawn.zoom]}", Tone.DIM))
         if not self.network and seen.networks > 1:
             found.append(Span(f" (1 of {seen.networks} networks, @ selects)", Tone.DIM))
-        if drawn.wish.focus:
+        if drawn.request.focus:
             found.append(
-                Span(f" within {plural(drawn.wish.hops, 'plug')} of {drawn.wish.focus}", Tone.WARN)
+                Span(
+                    f" within {plural(drawn.request.hops, 'plug')} of {drawn.request.focus}",
+                    Tone.WARN,
+                )
             )
         if self._searched:
             found += [Span(" /"), Span(self._searched, Tone.MATCH)]
@@ -209,9 +216,9 @@ class Graph(DraftedView):
         if self.hops or (self.zoom is Zoom.SOCKETS and not item.is_edge):
             self.hops, self.middle = 0, ""
             self.zoom = None if self.zoom is Zoom.SOCKETS else self.zoom
-            self._wanted = item
+            self._pending_item = item
             self.redraw()
-        self._wanted = item
+        self._pending_item = item
         self.go_to(item)
 
     def do_enter(self) -> None:
@@ -223,7 +230,7 @@ class Graph(DraftedView):
         if target is None or target.kind != "processor" or self.main_screen.stage:
             super().do_enter()
         else:
-            embedded = self._embedded(target.name)
+            embedded = self._embedded_network(target.name)
             inside = (
                 Target("network", embedded)
                 if embedded
@@ -231,13 +238,13 @@ class Graph(DraftedView):
             )
             self.main_screen.navigation.go(ViewPlace(self.word, inside), inside=True)
 
-    def _shown(self, processor: str) -> str:
+    def _card_name(self, processor: str) -> str:
         """Return the card of a processor; that of a copy is the processor that stands for its network."""
         known = self.seen.topology.processors if self.seen else ()
         origin = next((item.spec.original for item in known if item.name == processor), None)
         return origin.user if origin else processor
 
-    def _embedded(self, processor: str) -> str:
+    def _embedded_network(self, processor: str) -> str:
         """Return the network that a processor stands for; empty for others."""
         known = self.seen.topology.processors if self.seen else ()
         return next((item.spec.network for item in known if item.name == processor), "")
@@ -248,7 +255,7 @@ class Graph(DraftedView):
         if limit is None:
             self.main_screen.show_message("no bottleneck: all processors keep up", Tone.GOOD)
             return
-        self._reach(Item(self._shown(limit.processor)))
+        self._reach(Item(self._card_name(limit.processor)))
         self.main_screen.show_message(
             f"{limit.processor} limits the flow, {limit_text(limit)}", Tone.WARN
         )
@@ -268,4 +275,4 @@ class Graph(DraftedView):
         def go(at: datetime) -> None:
             self.main_screen.navigation.go(place_at(network, at), inside=True)
 
-        ask_for_moment(self.main_screen, go)
+        prompt_for_moment(self.main_screen, go)

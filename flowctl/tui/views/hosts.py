@@ -14,7 +14,7 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 
 
-class Hosts(ListView):
+class HostsView(ListView):
     """A row for each host."""
 
     word, also = "hosts", ("agents", "nodes", "top")
@@ -45,4 +45,4 @@ class Hosts(ListView):
 
 
 def _read(control: Control) -> Board:
-    return board(hosts_view(hosts.listed(control), control.clock.now()))
+    return board(hosts_view(hosts.list_hosts(control), control.clock.now()))

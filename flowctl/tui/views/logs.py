@@ -10,7 +10,7 @@ from typing import Any
 
 from flowctl.render.basics.lines import Line, Span, line
 from flowctl.render.basics.tones import Tone
-from flowctl.render.cluster.log_lines import AROUND, LEVELS, Meter, Show
+from flowctl.render.cluster.log_lines import AROUND, LEVELS, LineRateMeter, Show
 from flowctl.services.control import Control
 from flowctl.services.logs.log_tail import Piece
 from flowctl.services.logs.logs import Filter
@@ -67,7 +67,7 @@ class Logs(SearchableView):
         self._former = place.filter == FORMER_LIFE
         """Whether to scroll to the previous start of the worker after the first lines."""
         self.dropped = 0
-        self._meter, self._lag = Meter(), 0.0
+        self._meter, self._lag = LineRateMeter(), 0.0
         self._piece, self._fresh = None, 0
 
     # Reading
@@ -104,7 +104,7 @@ class Logs(SearchableView):
         self._piece = value
         if value.first:
             self.scroll.book.clear()
-            self._meter, self.dropped, self._fresh = Meter(), 0, 0
+            self._meter, self.dropped, self._fresh = LineRateMeter(), 0, 0
         self._meter.add(value.at, value.came)
         self._lag = value.lag
         self.dropped += value.dropped
@@ -121,16 +121,16 @@ class Logs(SearchableView):
     def heading(self) -> list[Span]:
         """Show the source, rate, delay and dropped lines."""
         found = [Span(self._whose(), Tone.STRONG), *self._pace()]
-        sieve = self.scroll.sieve
+        line_filter = self.scroll.line_filter
         if self.since != "all":
             found.append(Span(f"  since {self.since}", Tone.NOTE))
-        if sieve.level:
-            found.append(Span(f"  {sieve.level} and above", Tone.NOTE))
+        if line_filter.level:
+            found.append(Span(f"  {line_filter.level} and above", Tone.NOTE))
         if self._searched:
             found += [Span("  /"), Span(self._searched, Tone.MATCH)]
             found.append(Span(f" {plural(self.scroll.matches, 'line')}", Tone.DIM))
             only = {Show.ALL: "", Show.ONLY: " only", Show.AROUND: " with 3 lines of context"}
-            found.append(Span(only[sieve.show], Tone.WARN))
+            found.append(Span(only[line_filter.show], Tone.WARN))
         return found
 
     def headline(self) -> list[Span]:
@@ -163,7 +163,7 @@ class Logs(SearchableView):
         """Return the same as a command."""
         since = ["--since", self.since] if self.since != "all" else []
         grep = ["--grep", self._searched] if self._searched else []
-        if grep and self.scroll.sieve.show is Show.AROUND:
+        if grep and self.scroll.line_filter.show is Show.AROUND:
             grep += ["-C", str(AROUND)]
         follow = ["-f"] if self.scroll.follow else []
         return command_line("flowctl", "logs", *self.names(), *follow, *since, *grep)
@@ -172,14 +172,14 @@ class Logs(SearchableView):
         """Keep the filter and the format."""
         scroll = self.scroll
         return {"since": self.since, "searched": self._searched, "wrap": scroll.wrap,
-                "sieve": scroll.sieve, "style": scroll.style_of}  # fmt: skip
+                "sieve": scroll.line_filter, "style": scroll.style_of}  # fmt: skip
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore filter and format; the lines are read again."""
         scroll = self.scroll
         self.since = memory.get("since", "all")
         self._searched, scroll.wrap = memory.get("searched", ""), memory.get("wrap", False)
-        scroll.sieve = memory.get("sieve", scroll.sieve)
+        scroll.line_filter = memory.get("sieve", scroll.line_filter)
         scroll.style_of = memory.get("style", scroll.style_of)
 
     # Searching
@@ -187,8 +187,8 @@ class Logs(SearchableView):
     def search(self, text: str) -> None:
         """Highlight matches without scrolling."""
         self._searched, pattern = text, pattern_of(text)
-        show = self.scroll.sieve.show if pattern else Show.ALL
-        self._sift(pattern=pattern, show=show)
+        show = self.scroll.line_filter.show if pattern else Show.ALL
+        self._change_filter(pattern=pattern, show=show)
 
     def clear(self) -> bool:
         """End the search."""
@@ -198,25 +198,25 @@ class Logs(SearchableView):
         self.search("")
         return True
 
-    def _sift(self, **changed: Any) -> None:
-        self.scroll.sieve = replace(self.scroll.sieve, **changed)
+    def _change_filter(self, **changed: Any) -> None:
+        self.scroll.line_filter = replace(self.scroll.line_filter, **changed)
         self.scroll.lay_out()
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
     def do_only_matches(self) -> None:
         """Cycle between only matches, matches with context, and all lines."""
-        sieve = self.scroll.sieve
-        if sieve.pattern is None:
+        line_filter = self.scroll.line_filter
+        if line_filter.pattern is None:
             self.main_screen.show_message(
                 "press / to search first; & then shows only the matches", Tone.WARN
             )
         else:
-            self._sift(show=_SHOWS[sieve.show])
+            self._change_filter(show=_SHOWS[line_filter.show])
 
     def do_level(self) -> None:
         """Select the next minimum level."""
-        at = LEVELS.index(self.scroll.sieve.level)
-        self._sift(level=LEVELS[(at + 1) % len(LEVELS)])
+        at = LEVELS.index(self.scroll.line_filter.level)
+        self._change_filter(level=LEVELS[(at + 1) % len(LEVELS)])
 
     # Moving
 
@@ -269,9 +269,9 @@ class Logs(SearchableView):
 
         def options(text: str) -> list[tuple[Line, Callable[[], None]]]:
             return [
-                (line(_said(word)), lambda word=word: self._start(word))  # type: ignore[misc]
+                (line(_format_since(word)), lambda word=word: self._start(word))  # type: ignore[misc]
                 for word in SINCE
-                if text in _said(word)
+                if text in _format_since(word)
             ]
 
         self.main_screen.open_panel(Chooser("Show logs since", options))
@@ -281,5 +281,5 @@ class Logs(SearchableView):
         self.read_again()
 
 
-def _said(word: str) -> str:
+def _format_since(word: str) -> str:
     return "the beginning" if word == "all" else f"{word} ago"

@@ -94,8 +94,8 @@ class Outline(Scrollable):
         stops = self.stops
         if not stops:
             return
-        wanted = stops[min(self.at, len(stops) - 1)] + step
-        near = min(range(len(stops)), key=lambda n: abs(stops[n] - wanted))
+        position = stops[min(self.at, len(stops) - 1)] + step
+        near = min(range(len(stops)), key=lambda n: abs(stops[n] - position))
         self.move(near - self.at)
 
     def on_resize(self) -> None:

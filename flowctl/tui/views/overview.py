@@ -8,7 +8,7 @@ from typing import Any
 from flowctl.model.summaries import Overview
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
-from flowctl.render.cluster.overview import items, sifted, summary
+from flowctl.render.cluster.overview import filter_items, items, summary
 from flowctl.services.monitoring import overview
 from flowctl.tui.commands.navigation import LIMITED, Navigation
 from flowctl.tui.core.actions import Action, Group, on
@@ -54,7 +54,7 @@ class OverviewView(View):
         assert isinstance(value, Overview)
         staged = [(change.target.address, change.text) for change in self.main_screen.stage.all()]
         found = items(value, self.size.width, staged, self._requeue_key(), hosts=self._shows_hosts)
-        self.outline.set_items(sifted(found, self._searched), stale=stale)
+        self.outline.set_items(filter_items(found, self._searched), stale=stale)
 
     @property
     def _shows_hosts(self) -> bool:
@@ -63,7 +63,7 @@ class OverviewView(View):
     def _requeue_key(self) -> str:
         """Return the key that requeues dead letters; empty in read-only mode."""
         cockpit = self.main_screen.cockpit
-        key = cockpit.keymap.shown(cockpit.registry["queue.requeue"])
+        key = cockpit.keymap.key_label(cockpit.registry["queue.requeue"])
         return "" if cockpit.readonly else key
 
     def staged_changed(self) -> None:
@@ -80,8 +80,8 @@ class OverviewView(View):
 
     def heading(self) -> list[Span]:
         """Show the summary."""
-        said = summary(self.reading.value, hosts=self._shows_hosts)
-        found = [Span(said, Tone.BAD if self.reading.value.failures else Tone.GOOD)]
+        summary_lines = summary(self.reading.value, hosts=self._shows_hosts)
+        found = [Span(summary_lines, Tone.BAD if self.reading.value.failures else Tone.GOOD)]
         if self._searched:
             found += [Span("  /"), Span(self._searched, Tone.MATCH)]
         if self.outline.goes_on:
@@ -109,7 +109,7 @@ class OverviewView(View):
         """Show only matching lines."""
         self._searched = text
         self.staged_changed()
-        self.main_screen.changed()
+        self.main_screen.repaint_bars()
 
     def clear(self) -> bool:
         """Show all lines again."""

@@ -21,7 +21,7 @@ from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketched
+from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketch_graph
 from flowctl.tui.graph.legend import about, problems
 from flowctl.tui.widgets.prompt import Question
 
@@ -58,7 +58,7 @@ class Past(GraphView):
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
-        self._wanted = None  # the filter is the time
+        self._pending_item = None  # the filter is the time
         self.moment: datetime | None = None
 
     @property
@@ -70,13 +70,13 @@ class Past(GraphView):
 
     def reader(self) -> Read:
         """Read what was recorded for the moment."""
-        network, wish, last = self.network, self.wish(), self.graph_widget.sketch
+        network, request, last = self.network, self.graph_request(), self.graph_widget.sketch
         shown, text = self.moment, self.place.filter or _DEFAULT
 
         def read(control: Control) -> PastSnapshot:
             at = shown or past_moment(text, control.clock.now())
             past = past_graphs.measure(control, network, at)
-            drawn = sketched(past.topology, wish, last)
+            drawn = sketch_graph(past.topology, request, last)
             return PastSnapshot(past.topology, past.reading, drawn, 1, past)
 
         return read
@@ -134,12 +134,12 @@ class Past(GraphView):
         """Draw the picture."""
         self.graph_widget.draw()
 
-    def staged(self) -> list[Span]:
+    def staged_spans(self) -> list[Span]:
         """Return the keys that change the time."""
         cockpit = self.main_screen.cockpit
         found = [Span(" past ", Tone.CHIP)]
         for name, word in (("past.earlier", "earlier"), ("past.later", "later"), ("past.time", "time"), ("back", "live")):  # fmt: skip
-            key = cockpit.keymap.shown(cockpit.registry[name])
+            key = cockpit.keymap.key_label(cockpit.registry[name])
             found += [Span("  "), Span(key, Tone.HEAD), Span(f" {word}", Tone.DIM)]
         return found
 
@@ -164,14 +164,14 @@ class Past(GraphView):
 
     def do_time(self) -> None:
         """Ask for another moment."""
-        ask_for_moment(self.main_screen, self._go)
+        prompt_for_moment(self.main_screen, self._go)
 
     def _go(self, at: datetime) -> None:
         self.moment = at
         self.read_again()
 
 
-def ask_for_moment(screen: ViewScreen, done: Callable[[datetime], None]) -> None:
+def prompt_for_moment(screen: ViewScreen, done: Callable[[datetime], None]) -> None:
     """Ask for a past time, in any form that flowctl prints."""
 
     def check(text: str) -> None:
@@ -183,7 +183,7 @@ def ask_for_moment(screen: ViewScreen, done: Callable[[datetime], None]) -> None
             screen.show_message(sentence(error), Tone.WARN)
 
     hint = "03:10, yesterday 03:10, 2h ago or 2026-11-05T14:00"
-    screen.ask(Question(sign="show the network at: ", done=check, hint=hint))
+    screen.open_prompt(Question(sign="show the network at: ", done=check, hint=hint))
 
 
 def past_moment(text: str, now: datetime) -> datetime:

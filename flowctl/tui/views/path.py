@@ -22,7 +22,7 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
-from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketched
+from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketch_graph
 
 
 @dataclass(frozen=True)
@@ -60,13 +60,13 @@ class Path(GraphView):
 
     def reader(self) -> Read:
         """Read the run and its network."""
-        about, wish, last = self.place.about, self.wish(), self.graph_widget.sketch
+        about, request, last = self.place.about, self.graph_request(), self.graph_widget.sketch
 
         def read(control: Control) -> RunSnapshot:
             nonlocal last
             found = calls.run(control, about.name if about else "")
             topology = networks.topology(control, found[0].network)
-            last = sketched(topology, wish, last)
+            last = sketch_graph(topology, request, last)
             reading = Reading(Overlay(), None, True, {})
             return RunSnapshot(topology, reading, last, 1, found[0].run_id, tuple(found))
 

@@ -18,7 +18,7 @@ class Processors(ListView):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the rows with their staged changes."""
-        self.main_screen.stage.seen(self.row_target(row) for row in value.rows)
+        self.main_screen.stage.reconcile(self.row_target(row) for row in value.rows)
         super().show(value, stale=stale)
 
     def staged_changed(self) -> None:

@@ -32,4 +32,4 @@ class Queues(ListView):
 
 
 def _read(control: Control, network: str) -> Board:
-    return board(levels(queue_rates.listed(control, network), control.clock.now()))
+    return board(levels(queue_rates.list_rates(control, network), control.clock.now()))

@@ -8,7 +8,7 @@ from flowctl.model.summaries import RunRow
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.listing import Board, board
 from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.call_tables import summed
+from flowctl.render.calls.call_tables import summarize_run
 from flowctl.render.calls.waterfall import waterfall
 from flowctl.services.calls import calls
 from flowctl.services.control import Control
@@ -45,7 +45,7 @@ class Trace(ListView):
         def read(control: Control) -> tuple[Board, RunRow]:
             found = calls.run(control, about.name)
             table = waterfall(found, width - 1, control.clock.now())
-            return board(table), summed(found)
+            return board(table), summarize_run(found)
 
         return read
 
@@ -70,9 +70,9 @@ class Trace(ListView):
             found.append(Span(f"  {run.running:,} running", Tone.WARN))
         if run.seconds is not None:
             found.append(Span(f"  {duration(run.seconds)}", Tone.NOTE))
-        return [*found, Span("  ─ waiting  █ running", Tone.DIM), *self._narrowed()]
+        return [*found, Span("  ─ waiting  █ running", Tone.DIM), *self._filter_spans()]
 
-    def _narrowed(self) -> list[Span]:
+    def _filter_spans(self) -> list[Span]:
         text = self.grid.filter.text
         return [Span("  /"), Span(text, Tone.MATCH)] if text else []
 

@@ -69,7 +69,7 @@ class Stats(TextView):
 
     def heading(self) -> list[Span]:
         """Show the time range."""
-        return [*super().heading(), Span(f"  last {_said(self._minutes)}", Tone.NOTE)]
+        return [*super().heading(), Span(f"  last {_format_minutes(self._minutes)}", Tone.NOTE)]
 
     def memory(self) -> dict[str, Any]:
         """Keep the time range."""
@@ -99,5 +99,5 @@ def _read(control: Control, about: Target, minutes: float) -> list[metrics.Serie
     ]
 
 
-def _said(minutes: float) -> str:
+def _format_minutes(minutes: float) -> str:
     return f"{minutes / 60:.0f}h" if minutes >= 60 else f"{minutes:.0f}m"

@@ -25,7 +25,7 @@ _USED = _GROWS - {"network"}
 Grow = Callable[[Control], list[TreeItem]]
 
 
-def _folding(word: str) -> tuple[Action, ...]:
+def _fold_actions(word: str) -> tuple[Action, ...]:
     return (
         Action(f"{word}.right", ("right",), "expand, then go to the first child", Group.MOVE, word, handler=on(Tree, lambda view: view.do_unfold())),
         Action(f"{word}.left", ("left",), "collapse, then go to the parent", Group.MOVE, word, handler=on(Tree, lambda view: view.do_fold())),
@@ -50,7 +50,7 @@ class CollapsibleGrid(Grid):
         """The current state of the tree."""
         return CollapsedRows(self.levels or self.forest.levels, self.notices)
 
-    def arranged(self) -> tuple[Row, ...]:
+    def arrange_rows(self) -> tuple[Row, ...]:
         """Return the visible rows."""
         return visible(self.forest, self.folds, self.filter, self.order, faults=self.faults)
 
@@ -79,7 +79,7 @@ class Tree(ListView):
         return (
             Action("look.tree", ("x",), "tree: its parts and workers", Group.LOOK, "object",
                    _GROWS, handler=opens("tree")),
-            *_folding("tree"),
+            *_fold_actions("tree"),
         )  # fmt: skip
 
     def make_grid(self) -> Grid:
@@ -92,7 +92,7 @@ class Tree(ListView):
         """Return the function that reads the trees."""
         about, network = self.place.about, self.main_screen.network
         if about is None:
-            return lambda control: trees.grown(control, network)
+            return lambda control: trees.network_tree(control, network)
         return lambda control: trees.of(control, about.kind, about.address)
 
     def reader(self) -> Read:
@@ -104,7 +104,7 @@ class Tree(ListView):
         """Show the rows with staged changes."""
         self.grid.forest = value
         processors = (row for row in value.board.rows if row.document["kind"] == "processor")
-        self.main_screen.stage.seen(self.row_target(row) for row in processors)
+        self.main_screen.stage.reconcile(self.row_target(row) for row in processors)
         super().show(value.board, stale=stale)
 
     def staged_changed(self) -> None:
@@ -150,12 +150,19 @@ class Tree(ListView):
 
     def memory(self) -> dict[str, Any]:
         """Keep which rows are collapsed."""
-        return {**super().memory(), "levels": self.grid.levels, "said": dict(self.grid.notices)}
+        return {
+            **super().memory(),
+            "levels": self.grid.levels,
+            "overrides": dict(self.grid.notices),
+        }
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore the state."""
         super().recall(memory)
-        self.grid.levels, self.grid.notices = memory.get("levels", 0), dict(memory.get("said", {}))
+        self.grid.levels, self.grid.notices = (
+            memory.get("levels", 0),
+            dict(memory.get("overrides", {})),
+        )
 
     # Expand and collapse
 
@@ -168,7 +175,7 @@ class Tree(ListView):
         if below and below[0].key.startswith(row.key):
             self.grid.move(1)
         else:
-            self._said(row.key, opened=True)
+            self._set_open(row.key, opened=True)
 
     def do_fold(self) -> None:
         """Collapse the row; if it is collapsed, go to its parent."""
@@ -177,22 +184,22 @@ class Tree(ListView):
             return
         below = self.grid.rows[self.grid.at + 1 : self.grid.at + 2]
         if below and below[0].key.startswith(row.key) and not self.grid.filter.text:
-            self._said(row.key, opened=False)
+            self._set_open(row.key, opened=False)
             return
         above = [n for n in range(self.grid.at) if row.key.startswith(self.grid.rows[n].key)]
         if above:
             self.grid.move(above[-1] - self.grid.at)
 
-    def _said(self, key: str, *, opened: bool) -> None:
+    def _set_open(self, key: str, *, opened: bool) -> None:
         self.grid.notices[key] = opened
-        self.grid.sift()
+        self.grid.apply_filter()
 
     def do_level(self, step: int) -> None:
         """Expand or collapse a whole level."""
-        wanted = self.grid.folds.levels + step
-        self.grid.levels, self.grid.notices = max(1, min(wanted, self.grid.forest.deepest)), {}
-        self.grid.sift()
-        self.main_screen.changed()
+        levels = self.grid.folds.levels + step
+        self.grid.levels, self.grid.notices = max(1, min(levels, self.grid.forest.deepest)), {}
+        self.grid.apply_filter()
+        self.main_screen.repaint_bars()
 
 
 class Users(Tree):
@@ -209,14 +216,14 @@ class Users(Tree):
         return (
             Action("look.users", ("u",), "used by: its upstream sockets and plugs", Group.LOOK, "object",
                    _USED, handler=opens("users")),
-            *_folding("users"),
+            *_fold_actions("users"),
         )  # fmt: skip
 
     def grow(self) -> Grow:
         """Return the function that reads the upstream tree."""
         about = self.place.about
         assert about is not None
-        return lambda control: trees.leading(control, about.kind, about.address)
+        return lambda control: trees.upstream_tree(control, about.kind, about.address)
 
     def command(self) -> str:
         """Return the same as a command."""

@@ -32,7 +32,7 @@ class Workers(ListView):
 
         return read
 
-    def excuse(self) -> str:
+    def empty_reason(self) -> str:
         """Show the state of a processor without workers."""
         why = self.grid.board.footer
-        return f"no workers: {why}" if why and not self.grid.board.rows else super().excuse()
+        return f"no workers: {why}" if why and not self.grid.board.rows else super().empty_reason()

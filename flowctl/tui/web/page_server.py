@@ -81,16 +81,16 @@ class PageServer(Server, ABC):
         app = await self._make_app()
 
         @web.middleware
-        async def guarded(request: web.Request, handler: Handler) -> web.StreamResponse:
+        async def guard(request: web.Request, handler: Handler) -> web.StreamResponse:
             return await self.answer(request, handler)
 
-        async def sealed(request: web.Request, response: web.StreamResponse) -> None:
+        async def add_security_headers(request: web.Request, response: web.StreamResponse) -> None:
             response.headers["Content-Security-Policy"] = _POLICY.format(host=request.host)
             # Not `no-referrer`: with it, browsers send forms with `Origin: null`.
             response.headers["Referrer-Policy"] = "same-origin"
 
-        app.on_response_prepare.append(sealed)
-        app.middlewares.append(guarded)
+        app.on_response_prepare.append(add_security_headers)
+        app.middlewares.append(guard)
         return app
 
     async def relay(self, window: web.WebSocketResponse, cockpit: CockpitProcess) -> None:

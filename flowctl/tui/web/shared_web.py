@@ -41,7 +41,7 @@ _COOKIE = "flowctl-session"
 
 
 @dataclass(frozen=True)
-class Options:
+class WebOptions:
     """Where to listen, and who encrypts."""
 
     host: str
@@ -86,7 +86,7 @@ def _password_login(control: Control, name: str, password: str) -> Login:
         account = check()
         context = accounts.context_of(control, account, password)
         settings = replace(control.settings, state=context.state, broker=context.broker)
-        with open_control(settings, name="flowctl ui", patience=_LOGIN_TIMEOUT) as own:
+        with open_control(settings, name="flowctl ui", connect_timeout=_LOGIN_TIMEOUT) as own:
             check_servers(own)
     except (Denied, NotFound) as error:
         raise Denied("wrong name or password") from error
@@ -99,7 +99,7 @@ def _password_login(control: Control, name: str, password: str) -> Login:
 class SharedServer(PageServer):
     """Serves a cockpit to each window of browsers that have logged in."""
 
-    def __init__(self, words: Sequence[str], options: Options, control: Control) -> None:
+    def __init__(self, words: Sequence[str], options: WebOptions, control: Control) -> None:
         super().__init__(words[0], options.host, options.port)
         self._words, self._control = words, control
         self._is_encrypted = bool(options.certificate) or options.behind_proxy
@@ -110,7 +110,7 @@ class SharedServer(PageServer):
         """Return what answers requests."""
         app = await super().application()
         app.add_routes([web.post("/login", self._log_in), web.post("/logout", self._log_out)])
-        app.cleanup_ctx.append(self._watched)
+        app.cleanup_ctx.append(self._watch_logins)
         return app
 
     async def answer(self, request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -172,7 +172,7 @@ class SharedServer(PageServer):
         # One at a time, and slowly after an error, so that passwords cannot be guessed.
         async with self._attempt:
             try:
-                login = await asyncio.to_thread(self._checked, given)
+                login = await asyncio.to_thread(self._authenticate, given)
             except FlowError as error:
                 await asyncio.sleep(_DELAY)
                 return self._login_page(request, error.message)
@@ -187,7 +187,7 @@ class SharedServer(PageServer):
         )
         raise found
 
-    def _checked(self, given: Mapping[str, str]) -> Login:
+    def _authenticate(self, given: Mapping[str, str]) -> Login:
         if name := given.get("name", ""):
             return _password_login(self._control, name, given.get("password", ""))
         return _token_login(self._control, given.get("token", ""))
@@ -213,7 +213,7 @@ class SharedServer(PageServer):
             pass
         return True
 
-    async def _watched(self, _app: web.Application) -> AsyncIterator[None]:
+    async def _watch_logins(self, _app: web.Application) -> AsyncIterator[None]:
         """Check the logins with open windows while the server runs; others are checked with each request."""
 
         async def watch() -> None:
@@ -234,7 +234,7 @@ class SharedServer(PageServer):
 def serve(
     words: Sequence[str],
     environment: Mapping[str, str],
-    options: Options,
+    options: WebOptions,
     control: Control,
     on_ready: Callable[[str], None],
 ) -> None:

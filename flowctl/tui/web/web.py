@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from aiohttp import web
 
 from flowctl.tui.web.page_server import Handler, PageServer, listen
-from flowctl.tui.web.shared_web import Options as Options
+from flowctl.tui.web.shared_web import WebOptions as Options
 from flowctl.tui.web.shared_web import serve as serve_all
 
 __all__ = ["Options", "serve", "serve_all"]
@@ -73,9 +73,9 @@ class BrowserServer(PageServer):
 
 
 def serve(
-    command: str, environment: Mapping[str, str], port: int, told: Callable[[str], None]
+    command: str, environment: Mapping[str, str], port: int, on_ready: Callable[[str], None]
 ) -> None:
-    """Serve a cockpit until Ctrl-C; pass its link to `told`. Port 0 selects a free port.
+    """Serve a cockpit until Ctrl-C; pass its link to `on_ready`. Port 0 selects a free port.
 
     Raises:
         OSError: the port is in use.
@@ -85,6 +85,6 @@ def serve(
     with listen(HOST, port) as listener:
         bound = int(listener.getsockname()[1])
         guard = Guard(bound)
-        told(f"http://{HOST}:{bound}/?token={guard.token}")
+        on_ready(f"http://{HOST}:{bound}/?token={guard.token}")
         server = BrowserServer(command, bound, guard)
         web.run_app(server.application(), sock=listener, print=None, access_log=None)

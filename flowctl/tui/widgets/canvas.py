@@ -142,18 +142,18 @@ def strip(
     for text, tone in shown.spans:
         if room <= 0:
             break
-        said = to_ascii(text) if ascii_only else text
-        size = len(said) if said.isascii() else cell_len(said)
+        encodable = to_ascii(text) if ascii_only else text
+        size = len(encodable) if encodable.isascii() else cell_len(encodable)
         if size > room:
-            said, size = set_cell_size(said, room), room
-        segments += _underlined(said, _style(color_theme.name, tone, under, shown.over))
+            encodable, size = set_cell_size(encodable, room), room
+        segments += _underline(encodable, _style(color_theme.name, tone, under, shown.over))
         room -= size
     if room > 0:
         segments.append(Segment(" " * room, _style(color_theme.name, "plain", under, shown.over)))
     return Strip(segments, width)
 
 
-def _underlined(text: str, style: Style) -> list[Segment]:
+def _underline(text: str, style: Style) -> list[Segment]:
     """Return a text as segments; spaces at its ends are not underlined."""
     if not style.underline or text == text.strip():
         return [Segment(text, style)]

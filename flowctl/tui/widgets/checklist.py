@@ -37,7 +37,7 @@ class Checklist(Panel):
             for number, (name, words) in enumerate(self._items)
         ]
 
-    def clicked(self, row: int) -> None:
+    def click_row(self, row: int) -> None:
         """Select or deselect an item."""
         if row < len(self._items):
             self._at = row

@@ -51,9 +51,9 @@ class CodePanel(Panel):
         room = max(1, self.app.size.height - 4)
         first = max(0, min(self._y - room // 2, len(self._rows) - room))
         left = max(0, self._x - width + 2)
-        rows = highlighted(self._rows)
+        rows = highlight(self._rows)
         found = [
-            _shown(rows[number], left, self._x if number == self._y else None)
+            _render_row(rows[number], left, self._x if number == self._y else None)
             for number in range(first, min(first + room, len(rows)))
         ]
         return [*found, *[line("")] * (min(room, _LEAST) - len(found)), line(" " * width)][:room]
@@ -126,7 +126,7 @@ def _ends_block(row: str) -> bool:
     return bool(_LAST_OF_BLOCK.match(row)) and not is_open and not row.endswith("\\")
 
 
-def _shown(row: Line, left: int, cursor: int | None) -> Line:
+def _render_row(row: Line, left: int, cursor: int | None) -> Line:
     """Return a line from a column on, with the cursor if it is there."""
     cells = [(character, tone) for text, tone in row.spans for character in text]
     if cursor is not None:
@@ -139,7 +139,7 @@ def _shown(row: Line, left: int, cursor: int | None) -> Line:
 _STEPS = {"up": -1, "down": 1, "pageup": -10, "pagedown": 10}
 
 
-def highlighted(rows: list[str]) -> list[Line]:
+def highlight(rows: list[str]) -> list[Line]:
     """Return the lines of Python code with tones.
 
     Each function or class is analysed separately and only if it changed, so that typing in long code stays fast.

@@ -8,8 +8,8 @@ from typing import Protocol
 from flowctl.errors import FlowError
 from flowctl.recipe.editing.form import Field
 from flowctl.recipe.editing.form_document import Path
-from flowctl.recipe.editing.form_text import quoted, unquoted
-from flowctl.render.basics.lines import Line, cut_off, folded, line
+from flowctl.recipe.editing.form_text import quote, unquote
+from flowctl.render.basics.lines import Line, cut_off, line, wrap_words
 from flowctl.render.basics.tones import Tone
 from flowctl.text.formatting import one_line
 from flowctl.tui.widgets.panels import Panel
@@ -64,7 +64,7 @@ class Form(Panel):
     @property
     def foot(self) -> str:  # type: ignore[override]  # it depends on the state
         """The keys that work now."""
-        field = self._selected()
+        field = self._selected_field()
         if self._typed is not None:
             choice = "Tab next value   " if field and field.choices else ""
             empty = "" if field and (field.is_entry or field.is_new) else "   empty: default"
@@ -78,7 +78,7 @@ class Form(Panel):
         """Whether Esc leads to another form."""
         return len(self._path) > len(self._start)
 
-    def _selected(self) -> Field | None:
+    def _selected_field(self) -> Field | None:
         fields = self._settings.fields(self._path)
         self._at = max(0, min(self._at, len(fields) - 1))
         return fields[self._at] if fields else None
@@ -117,15 +117,15 @@ class Form(Panel):
         expected = (f" Expected: {field.expects}" if field.is_typed else "", Tone.DIM)
         if self._error:
             more = () if self._was_warned or field.expects in self._error else (expected,)
-            found = folded(line((self._error, Tone.BAD), *more), width)
+            found = wrap_words(line((self._error, Tone.BAD), *more), width)
         else:
-            found = folded(line(field.help, expected), width)
+            found = wrap_words(line(field.help, expected), width)
             if problem := self._settings.problem:
                 text = f"not in the draft yet: {problem}"
                 found = [cut_off(line((text, Tone.WARN)), width), *found]
         return [*found, *([line("")] * _HELP)][:_HELP]
 
-    def clicked(self, row: int) -> None:
+    def click_row(self, row: int) -> None:
         """Select a field; edit the one that is selected."""
         if self._typed is None and self._first + row < len(self._settings.fields(self._path)):
             if self._at == self._first + row:
@@ -140,7 +140,7 @@ class Form(Panel):
             self._edit(key, character)
         elif key in ("escape", "q"):
             self._back()
-        elif field := self._selected():
+        elif field := self._selected_field():
             self._error, self._was_warned = "", False
             self._act(key, field)
             self._at += _STEPS.get(key, 0)
@@ -189,24 +189,24 @@ class Form(Panel):
         """Edit a field in an editor. It may take the place of this form, which is opened again then."""
 
         # In lists and JSON, quotes belong to the items.
-        before = unquoted(field.text) if field.is_text else field.text
+        before = unquote(field.text) if field.is_text else field.text
 
-        def done(text: str) -> None:
+        def on_edited(text: str) -> None:
             if not before.endswith("\n"):  # editors add it
                 text = text.removesuffix("\n")
-            self._accept(field, quoted(text) if field.is_text else " ".join(text.split("\n")))
+            self._accept(field, quote(text) if field.is_text else " ".join(text.split("\n")))
             if not self.open:
                 again = Form(self._settings, self._path)
                 again._start, again._at, again._error = self._start, self._at, self._error
                 self._settings.show(again)
 
         try:
-            self._settings.write(f"{self.title}: {field.name}", before, done)
+            self._settings.write(f"{self.title}: {field.name}", before, on_edited)
         except FlowError as error:
             self._error = self._settings.reason(error)
 
     def _edit(self, key: str, character: str | None) -> None:
-        field = self._selected()
+        field = self._selected_field()
         assert self._typed is not None
         if key == "escape" or field is None:
             self._typed, self._error = None, ""

@@ -20,7 +20,7 @@ from flowctl.render.basics.listing import (
     order_by,
     widths,
 )  # fmt: skip
-from flowctl.render.basics.text_width import padded
+from flowctl.render.basics.text_width import pad
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Scrollable
 
@@ -43,7 +43,7 @@ class Grid(Scrollable):
         """Key of a row to (key of a column, text) that is staged and not applied."""
         self.remembered = ""
         """Key of a row that the cursor moves to as soon as it exists."""
-        self.excuse: Callable[[], str] = lambda: ""
+        self.empty_reason: Callable[[], str] = lambda: ""
         """Returns why there are no rows."""
         self._widths: dict[str, int] = {}
         self._slots: list[ColumnSlot] = []
@@ -71,13 +71,13 @@ class Grid(Scrollable):
         if self.marks:
             present = {row.key: row for row in board.rows}
             self.marks = {key: present[key] for key in self.marks if key in present}
-        self.sift()
+        self.apply_filter()
 
-    def sift(self) -> None:
+    def apply_filter(self) -> None:
         """Sort and filter again; keep the cursor on its object."""
         before = [row.key for row in self.rows]
         here = self.row.key if self.row else ""
-        self.rows = self.arranged()
+        self.rows = self.arrange_rows()
         after = [row.key for row in self.rows]
         if self.remembered and self.remembered in after:
             self.at, self.remembered = after.index(self.remembered), ""
@@ -85,7 +85,7 @@ class Grid(Scrollable):
             self.at = follow(before, here, after)
         self.draw()
 
-    def arranged(self) -> tuple[Row, ...]:
+    def arrange_rows(self) -> tuple[Row, ...]:
         """Return the rows that match the filter, in order."""
         return arrange(self.board, self.filter, self.order, faults=self.faults)
 
@@ -100,13 +100,13 @@ class Grid(Scrollable):
             room = self.size.width - 1
             slots = fit(self.board, self._widths, room, wide=self.wide, shown=self.rows)
             self._slots = slots
-            rows = [self._line(row, slots) for row in seen] or self._nothing()
+            rows = [self._line(row, slots) for row in seen] or self._empty_lines()
             self.paint([self._titles(slots), *rows])
         self.post_message(self.Moved())
 
-    def _nothing(self) -> list[Line]:
+    def _empty_lines(self) -> list[Line]:
         """Return the lines for an empty listing; before the first data there are none."""
-        return [EMPTY, line("  ", (self.excuse(), Tone.DIM))] if self.board.kind else []
+        return [EMPTY, line("  ", (self.empty_reason(), Tone.DIM))] if self.board.kind else []
 
     def _titles(self, slots: list[ColumnSlot]) -> Line:
         shown = []
@@ -116,7 +116,7 @@ class Grid(Scrollable):
             if column.key and column.key == self.order.column:
                 title += "▼" if self.order.reverse else "▲"
             shown.append(title)
-        return Line((Span(" "), *_placed(slots, shown, [Tone.HEAD] * len(slots))))
+        return Line((Span(" "), *_place_cells(slots, shown, [Tone.HEAD] * len(slots))))
 
     def _line(self, row: Row, slots: list[ColumnSlot]) -> Line:
         cells = [row.cells[slot.index] for slot in slots]
@@ -129,7 +129,7 @@ class Grid(Scrollable):
         marked = row.key in self.marks
         over = "cursor" if row is self.row else "marked" if marked else "stale" * self.stale
         mark = Span("*" if marked else " ", Tone.WARN)
-        return Line((mark, *_placed(slots, cells, tones)), over)
+        return Line((mark, *_place_cells(slots, cells, tones)), over)
 
     def move(self, step: int) -> None:
         """Move the cursor; it stays within the rows."""
@@ -160,7 +160,7 @@ class Grid(Scrollable):
         self.marks = {}
         self.draw()
 
-    def meant(self) -> list[Row]:
+    def selected_rows(self) -> list[Row]:
         """Return the selection: the visible marked rows, or the one under the cursor if none is marked.
 
         It is empty if the filter hides all marked rows, because the cursor is then on another one.
@@ -191,7 +191,7 @@ class Grid(Scrollable):
     def sort(self, order: SortOrder) -> None:
         """Change the order, and move to the first row."""
         self.order = order
-        self.sift()
+        self.apply_filter()
         self.move(-self.at)
 
     def sort_at(self, x: int) -> None:
@@ -202,12 +202,12 @@ class Grid(Scrollable):
                 return
 
 
-def _placed(slots: list[ColumnSlot], cells: list[str], tones: list[Tone]) -> list[Span]:
+def _place_cells(slots: list[ColumnSlot], cells: list[str], tones: list[Tone]) -> list[Span]:
     """Return cells at the positions of their columns."""
     spans, x = [], 0
     for slot, cell, tone in zip(slots, cells, tones, strict=True):
         text = cut(cell, slot.width, slot.key)
-        text = padded(text, slot.width, right=slot.right)
+        text = pad(text, slot.width, right=slot.right)
         spans += [Span(" " * (slot.x - x)), Span(text, tone)] if slot.x > x else [Span(text, tone)]
         x = slot.x + slot.width
     return spans

@@ -65,7 +65,7 @@ class Pager(Scrollable):
             search = self.pattern.search
             lines = [line for line in lines if search(line.text)]
         if self.wrap and self.size.width:
-            lines = [piece for line in lines for piece in wrapped(line, self.size.width)]
+            lines = [piece for line in lines for piece in wrap_line(line, self.size.width)]
         self.shown = lines
         self.draw()
 
@@ -75,13 +75,13 @@ class Pager(Scrollable):
             self.top = max(0, min(self.top, len(self.shown) - self.page))
         seen = self.shown[self.top : self.top + self.page]
         width = self.size.width
-        self.paint([cut_off(self._prepared(line), width) if width else line for line in seen])
+        self.paint([cut_off(self._prepare(line), width) if width else line for line in seen])
         self.post_message(self.Moved())
 
-    def _prepared(self, line: Line) -> Line:
+    def _prepare(self, line: Line) -> Line:
         if self.left:
             line = replace(line, spans=cut(line.spans, self.left))
-        return found_in(line, self.pattern) if self.pattern else line
+        return highlight_matches(line, self.pattern) if self.pattern else line
 
     def move(self, step: int) -> None:
         """Scroll by some lines."""
@@ -114,17 +114,17 @@ def pattern_of(text: str) -> re.Pattern[str] | None:
         return re.compile(re.escape(text), flags)
 
 
-def found_in(line: Line, pattern: re.Pattern[str]) -> Line:
+def highlight_matches(line: Line, pattern: re.Pattern[str]) -> Line:
     """Return a line with highlighted matches."""
     inside = {x for found in pattern.finditer(line.text) for x in range(found.start(), found.end())}
     if not inside:
         return line
     chars = [(char, tone) for text, tone in line.spans for char in text]
     marked = [(char, Tone.MATCH if x in inside else tone) for x, (char, tone) in enumerate(chars)]
-    return replace(line, spans=_joined(marked))
+    return replace(line, spans=_join_cells(marked))
 
 
-def _joined(cells: Sequence[tuple[str, Tone]]) -> tuple[Span, ...]:
+def _join_cells(cells: Sequence[tuple[str, Tone]]) -> tuple[Span, ...]:
     spans: list[Span] = []
     for char, tone in cells:
         if spans and spans[-1].tone is tone:
@@ -146,11 +146,11 @@ def cut(spans: Sequence[Span], count: int) -> tuple[Span, ...]:
     return tuple(left)
 
 
-def wrapped(line: Line, width: int) -> list[Line]:
+def wrap_line(line: Line, width: int) -> list[Line]:
     """Return a line in pieces that fit."""
     cells, found = line.cells(), []
     while len(cells) > width:
         at = seam(cells, width)
-        found.append(replace(line, spans=_joined(cells[:at])))
+        found.append(replace(line, spans=_join_cells(cells[:at])))
         cells = cells[at:]
-    return [*found, replace(line, spans=_joined(cells))]
+    return [*found, replace(line, spans=_join_cells(cells))]

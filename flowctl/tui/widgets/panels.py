@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from textual import events
 from textual.geometry import Size
 
-from flowctl.render.basics.lines import Line, Span, cut_off, folded, line
+from flowctl.render.basics.lines import Line, Span, cut_off, line, wrap_words
 from flowctl.render.basics.text_width import size
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Canvas
@@ -54,9 +54,9 @@ class Panel(Canvas):
         elif event.y == height - 1:
             self.key(*key_in(self.foot, event.x - 3))
         elif event.y > 0:
-            self.clicked(event.y - 1 + self.top)
+            self.click_row(event.y - 1 + self.top)
 
-    def clicked(self, row: int) -> None:
+    def click_row(self, row: int) -> None:
         """Handle a click on a line of the content."""
 
     def on_mouse_scroll_down(self) -> None:
@@ -94,7 +94,7 @@ class Panel(Canvas):
         seen = lines[self.top : self.top + room]
         more = " ↓ more" if self.top + room < len(lines) else ""
         fresh = [_edge(f" {self.title} " if self.title else "", width, "┌┐")]
-        fresh += [_framed(row, width) for row in seen]
+        fresh += [_frame(row, width) for row in seen]
         fresh += [_edge(f" {self.foot}{more} " if self.foot or more else "", width, "└┘")]
         # The size on the screen follows only with the next layout: paint all, not what changed.
         self.lines = fresh
@@ -130,7 +130,7 @@ def _edge(text: str, width: int, corners: str) -> Line:
     return line((f"{corners[0]}─", Tone.DIM), (text, tone), (rest + corners[1], Tone.DIM))
 
 
-def _framed(inside: Line, width: int) -> Line:
+def _frame(inside: Line, width: int) -> Line:
     shown, room = cut_off(inside, width - 4), width - 4
     room -= size(shown.text)
     return Line(
@@ -147,7 +147,7 @@ class Dialog(Panel):
     ) -> None:  # fmt: skip
         super().__init__()
         self._lines, self._yes, self.title = lines, yes, title or "Are you sure?"
-        self._wanted, self._commands, self._copy = name, commands, copy
+        self._required_text, self._commands, self._copy = name, commands, copy
         self.typed, self._missed = InputText(), False
         copying = "   Y: copy the command" if commands else ""
         self.foot = (
@@ -156,16 +156,16 @@ class Dialog(Panel):
 
     def content(self, width: int) -> Sequence[Line]:
         """Return the question and the typed text."""
-        found = [row for asked in self._lines for row in folded(asked, width)]
+        found = [row for prompt in self._lines for row in wrap_words(prompt, width)]
         if self._commands:
             first, *others = self._commands
             more = f"  (and {len(others)} more)" if others else ""
-            said = line(("$ ", Tone.DIM), (f"{first}{more}", Tone.NOTE))
-            found += [line(""), *folded(said, width)]
-        if self._wanted:
+            command_line = line(("$ ", Tone.DIM), (f"{first}{more}", Tone.NOTE))
+            found += [line(""), *wrap_words(command_line, width)]
+        if self._required_text:
             typed = (self.typed.text, Tone.STRONG)
-            asked = f"type {self._wanted} to confirm: "
-            found += [line(""), line(asked, typed, (" ", Tone.MATCH))]
+            prompt = f"type {self._required_text} to confirm: "
+            found += [line(""), line(prompt, typed, (" ", Tone.MATCH))]
         if self._missed:
             found.append(line(("the name does not match: nothing was done", Tone.WARN)))
         return found
@@ -174,7 +174,7 @@ class Dialog(Panel):
         """Handle the answer; Enter alone means no."""
         if key == "escape":
             self.close()
-        elif self._wanted:
+        elif self._required_text:
             self._spell(key, character)
         elif character == "y":
             self.close()
@@ -186,7 +186,7 @@ class Dialog(Panel):
 
     def _spell(self, key: str, character: str | None) -> None:
         typed = self.typed.text.strip()
-        if key == "enter" and typed in ("", self._wanted):
+        if key == "enter" and typed in ("", self._required_text):
             self.close()
             if typed:
                 self._yes()
@@ -212,33 +212,33 @@ class TextSheet(Panel):
         super().__init__()
         self.title, self.foot, self._lines = title, foot, lines
         self.top = 10**6 if end else 0
-        self.sought: InputText | None = None
+        self.search: InputText | None = None
         """The search text; None if there is no search."""
 
     def content(self, width: int) -> Sequence[Line]:
         """Return the matching lines, wrapped to the width."""
-        return [piece for row in self._found() for piece in folded(row, width)]
+        return [piece for row in self._matching_lines() for piece in wrap_words(row, width)]
 
-    def _found(self) -> Sequence[Line]:
-        if self.sought is None:
+    def _matching_lines(self) -> Sequence[Line]:
+        if self.search is None:
             return self._lines
-        wanted = self.sought.text.lower()
-        found = [row for row in self._lines if wanted in row.text.lower()]
-        head = line(("/", Tone.HEAD), self.sought.text, (" ", Tone.MATCH))
+        needle = self.search.text.lower()
+        found = [row for row in self._lines if needle in row.text.lower()]
+        head = line(("/", Tone.HEAD), self.search.text, (" ", Tone.MATCH))
         return [head, *(found or [line(("no match", Tone.DIM))])]
 
     def key(self, key: str, character: str | None) -> None:
         """Handle a key: it edits the search text, or scrolls."""
-        typed, moves = self.sought, key in ("up", "down", "pageup", "pagedown")
+        typed, moves = self.search, key in ("up", "down", "pageup", "pagedown")
         if typed is None and character == "/":
-            self.sought = InputText()
+            self.search = InputText()
         elif typed is None or moves or key == "enter":
             super().key(key, character)
             return
         elif key == "escape" or (key == "backspace" and not typed.text):
-            self.sought = None
+            self.search = None
         else:
-            self.sought = typed.key(key, character)
+            self.search = typed.key(key, character)
         self.top = 0
         self.draw()
 
@@ -277,7 +277,7 @@ class Chooser(Panel):
         head = line((self.sign, Tone.HEAD), self.typed.text, (" ", Tone.MATCH))
         return [head, *shown, *blank, wide]
 
-    def clicked(self, row: int) -> None:
+    def click_row(self, row: int) -> None:
         """Select the clicked option."""
         chosen = self._first + row - 1
         if row and chosen < len(self._options(self.typed.text)):

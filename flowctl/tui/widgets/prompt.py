@@ -33,7 +33,7 @@ class InputText:
         return InputText(self.text[: self.at] + text + self.text[self.at :], self.at + len(text))
 
 
-def _left(typed: InputText) -> InputText:
+def _move_left(typed: InputText) -> InputText:
     return replace(typed, at=max(0, typed.at - 1))
 
 
@@ -54,7 +54,7 @@ def _word(typed: InputText) -> InputText:
 
 
 _EDITS: dict[str, Callable[[InputText], InputText]] = {
-    "left": _left,
+    "left": _move_left,
     "right": _right,
     "home": lambda typed: replace(typed, at=0),
     "end": lambda typed: replace(typed, at=len(typed.text)),
@@ -105,7 +105,7 @@ class Prompt(Canvas):
         self._chosen = -1
         self._back = 0
 
-    def ask(self, question: Question) -> None:
+    def open(self, question: Question) -> None:
         """Request input."""
         self.question = question
         self.typed = InputText(question.start, len(question.start))

@@ -11,7 +11,7 @@ from dataclasses import replace
 from flowctl.render.basics.lines import Line, cut_off
 from flowctl.render.cluster.log_lines import Book, LineFilter, LogLine, Style, names_width, place_of
 from flowctl.tui.widgets.canvas import Scrollable
-from flowctl.tui.widgets.pager import cut, found_in, wrapped
+from flowctl.tui.widgets.pager import cut, highlight_matches, wrap_line
 
 
 class Scroll(Scrollable):
@@ -19,7 +19,7 @@ class Scroll(Scrollable):
 
     def __init__(self) -> None:
         super().__init__()
-        self.book, self.sieve, self.style_of = Book(), LineFilter(), Style()
+        self.book, self.line_filter, self.style_of = Book(), LineFilter(), Style()
         self.shown: list[LogLine | None] = []
         """The lines that match the filter, oldest first."""
         self.follow, self.wrap = True, False
@@ -27,14 +27,16 @@ class Scroll(Scrollable):
         """The current match."""
         self.matches = 0
         self._top, self._left = 0, 0
-        self._sought: int | None = None
+        self._search_position: int | None = None
         """The line to scroll to as soon as the size is known."""
 
     def lay_out(self) -> None:
         """Filter the lines again; keep the position unless it follows new lines."""
-        anchor = next((told for told in self.shown[self._top :] if told is not None), None)
-        self.shown = self.sieve.chosen(self.book.lines)
-        self.matches = sum(map(self.sieve.finds, self.book.lines)) if self.sieve.pattern else 0
+        anchor = next((entry for entry in self.shown[self._top :] if entry is not None), None)
+        self.shown = self.line_filter.visible_lines(self.book.lines)
+        self.matches = (
+            sum(map(self.line_filter.finds, self.book.lines)) if self.line_filter.pattern else 0
+        )
         if not self.follow:
             self._top = place_of(self.shown, anchor)
         self.draw()
@@ -48,8 +50,8 @@ class Scroll(Scrollable):
             self._top = self._last_top(style)
         self._top = max(0, min(self._top, self._last_top(style)))
         painted: list[Line] = []
-        for told in self.shown[self._top :]:
-            painted += self._rows(told, style)
+        for entry in self.shown[self._top :]:
+            painted += self._rows(entry, style)
             if len(painted) >= self.page:
                 break
         # At the end, the newest line is completely visible, and the first one may be cut.
@@ -58,16 +60,16 @@ class Scroll(Scrollable):
         )
         self.post_message(self.Moved())
 
-    def _rows(self, told: LogLine | None, style: Style) -> list[Line]:
-        found = style.line(told, self.size.width)
+    def _rows(self, entry: LogLine | None, style: Style) -> list[Line]:
+        found = style.line(entry, self.size.width)
         if self.wrap:
-            found = [piece for line in found for piece in wrapped(line, self.size.width)]
+            found = [piece for line in found for piece in wrap_line(line, self.size.width)]
         elif self._left:
             found = [replace(line, spans=cut(line.spans, self._left)) for line in found]
-        if self.sieve.pattern and told is not None:
-            found = [found_in(line, self.sieve.pattern) for line in found]
+        if self.line_filter.pattern and entry is not None:
+            found = [highlight_matches(line, self.line_filter.pattern) for line in found]
         found = [cut_off(line, self.size.width) for line in found]
-        if told is not None and told is self.hit:
+        if entry is not None and entry is self.hit:
             found = [replace(line, over="cursor") for line in found]
         return found
 
@@ -103,8 +105,8 @@ class Scroll(Scrollable):
         start = self._start(step)
         for distance in range(1, count + 1):
             at = (start + distance * step) % count
-            told = self.shown[at]
-            if told is not None and self.sieve.finds(told):
+            entry = self.shown[at]
+            if entry is not None and self.line_filter.finds(entry):
                 self._go_to(at)
                 return True
         return False
@@ -114,21 +116,21 @@ class Scroll(Scrollable):
         known = [n for n, other in enumerate(self.shown) if other is self.hit and other is not None]
         begin = known[0] if known else len(self.shown)
         for at in range(begin - 1, -1, -1):
-            told = self.shown[at]
-            if told is not None and pattern.search(told.text):
-                self.hit, self.follow = told, False
+            entry = self.shown[at]
+            if entry is not None and pattern.search(entry.text):
+                self.hit, self.follow = entry, False
                 self._stand_on(at)
                 return True
         return False
 
     def _stand_on(self, at: int) -> None:
-        self._sought = None if self.size.height else at
+        self._search_position = None if self.size.height else at
         self._top = max(0, at - 2 * self.page // 3)
         self.draw()
 
     def _start(self, step: int) -> int:
-        if self.hit is not None and any(told is self.hit for told in self.shown):
-            return next(n for n, told in enumerate(self.shown) if told is self.hit)
+        if self.hit is not None and any(entry is self.hit for entry in self.shown):
+            return next(n for n, entry in enumerate(self.shown) if entry is self.hit)
         # While following, search from the newest line; otherwise from the top of the page.
         return len(self.shown) if self.follow and step < 0 else self._top - (step > 0)
 
@@ -142,12 +144,12 @@ class Scroll(Scrollable):
     def text(self) -> str:
         """Return the lines that match the filter as plain text."""
         style = replace(self.style_of, names=names_width(self.book.lines, 200))
-        rows = [row for told in self.shown for row in style.line(told, 40)]
+        rows = [row for entry in self.shown for row in style.line(entry, 40)]
         return "".join(f"{row.text.rstrip()}\n" for row in rows)
 
     def on_resize(self) -> None:
         """Lay out for the new size."""
-        if self._sought is None:
+        if self._search_position is None:
             self.draw()
         else:
-            self._stand_on(self._sought)
+            self._stand_on(self._search_position)

@@ -54,10 +54,10 @@ class ColorTheme:
         """Return the style of a tone on a background, with an overlay."""
         own, ground = self.styles[tone], self.over[under or "ground"]
         if not over:
-            return _turned(ground, own) if ground.reverse else ground + own
+            return _reverse(ground, own) if ground.reverse else ground + own
         laid = self.over[over]
         if laid.reverse:
-            return _turned(laid, own)
+            return _reverse(laid, own)
         # Mixing the colours of an overlay with those of a chip could result in black on black.
         halved = own.bgcolor is not None and (laid.color is None or laid.bgcolor is None)
         return ground + own + (laid.without_color if halved else laid)
@@ -81,7 +81,7 @@ class ColorTheme:
         )
 
 
-def _turned(ground: Style, own: Style) -> Style:
+def _reverse(ground: Style, own: Style) -> Style:
     """Return a style on reversed text, where each colour would become a separate patch.
 
     Reversed styles stay visible as the only text that is not reversed.
@@ -201,10 +201,12 @@ _SPARSE = frozenset({"linux", "vt100", "vt102", "vt220", "ansi"})
 
 def is_plain(environ: Mapping[str, str], encoding: str) -> bool:
     """Return whether a terminal supports only ASCII, by its name and the locale."""
-    said = next((environ[name] for name in ("LC_ALL", "LC_CTYPE", "LANG") if environ.get(name)), "")
+    locale = next(
+        (environ[name] for name in ("LC_ALL", "LC_CTYPE", "LANG") if environ.get(name)), ""
+    )
     return (
         environ.get("TERM", "") in _SPARSE
-        or said in ("C", "POSIX")
+        or locale in ("C", "POSIX")
         or "utf" not in encoding.lower()
     )
 

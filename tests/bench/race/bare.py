@@ -15,7 +15,7 @@ from tests.bench.race.marks import WARM
 PREFETCH, BATCH = 1024, 256
 """As in a worker with short calls."""
 _REPLIES = "amq.rabbitmq.reply-to"
-_PATIENCE = 60.0
+_TIMEOUT = 60.0
 _RECORD = """
 WITH delivered AS (SELECT unnest(%(ids)s::text[]) AS id), calls AS (
     INSERT INTO call (id, run_id, parent, network, processor, socket, plug, argument, status, attempt,
@@ -71,10 +71,10 @@ def trips(broker: str, state: str, queue: str, count: int) -> list[float]:
                 message_id=new_id(), reply_to=_REPLIES, delivery_mode=2
             )
             channel.basic_publish("", queue, b"1", properties)
-            connection.process_data_events(_PATIENCE)
+            connection.process_data_events(_TIMEOUT)
             assert len(replies) > number, "no reply"
             took.append(time.perf_counter() - began)
-    server.join(_PATIENCE)
+    server.join(_TIMEOUT)
     return took
 
 

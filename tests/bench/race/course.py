@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.bench.cluster import SHORT_CLAIM, Cluster
-from tests.bench.figures import Found, Notes, say
+from tests.bench.figures import Found, Notes, log
 from tests.bench.names import (
     BARE_DRAMATIQ,
     CAREFUL_CELERY,
@@ -75,28 +75,30 @@ class Course:
 
 def measure(home: Path, notes: Notes, options: Options) -> None:
     """Run the race; a peer that cannot be installed is reported and left out."""
-    with laid_out(home, notes, options.seconds, installed(notes)) as course:
+    with set_up_course(home, notes, options.seconds, install_peers(notes)) as course:
         for number in range(options.rounds):
             for part in PARTS:
-                say(f"round {number + 1} of {options.rounds}: {part.__name__}")
+                log(f"round {number + 1} of {options.rounds}: {part.__name__}")
                 part(course)
 
 
-def installed(notes: Notes) -> list[str]:
+def install_peers(notes: Notes) -> list[str]:
     """Install the programs of the peers, and return those that can run."""
     found = []
     for program in PACKAGES:
         try:
             python(program)
         except (OSError, subprocess.SubprocessError) as error:
-            notes.failed(program, error)
+            notes.record_failure(program, error)
         else:
             found.append(program)
     return found
 
 
 @contextmanager
-def laid_out(home: Path, notes: Notes, seconds: float, programs: Sequence[str]) -> Iterator[Course]:
+def set_up_course(
+    home: Path, notes: Notes, seconds: float, programs: Sequence[str]
+) -> Iterator[Course]:
     """Start the servers and flowctl on both pairs, and list the peers that use these programs."""
     with ExitStack() as stack:
         rabbit, postgres, redis = RabbitServer(), PostgresServer(careful=True), RedisServer()
@@ -122,7 +124,7 @@ def laid_out(home: Path, notes: Notes, seconds: float, programs: Sequence[str]) 
 def _flowctl(stack: ExitStack, home: Path, urls: dict[str, str]) -> FlowSystem:
     home.mkdir()
     env = {"FLOWCTL_NETWORK": "race", **SHORT_CLAIM}
-    cluster = Cluster(home, agents=WORKERS, cpus=32, env=env, **urls)
+    cluster = Cluster(home, agents=WORKERS, slots=32, env=env, **urls)
     stack.callback(cluster.stop)
     control = stack.enter_context(cluster.start().control())
     stack.enter_context(cluster.history())
@@ -160,7 +162,7 @@ def turn(course: Course, name: str, processors: Sequence[str], acts: Acts) -> No
     """Let some processors of flowctl run, measure, and let them rest again."""
 
     def go() -> dict[str, float]:
-        with course.ours[name].serving(*processors):
+        with course.ours[name].serve(*processors):
             for what, act in acts.items():
                 course.notes.take(f"{name}/{what}" if what else name, act)
         return {}
@@ -213,16 +215,19 @@ def lighter(course: Course) -> None:
     for track in ("errors", "none"):
         turn(course, OURS, [track], {f"track {track}": partial(system.rate, track, count)})
     turn(course, OURS, ("sides", "pair"), {"pairs": partial(system.pairs, count // 3)})
-    course.notes.take(f"{OURS}/sends, Python", partial(system.sent, count))
-    course.notes.take(f"{OURS}/sends, shell", partial(system.sent_by_shell, count))
+    course.notes.take(f"{OURS}/sends, Python", partial(system.measure_sends, count))
+    course.notes.take(f"{OURS}/sends, shell", partial(system.measure_shell_sends, count))
 
 
-def burning(course: Course) -> None:
+def measure_cpu_bound(course: Course) -> None:
     """Calls that use a cpu: what a second executor brings."""
     for processor, executors in (("burn1", 1), ("burn2", 2)):
         acts: Acts = {
             f"{1000 * cost:.0f} ms of cpu, {executors}": partial(
-                course.servers.burnt, processor, cost, int(executors * course.seconds / cost)
+                course.servers.measure_cpu_bound,
+                processor,
+                cost,
+                int(executors * course.seconds / cost),
             )
             for cost in (0.005, 0.02)
         }
@@ -243,13 +248,13 @@ def _fair(seen: list[Nap], ideal: float) -> dict[str, float]:
     return {"makespan": makespan(seen) / ideal, "idle": idle(seen, WORKERS)}
 
 
-def growing(course: Course) -> None:
+def measure_scale_out(course: Course) -> None:
     """One executor more, by command, until it runs its first call."""
     for name, system in course.ours.items():
-        acts: Acts = {"grown": lambda system=system: _median(lambda: system.grown(AHEAD))}
+        acts: Acts = {"grown": lambda system=system: _median(lambda: system.time_scale_out(AHEAD))}
         turn(course, name, ["grow"], acts)
     for peer in course.those(CELERY):
-        course.notes.take(f"{peer.name}/grown", partial(peer.grown, AHEAD))
+        course.notes.take(f"{peer.name}/grown", partial(peer.time_scale_out, AHEAD))
 
 
 def _median(act: Callable[[], float]) -> float:
@@ -265,12 +270,12 @@ def canvases(course: Course) -> None:
     both = ("steps", "other")
     turn(course, OURS, both, {"deep, two processors": partial(course.servers.deep, DEEP, both)})
     for peer in course.those(CELERY, CELERY_REDIS, DBOS, HUEY, DASK, RAY):
-        course.notes.take(f"{peer.name}/wide", partial(peer.timed, "wide", WIDE))
+        course.notes.take(f"{peer.name}/wide", partial(peer.time_command, "wide", WIDE))
     for peer in course.those(CELERY, CELERY_REDIS, DBOS, TASKIQ, HUEY, DASK, RAY):
-        course.notes.take(f"{peer.name}/deep", partial(peer.timed, "deep", DEEP))
+        course.notes.take(f"{peer.name}/deep", partial(peer.time_command, "deep", DEEP))
 
 
 PARTS: tuple[Callable[[Course], None], ...] = (
-    hops, trips, lighter, burning, trips, fairness, growing, trips, canvases,
+    hops, trips, lighter, measure_cpu_bound, trips, fairness, measure_scale_out, trips, canvases,
 )  # fmt: skip
 """Round trips depend most on the moment, so the median of three turns counts."""

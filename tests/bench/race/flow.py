@@ -19,7 +19,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 from tests.bench.cluster import Cluster
 from tests.bench.race import bare
-from tests.bench.race.marks import WIDE, Marks, Nap, flows, joined, rate
+from tests.bench.race.marks import WIDE, Marks, Nap, flows, rate, time_to_join
 from tests.cluster import until
 
 NETWORK = "race"
@@ -49,17 +49,17 @@ def recipe(marks: Path) -> str:
     """Return the network of the race; each processor is one row of the table."""
     made = [
         _processor(marks, "one", "{mark: mark}"),
-        _processor(marks, "two", "{mark: mark}", cpus=2),
+        _processor(marks, "two", "{mark: mark}", concurrency=2),
         _processor(marks, "errors", "{mark: mark}", track="errors"),
         _processor(marks, "none", "{mark: mark}", track="none"),
         _processor(marks, "stages", "{first: first, second: second}"),
         _processor(marks, "sides", "{left: through, right: through}"),
-        _processor(marks, "pair", "{pair: pair}", cpus=2, host=""),
-        _processor(marks, "naps", "{nap: nap}", cpus=WORKERS, host=""),
+        _processor(marks, "pair", "{pair: pair}", concurrency=2, host=""),
+        _processor(marks, "naps", "{nap: nap}", concurrency=WORKERS, host=""),
         _processor(marks, "steps", "{through: through, total: total, more: more}"),
         _processor(marks, "other", "{more: more}"),
         _processor(marks, "burn1", "{burn: burn}"),
-        _processor(marks, "burn2", "{burn: burn}", cpus=2),
+        _processor(marks, "burn2", "{burn: burn}", concurrency=2),
         _processor(marks, "grow", "{nap: nap}"),
         _processor(marks, "sent", "{python: mark, shell: mark, bare: mark}"),
     ]
@@ -67,11 +67,23 @@ def recipe(marks: Path) -> str:
 
 
 def _processor(
-    marks: Path, name: str, sockets: str, *, cpus: int = 1, track: str = "all", host: str = "a1"
+    marks: Path,
+    name: str,
+    sockets: str,
+    *,
+    concurrency: int = 1,
+    track: str = "all",
+    host: str = "a1",
 ) -> str:
     placed = f"host: {host}" if host else "labels: {}"
     return _PROCESSOR.format(
-        name=name, here=HERE, cpus=cpus, track=track, host=placed, marks=marks, sockets=sockets
+        name=name,
+        here=HERE,
+        cpus=concurrency,
+        track=track,
+        host=placed,
+        marks=marks,
+        sockets=sockets,
     )
 
 
@@ -90,23 +102,23 @@ class FlowSystem:
         self.cluster.flowctl("apply", str(file), "-y")
         until(self._is_up, "all workers run", timeout=180)
         processors = self.control.store.flows.processors(NETWORK)
-        self._tell("stop", *(processor.name for processor in processors))
+        self._request("stop", *(processor.name for processor in processors))
 
     @contextmanager
-    def serving(self, *processors: str) -> Iterator[None]:
+    def serve(self, *processors: str) -> Iterator[None]:
         """Let these run in the block: what rests takes nothing from the others on this machine."""
-        self._tell("start", *processors)
+        self._request("start", *processors)
         try:
             yield
         finally:
-            self._tell("stop", *processors)
+            self._request("stop", *processors)
 
-    def _tell(self, verb: str, *processors: str) -> None:
+    def _request(self, verb: str, *processors: str) -> None:
         self.cluster.flowctl(verb, *(f"{NETWORK}/{name}" for name in processors), "--wait")
 
     def rate(self, processor: str, count: int) -> float:
         """Return no-op calls a second of one processor, all queued before the first runs."""
-        return self._counted(processor, [f"{NETWORK}.{processor}.mark"], b"1", count)
+        return self._measure_rate(processor, [f"{NETWORK}.{processor}.mark"], b"1", count)
 
     def bare_rate(self, count: int) -> float:
         """Return the same for a program that only receives, records and acknowledges."""
@@ -122,26 +134,26 @@ class FlowSystem:
     def flows(self, count: int) -> float:
         """Return two-stage flows a second of one worker, each proved to have run both stages."""
         bodies = [str(number).encode() for number in range(count)]
-        self._queued("stages", {f"{NETWORK}.stages.first": bodies})
+        self._enqueue("stages", {f"{NETWORK}.stages.first": bodies})
         self.marks.await_(2 * count, width=WIDE)
-        self.settled()
+        self.wait_until_recorded()
         return flows(self.marks.stages(), count)
 
-    def burnt(self, processor: str, seconds: float, count: int) -> float:
+    def measure_cpu_bound(self, processor: str, seconds: float, count: int) -> float:
         """Return calls a second that use a cpu for so long each."""
         body = str(seconds).encode()
-        return self._counted(processor, [f"{NETWORK}.{processor}.burn"], body, count)
+        return self._measure_rate(processor, [f"{NETWORK}.{processor}.burn"], body, count)
 
     def pairs(self, count: int) -> float:
         """Return joins a second: two values each, over two plugs, two workers."""
         plugs = self.control.store.flows.plugs(NETWORK)
         queues = [plug.queue for plug in plugs if plug.spec.argument]
-        return self._counted("pair", queues, b"1", count)
+        return self._measure_rate("pair", queues, b"1", count)
 
     def trips(self, count: int) -> list[float]:
         """Return the seconds of single calls by the client to an idle worker."""
         with self.flow() as flow:
-            return [_timed(flow, number) for number in range(count + 10)][10:]
+            return [_time_call(flow, number) for number in range(count + 10)][10:]
 
     def commits(self, count: int) -> list[float]:
         """Return the seconds of one small commit of the database, and nothing else."""
@@ -154,30 +166,30 @@ class FlowSystem:
             cursor.execute("INSERT INTO floor VALUES (1)")
             connection.commit()
 
-        took = [_spent(commit) for _ in range(count)]
+        took = [_time_action(commit) for _ in range(count)]
         connection.close()
         return took
 
     def confirms(self, count: int) -> list[float]:
         """Return the seconds until the broker confirms one message, and nothing else."""
         queue = f"{NETWORK}.sent.python"
-        return [_spent(lambda: self.publish(queue, [b"1"])) for _ in range(count)]
+        return [_time_action(lambda: self.publish(queue, [b"1"])) for _ in range(count)]
 
     def naps(self, seconds: Sequence[float]) -> list[Nap]:
         """Run naps on the four workers."""
-        self._queued("naps", {f"{NETWORK}.naps.nap": [str(second).encode() for second in seconds]})
+        self._enqueue("naps", {f"{NETWORK}.naps.nap": [str(second).encode() for second in seconds]})
         self.marks.await_(len(seconds), width=WIDE)
         return self.marks.naps()
 
-    def grown(self, ahead: int) -> float:
+    def time_scale_out(self, ahead: int) -> float:
         """Return the seconds from `flowctl scale grow=+1` to the first call of the new executor."""
         self.cluster.flowctl("scale", f"{NETWORK}/grow=1", "--wait")
-        self._queued("grow", {f"{NETWORK}.grow.nap": [NAP] * ahead})
+        self._enqueue("grow", {f"{NETWORK}.grow.nap": [NAP] * ahead})
         self.marks.await_(3, width=WIDE)
         since = time.time_ns()
         self.cluster.flowctl("scale", f"{NETWORK}/grow=+1")
         self.marks.await_(ahead, width=WIDE)
-        took = joined(self.marks.naps(), since)
+        took = time_to_join(self.marks.naps(), since)
         assert took is not None, "no call ran in a new executor"
         return took
 
@@ -193,7 +205,7 @@ class FlowSystem:
             steps = [flow[f"{processors[n % len(processors)]}.more"] for n in range(count)]
             return _seconds(flow, lambda: pipeline(*steps)(0), count)
 
-    def sent(self, count: int) -> float:
+    def measure_sends(self, count: int) -> float:
         """Return confirmed sends a second from Python, to a processor that rests."""
         with self.flow() as flow:
             flow.sent.python.send(0)
@@ -203,24 +215,26 @@ class FlowSystem:
         assert len(handles) == count
         return count / took
 
-    def sent_by_shell(self, count: int) -> float:
+    def measure_shell_sends(self, count: int) -> float:
         """Return confirmed sends a second from the command line, its start included."""
         lines = "".join(f"{number}\n" for number in range(count))
         began = time.perf_counter()
-        told = self.cluster.flowctl("send", "sent.shell", "--each", "-", stdin=lines)
+        result = self.cluster.flowctl("send", "sent.shell", "--each", "-", stdin=lines)
         took = time.perf_counter() - began
-        assert len(told.split()) == count
+        assert len(result.split()) == count
         return count / took
 
-    def _counted(self, processor: str, queues: Sequence[str], body: bytes, count: int) -> float:
-        self._queued(processor, {queue: [body] * count for queue in queues})
+    def _measure_rate(
+        self, processor: str, queues: Sequence[str], body: bytes, count: int
+    ) -> float:
+        self._enqueue(processor, {queue: [body] * count for queue in queues})
         self.marks.await_(count)
-        self.settled()
+        self.wait_until_recorded()
         return rate(self.marks.moments())
 
-    def _queued(self, processor: str, waiting: Mapping[str, Sequence[bytes]]) -> None:
+    def _enqueue(self, processor: str, waiting: Mapping[str, Sequence[bytes]]) -> None:
         """Put everything into the queues before the first call runs."""
-        with self.held(processor):
+        with self.hold(processor):
             for queue, bodies in waiting.items():
                 self.publish(queue, bodies)
             self.marks.clear()
@@ -240,15 +254,15 @@ class FlowSystem:
         return Flow(NETWORK, state=self.control.settings.state, broker=self.control.settings.broker)
 
     @contextmanager
-    def held(self, processor: str) -> Iterator[None]:
+    def hold(self, processor: str) -> Iterator[None]:
         """Let a processor take nothing until the end of the block."""
-        self._tell("pause", processor)
+        self._request("pause", processor)
         try:
             yield
         finally:
             self.cluster.flowctl("resume", f"{NETWORK}/{processor}")
 
-    def settled(self) -> None:
+    def wait_until_recorded(self) -> None:
         """Wait until every call that ran is on record and nothing is left to be sent."""
         unfinished = (CallStatus.RUNNING, CallStatus.RECEIVED)
         running = CallFilter(network=NETWORK, status=unfinished, limit=1)
@@ -256,12 +270,12 @@ class FlowSystem:
 
     def _is_up(self) -> bool:
         return all(
-            processor.running_cpus == processor.spec.cpus
+            processor.running_concurrency == processor.spec.concurrency
             for processor in self.control.store.flows.processors(NETWORK)
         )
 
 
-def _spent(act: Callable[[], object]) -> float:
+def _time_action(act: Callable[[], object]) -> float:
     began = time.perf_counter()
     act()
     return time.perf_counter() - began
@@ -275,7 +289,7 @@ def _seconds(flow: Flow, act: Callable[[], object], result: int) -> float:
     return time.perf_counter() - began
 
 
-def _timed(flow: Flow, number: int) -> float:
+def _time_call(flow: Flow, number: int) -> float:
     began = time.perf_counter()
     assert flow.one.mark(number, timeout=60) == number
     return time.perf_counter() - began

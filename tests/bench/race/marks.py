@@ -41,11 +41,11 @@ class Marks:
 
     def naps(self) -> list[Nap]:
         """Return when the naps began and ended, and in which process."""
-        return [Nap(*each) for each in self._wide()]
+        return [Nap(*item) for item in self._wide()]
 
     def stages(self) -> list[Stage]:
         """Return when each stage of each flow ran."""
-        return [Stage(*each) for each in self._wide()]
+        return [Stage(*item) for item in self._wide()]
 
     def _wide(self) -> list[tuple[int, int, int]]:
         found = self.path.read_bytes()
@@ -98,7 +98,7 @@ def idle(naps: list[Nap], servers: int) -> float:
     return (servers * (last - first) - busy) / 1e9
 
 
-def joined(naps: list[Nap], since: int) -> float | None:
+def time_to_join(naps: list[Nap], since: int) -> float | None:
     """Return the seconds from a moment to the first nap of a process that had none before."""
     known = {nap.pid for nap in naps if nap.began < since}
     new = [nap.began for nap in naps if nap.pid not in known]

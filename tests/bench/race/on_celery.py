@@ -34,8 +34,8 @@ app.conf.update(
 )
 
 mark, first, second, through, nap, total, more = (
-    app.task(name=f"race.{each.__name__}")(each)
-    for each in (work.mark, work.first, work.second, work.through, work.nap, work.total, work.more)
+    app.task(name=f"race.{item.__name__}")(item)
+    for item in (work.mark, work.first, work.second, work.through, work.nap, work.total, work.more)
 )
 
 

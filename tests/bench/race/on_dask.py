@@ -34,7 +34,7 @@ def wide(client, count):
         branches = client.map(work.through, range(count), pure=False)
         return client.submit(work.total, branches, pure=False)
 
-    timed(client, fan_in, count)
+    time_canvas(client, fan_in, count)
 
 
 def deep(client, count):
@@ -44,10 +44,10 @@ def deep(client, count):
             value = client.submit(work.more, value, pure=False)
         return value
 
-    timed(client, chain, count)
+    time_canvas(client, chain, count)
 
 
-def timed(client, canvas, count):
+def time_canvas(client, canvas, count):
     client.submit(work.mark, 0, pure=False).result(timeout=60)
     began = time.perf_counter()
     assert canvas().result(timeout=300) == count
@@ -56,7 +56,7 @@ def timed(client, canvas, count):
 
 def main(verb, count, processes="1"):
     with Client(n_workers=int(processes), threads_per_worker=1, dashboard_address=None) as client:
-        {each.__name__: each for each in (send, flows, trips, wide, deep)}[verb](client, int(count))
+        {item.__name__: item for item in (send, flows, trips, wide, deep)}[verb](client, int(count))
 
 
 if __name__ == "__main__":

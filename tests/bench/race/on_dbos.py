@@ -21,8 +21,8 @@ POLL = 0.01
 """Seconds between two looks for calls or for a result in the database: DBOS's own default is one second."""
 
 mark, first, second, through, total, more = (
-    DBOS.step()(each)
-    for each in (work.mark, work.first, work.second, work.through, work.total, work.more)
+    DBOS.step()(item)
+    for item in (work.mark, work.first, work.second, work.through, work.total, work.more)
 )
 
 
@@ -44,7 +44,7 @@ def branch(number):
 @DBOS.workflow()
 def funnel(count):
     branches = [DBOS.enqueue_workflow(NAME, branch, number) for number in range(count)]
-    return total([each.get_result(polling_interval_sec=POLL) for each in branches])
+    return total([branch.get_result(polling_interval_sec=POLL) for branch in branches])
 
 
 @DBOS.workflow()
@@ -103,14 +103,14 @@ def trips(count):
 
 
 def wide(count):
-    timed(funnel, int(count))
+    time_workflow(funnel, int(count))
 
 
 def deep(count):
-    timed(chain, int(count))
+    time_workflow(chain, int(count))
 
 
-def timed(workflow, count):
+def time_workflow(workflow, count):
     result(call, 0)
     began = time.perf_counter()
     assert result(workflow, count) == count
@@ -123,5 +123,5 @@ if __name__ == "__main__":
         serve(*rest)
     else:
         launch("client", [])
-        {each.__name__: each for each in (send, flows, trips, wide, deep)}[verb](*rest)
+        {item.__name__: item for item in (send, flows, trips, wide, deep)}[verb](*rest)
         DBOS.destroy()

@@ -25,8 +25,8 @@ dramatiq.set_broker(broker)
 stored = {"store_results": True} if RESULTS else {}
 
 mark, first, second, nap = (
-    dramatiq.actor(each, queue_name=NAME, max_retries=0, **stored)
-    for each in (work.mark, work.first, work.second, work.nap)
+    dramatiq.actor(item, queue_name=NAME, max_retries=0, **stored)
+    for item in (work.mark, work.first, work.second, work.nap)
 )
 
 

@@ -16,13 +16,13 @@ from huey.signals import SIGNAL_INTERRUPTED
 huey = RedisHuey(os.environ["RACE_QUEUE"], url=os.environ["RACE_RESULTS"], notify_result=True)
 
 mark, first, second, through, total, more = (
-    huey.task()(each)
-    for each in (work.mark, work.first, work.second, work.through, work.total, work.more)
+    huey.task()(item)
+    for item in (work.mark, work.first, work.second, work.through, work.total, work.more)
 )
 
 
 @huey.signal(SIGNAL_INTERRUPTED)
-def interrupted(_signal, task, *_):
+def on_interrupted(_signal, task, *_):
     huey.enqueue(task)
 
 
@@ -47,17 +47,17 @@ def trips(count):
 
 def wide(count):
     canvas = chord([through.s(number) for number in range(count)], total.s())
-    timed(lambda: huey.enqueue(canvas).get(blocking=True, timeout=300), count)
+    time_canvas(lambda: huey.enqueue(canvas).get(blocking=True, timeout=300), count)
 
 
 def deep(count):
     canvas = more.s(0)
     for _ in range(count - 1):
         canvas.then(more)
-    timed(lambda: huey.enqueue(canvas)[-1], count)
+    time_canvas(lambda: huey.enqueue(canvas)[-1], count)
 
 
-def timed(result, count):
+def time_canvas(result, count):
     mark(0).get(blocking=True, timeout=60)
     began = time.perf_counter()
     assert result() == count
@@ -66,4 +66,4 @@ def timed(result, count):
 
 if __name__ == "__main__":
     verb, number = sys.argv[1:]
-    {each.__name__: each for each in (send, flows, trips, wide, deep)}[verb](int(number))
+    {item.__name__: item for item in (send, flows, trips, wide, deep)}[verb](int(number))

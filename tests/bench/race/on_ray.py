@@ -48,7 +48,7 @@ def trips(count):
 
 
 def wide(count):
-    timed(lambda: total.remote(*[through.remote(number) for number in range(count)]), count)
+    time_canvas(lambda: total.remote(*[through.remote(number) for number in range(count)]), count)
 
 
 def deep(count):
@@ -58,10 +58,10 @@ def deep(count):
             value = more.remote(value)
         return value
 
-    timed(chain, count)
+    time_canvas(chain, count)
 
 
-def timed(canvas, count):
+def time_canvas(canvas, count):
     ray.get(mark.remote(0), timeout=60)
     began = time.perf_counter()
     assert ray.get(canvas(), timeout=300) == count
@@ -73,7 +73,7 @@ def main(verb, count, processes="1"):
         os.environ["HOME"] = folder  # for its token
         options = {"include_dashboard": False, "log_to_driver": False, "_temp_dir": folder}
         with ray.init(address="local", num_cpus=int(processes), **options):
-            {each.__name__: each for each in (send, flows, trips, wide, deep)}[verb](int(count))
+            {item.__name__: item for item in (send, flows, trips, wide, deep)}[verb](int(count))
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ broker = (
 )
 
 mark, first, second, more = (
-    broker.task()(each) for each in (work.mark, work.first, work.second, work.more)
+    broker.task()(item) for item in (work.mark, work.first, work.second, work.more)
 )
 
 
@@ -66,7 +66,7 @@ async def deep(count):
 
 async def main(verb, count):
     await broker.startup()
-    await {each.__name__: each for each in (send, flows, trips, deep)}[verb](int(count))
+    await {item.__name__: item for item in (send, flows, trips, deep)}[verb](int(count))
     await broker.shutdown()
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.bench.race.marks import WIDE, Marks, Nap, flows, joined, rate
+from tests.bench.race.marks import WIDE, Marks, Nap, flows, rate, time_to_join
 from tests.environments import environment
 
 HERE = Path(__file__).parent
@@ -31,7 +31,7 @@ PACKAGES = {
     "ray": ("ray==2.61.*",),
 }
 """What each program needs; the first package is the system itself."""
-PATIENCE = 300.0
+TIMEOUT = 300.0
 OFFLINE = (
     "unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "offline",
 )  # fmt: skip
@@ -67,57 +67,57 @@ class Peer:
 
     def rate(self, count: int, processes: int = 1) -> float:
         """Return no-op calls a second, all queued before the first runs."""
-        with self._running("send", count, processes):
+        with self._run_workers("send", count, processes):
             self.marks.await_(count)
         return rate(self.marks.moments())
 
     def flows(self, count: int) -> float:
         """Return two-stage flows a second, each proved to have run both stages."""
-        with self._running("flows", count):
+        with self._run_workers("flows", count):
             self.marks.await_(2 * count, width=WIDE)
         return flows(self.marks.stages(), count)
 
     def trips(self, count: int) -> list[float]:
         """Return the seconds of single calls to an idle worker."""
-        with self._serving(1):
+        with self._serve(1):
             found: list[float] = json.loads(self._drive("trips", str(count)))
         return found
 
     def naps(self, seconds: Sequence[float], workers: int) -> list[Nap]:
         """Run naps on so many workers of one executor each."""
-        self._queued("naps", json.dumps(list(seconds)))
+        self._enqueue("naps", json.dumps(list(seconds)))
         with ExitStack() as stack:
             for number in range(workers):
-                stack.enter_context(self._serving(1, f"w{number}"))
+                stack.enter_context(self._serve(1, f"w{number}"))
             self.marks.await_(len(seconds), width=WIDE)
         return self.marks.naps()
 
-    def grown(self, ahead: int) -> float:
+    def time_scale_out(self, ahead: int) -> float:
         """Return the seconds from Celery's `control pool_grow` to the first call of the new process."""
-        self._queued("naps", json.dumps([0.05] * ahead))
-        with self._serving(1):
+        self._enqueue("naps", json.dumps([0.05] * ahead))
+        with self._serve(1):
             self.marks.await_(3, width=WIDE)
             since = time.time_ns()
             self._run("-m", "celery", "-A", "on_celery", "control", "pool_grow", "1")
             self.marks.await_(ahead, width=WIDE)
-        took = joined(self.marks.naps(), since)
+        took = time_to_join(self.marks.naps(), since)
         assert took is not None, "no call ran in a new process"
         return took
 
-    def timed(self, verb: str, count: int) -> float:
+    def time_command(self, verb: str, count: int) -> float:
         """Return the seconds that the program took for something by its own clock."""
-        with self._serving(1):
+        with self._serve(1):
             found: float = json.loads(self._drive(verb, str(count)))
         return found
 
     @contextmanager
-    def _running(self, verb: str, count: int, processes: int = 1) -> Iterator[None]:
+    def _run_workers(self, verb: str, count: int, processes: int = 1) -> Iterator[None]:
         """Queue calls, and then start the workers."""
-        self._queued(verb, str(count))
-        with self._serving(processes):
+        self._enqueue(verb, str(count))
+        with self._serve(processes):
             yield
 
-    def _queued(self, verb: str, argument: str) -> None:
+    def _enqueue(self, verb: str, argument: str) -> None:
         self._drive(verb, argument)
         self.marks.clear()
 
@@ -127,20 +127,20 @@ class Peer:
     def _run(self, *words: str) -> str:
         done = subprocess.run(
             [*self.wrapper, python(self.program), *words],
-            cwd=HERE, env=self._env(), capture_output=True, text=True, timeout=PATIENCE, check=False,
+            cwd=HERE, env=self._env(), capture_output=True, text=True, timeout=TIMEOUT, check=False,
         )  # fmt: skip
         assert done.returncode == 0, f"{self.name} {words}\n{done.stderr[-2000:]}"
         return done.stdout
 
     @contextmanager
-    def _serving(self, processes: int, name: str = "w") -> Iterator[None]:
+    def _serve(self, processes: int, name: str = "w") -> Iterator[None]:
         with ExitStack() as stack:
             for words in self._servers(processes, name):
-                stack.enter_context(self._started(words))
+                stack.enter_context(self._start(words))
             yield
 
     @contextmanager
-    def _started(self, words: Sequence[str]) -> Iterator[None]:
+    def _start(self, words: Sequence[str]) -> Iterator[None]:
         with self.marks.path.with_suffix(".log").open("ab") as log:
             process = subprocess.Popen(
                 [python(self.program), *words],
@@ -191,11 +191,11 @@ class MemoryPeer(Peer):
     """A system that keeps calls in memory: the program that sends them also starts the workers."""
 
     @contextmanager
-    def _running(self, verb: str, count: int, processes: int = 1) -> Iterator[None]:
+    def _run_workers(self, verb: str, count: int, processes: int = 1) -> Iterator[None]:
         self.marks.clear()
         self._run(f"on_{self.program}.py", verb, str(count), str(processes))
         yield
 
     @contextmanager
-    def _serving(self, processes: int, name: str = "w") -> Iterator[None]:
+    def _serve(self, processes: int, name: str = "w") -> Iterator[None]:
         yield

@@ -9,7 +9,7 @@ from agentd.machine.inputs import AssignmentsRead, Built, DatabaseUnavailable, E
 from agentd.machine.machine import Machine
 from agentd.supervisor.event_sources import Builders, ProcessEnded, QueueItem
 from flowctl.clock import SystemClock
-from tests.agent_transcript import FIRST, SITE, assigned
+from tests.agent_transcript import FIRST, SITE, make_assignment
 
 
 def test_every_new_assignment_listing_notifies_workers() -> None:
@@ -59,7 +59,7 @@ def test_worker_that_exits_before_being_watched_counts_as_started() -> None:
         machine, worker_processes, state_sync=others, builders=builders, watcher=watcher, inbox=inbox,
         clock=SystemClock(),
     )  # fmt: skip
-    inbox.put(AssignmentsRead((assigned(),)))
+    inbox.put(AssignmentsRead((make_assignment(),)))
     inbox.put(Built(key, FIRST, SITE))
     daemon._run_once()
     while not inbox.empty():

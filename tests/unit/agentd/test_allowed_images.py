@@ -16,7 +16,7 @@ from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 CODE = Source(kind=SourceKind.CODE, code="def f(x): return x")
 
 
-def refused(container: Container, *patterns: str, env: dict[str, str] | None = None) -> list[str]:
+def refusals(container: Container, *patterns: str, env: dict[str, str] | None = None) -> list[str]:
     spec = ProcessorSpec(name="price", source=CODE, container=container, env=env or {})
     found = []
     for source in sources(spec):
@@ -41,10 +41,10 @@ def refused(container: Container, *patterns: str, env: dict[str, str] | None = N
 )
 def test_images_by_registry(image: str, pattern: str, passes: bool) -> None:
     check_patterns([pattern])
-    assert (refused(Container(image=image), pattern) == []) is passes
+    assert (refusals(Container(image=image), pattern) == []) is passes
 
 
 def test_mounted_folders_may_contain_code() -> None:
     container = Container(image="python:3", volumes=("/srv/code/a:/a", "/tmp/b:/b", "cache:/c"))
-    found = refused(container, "image:*", "/srv/code/*", env={"PYTHONPATH": "/app"})
+    found = refusals(container, "image:*", "/srv/code/*", env={"PYTHONPATH": "/app"})
     assert found == ["/tmp/b"]

@@ -20,7 +20,7 @@ from agentd.provisioning.builds import (
 )
 from flowctl.clock import SystemClock
 from flowctl.errors import BuildFailed
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 pytestmark = pytest.mark.process
 
@@ -80,7 +80,7 @@ def test_lock_of_a_killed_builder_is_released_and_its_files_are_removed(tmp_path
         "    os.kill(os.getpid(), signal.SIGKILL)\n"
     )
     root = Path(__file__).resolve().parents[3]
-    subprocess.run([sys.executable, "-c", code], check=False, timeout=PATIENCE, cwd=root)
+    subprocess.run([sys.executable, "-c", code], check=False, timeout=TIMEOUT, cwd=root)
     assert len(list(unfinished_builds(tmp_path))) == 1
     with build_lock(target, clock=CLOCK):
         assert list(unfinished_builds(tmp_path)) == []
@@ -89,14 +89,14 @@ def test_lock_of_a_killed_builder_is_released_and_its_files_are_removed(tmp_path
 def test_program_output_is_logged_and_its_tail_is_reported(log: BuildLog) -> None:
     script = "for i in 1 2 3 4 5 6 7 8 9 10; do echo line $i hunter2; done; exit 3"
     with pytest.raises(BuildFailed) as caught:
-        run(["sh", "-c", script], "the script", log=log, timeout=PATIENCE)
+        run(["sh", "-c", script], "the script", log=log, timeout=TIMEOUT)
     assert "the script failed: line 10 ***\nline 3 ***" in str(caught.value)
     assert str(caught.value).endswith("line 10 ***")
     assert caught.value.log == str(log.path)
     text = log.path.read_text()
     assert "line 1 ***" in text
     assert "hunter2" not in text
-    assert run(["echo", "hello"], "echo", log=log, timeout=PATIENCE) == "hello\n"
+    assert run(["echo", "hello"], "echo", log=log, timeout=TIMEOUT) == "hello\n"
 
 
 def test_a_program_that_hangs_is_ended_with_its_children(log: BuildLog) -> None:
@@ -116,7 +116,7 @@ def test_tools_see_no_credentials(monkeypatch: pytest.MonkeyPatch, log: BuildLog
     assert "FLOWCTL_STATE" not in seen
     assert seen["HTTPS_PROXY"] == "http://proxy:3128"
     assert seen["PATH"] == os.environ["PATH"]
-    assert "secret" not in run(["env"], "env", log=log, timeout=PATIENCE)
+    assert "secret" not in run(["env"], "env", log=log, timeout=TIMEOUT)
 
 
 def test_long_log_is_restarted(log: BuildLog) -> None:
@@ -130,12 +130,12 @@ def test_program_with_endless_output_is_terminated(
 ) -> None:
     monkeypatch.setattr("agentd.provisioning.builds.MAX_OUTPUT", 1 << 20)
     with pytest.raises(BuildFailed, match="more than 1 MiB"):
-        run(["yes", "x" * 1000], "it", log=log, timeout=PATIENCE)
+        run(["yes", "x" * 1000], "it", log=log, timeout=TIMEOUT)
 
 
 def test_failure_truncates_an_endless_line(log: BuildLog) -> None:
     command = [sys.executable, "-c", "print('x' * 10**6 + 'hunter2'); exit(1)"]
     with pytest.raises(BuildFailed) as caught:
-        run(command, "it", log=log, timeout=PATIENCE)
+        run(command, "it", log=log, timeout=TIMEOUT)
     assert str(caught.value).endswith("xxx***")
     assert len(str(caught.value)) < 10_000

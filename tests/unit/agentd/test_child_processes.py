@@ -85,7 +85,7 @@ def f(n):
     with multiprocessing.get_context("spawn").Pool(1) as pool: return pool.apply(answer, (n,))
 """
     made = [
-        load(code.replace("VERSION", each), "f", module="shop", scratch=str(tmp_path))
-        for each in "12"
+        load(code.replace("VERSION", item), "f", module="shop", scratch=str(tmp_path))
+        for item in "12"
     ]
     assert [bench.result("f") for bench in made] == [1, 2]

@@ -32,7 +32,7 @@ def test_an_edit_within_one_tick_is_found_and_named(tmp_path: Path) -> None:
     write(tmp_path, shop__rate_dot_py="b = 2", new_dot_py="")
     (tmp_path / "tax.py").unlink()
     after = read(tmp_path)
-    names = [Path(path).relative_to(tmp_path).as_posix() for path in after.changed(before)]
+    names = [Path(path).relative_to(tmp_path).as_posix() for path in after.changed_paths(before)]
     assert names == ["new.py", "shop/rate.py", "tax.py"]
     assert after.digest != before.digest
 
@@ -71,7 +71,7 @@ def test_links_are_followed_once(tmp_path: Path) -> None:
     before = read(source)
     assert sorted(Path(path).name for path in before.files) == ["job.py", "rate.py"]
     write(tmp_path, shared__rate_dot_py="edited")
-    assert [Path(path).name for path in read(source).changed(before)] == ["rate.py"]
+    assert [Path(path).name for path in read(source).changed_paths(before)] == ["rate.py"]
 
 
 def test_a_command_has_the_files_that_it_names(tmp_path: Path) -> None:

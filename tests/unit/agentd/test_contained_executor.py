@@ -23,8 +23,8 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import WorkerStatus
-from tests.agent_transcript import SITE, Playbook, assigned
-from tests.inbox import PATIENCE, until
+from tests.agent_transcript import SITE, Playbook, make_assignment
+from tests.inbox import TIMEOUT, until
 
 CONTAINER = Container(image="python:3")
 FAKE_ENGINE = """
@@ -37,14 +37,14 @@ first.recv(1)
 
 
 @contextmanager
-def starting(folder: Path, engine: str) -> Iterator[ContainedExecutor]:
+def start_executor(folder: Path, engine: str) -> Iterator[ContainedExecutor]:
     """Start an executor with a shell script as the container engine."""
     program = folder / "engine"
     program.write_text(f"#!/bin/sh\n{engine}\n")
     program.chmod(0o755)
     container = WaitingContainer([str(program)], folder / "socket")
     executor = ContainedExecutor(container, env={})
-    executor.link.settimeout(PATIENCE)
+    executor.link.settimeout(TIMEOUT)
     yield executor
     assert executor.link.recv(1) == b""
     assert executor.reap() == -9
@@ -55,7 +55,7 @@ def starting(folder: Path, engine: str) -> Iterator[ContainedExecutor]:
 
 
 def test_the_error_of_the_engine_is_reported(tmp_path: Path) -> None:
-    with starting(tmp_path, "echo 'Error: no such network' >&2; exit 125") as executor:
+    with start_executor(tmp_path, "echo 'Error: no such network' >&2; exit 125") as executor:
         (frame,) = Reader().feed(executor.link.recv(65536))
     assert frame.kind is Kind.BROKEN
     assert frame.head == {"type": "container", "message": "no such network"}
@@ -68,7 +68,7 @@ def test_a_start_without_free_descriptors_fails_and_ends(
         raise OSError(errno.EMFILE, "Too many open files")
 
     monkeypatch.setattr(linux, "memfd_create", fail)
-    with starting(tmp_path, "exit 0") as executor:
+    with start_executor(tmp_path, "exit 0") as executor:
         (frame,) = Reader().feed(executor.link.recv(65536))
     assert frame.kind is Kind.BROKEN
     assert "Too many open files" in frame.head["message"]
@@ -89,7 +89,7 @@ def test_a_container_with_volumes_starts_when_it_is_needed(
     )  # fmt: skip
     for volumes in ((), (f"{tmp_path}:/data",)):
         container = Container(image="python:3", volumes=volumes)
-        spec = assigned(container=container).processor.spec
+        spec = make_assignment(container=container).processor.spec
         setup.launcher(spec, identity, tmp_path, {})(-1)
     assert prepared == [True, False]
 
@@ -98,17 +98,17 @@ def test_an_engine_that_hangs_does_not_block_the_worker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(waiting, "_CLIENT_SECONDS", 0.1)
-    with starting(tmp_path, "exec sleep 1000") as executor:
+    with start_executor(tmp_path, "exec sleep 1000") as executor:
         executor.end()
 
 
 @pytest.mark.parametrize("runs_containers", [False, True])
 def test_a_worker_of_an_earlier_release_is_replaced_at_once(*, runs_containers: bool) -> None:
     play, name = Playbook(), "parse.deploy1"
-    play.runs(assigned())
+    play.runs(make_assignment())
     report = {"executor_generation": 1, "runs_containers": runs_containers}
     play.writes(name, WorkerStatus.RUNNING, generation=1, **report)
-    commands = play.lists(assigned(generation=2, container=CONTAINER))
+    commands = play.lists(make_assignment(generation=2, container=CONTAINER))
     assert (f"drain {name}" in commands) != runs_containers
     if runs_containers:
         play.builds(name, SITE)
@@ -117,11 +117,11 @@ def test_a_worker_of_an_earlier_release_is_replaced_at_once(*, runs_containers: 
 def test_a_container_that_an_older_client_removed_is_not_used_any_more() -> None:
     play, name = Playbook(), "parse.deploy1"
     contained = structs.replace(SITE, image="sha256:1", engine="/usr/bin/podman")
-    play.lists(assigned(container=CONTAINER))
+    play.lists(make_assignment(container=CONTAINER))
     play.builds(name, contained)
     play.spawns(name)
     play.writes(name, WorkerStatus.RUNNING, generation=1, runs_containers=True)
-    assert f"drain {name}" in play.lists(assigned())
+    assert f"drain {name}" in play.lists(make_assignment())
     assert any(command.startswith(f"build {name}") for command in play.exits(name, 0))
 
 
@@ -129,17 +129,17 @@ def test_the_old_executors_serve_until_the_image_is_there(tmp_path: Path) -> Non
     identity = Identity(
         worker="w1", deployment="d", network="shop", agent="a1", python="", status=f"{tmp_path}/w"
     )
-    before = assigned()
+    before = make_assignment()
 
-    def changed(**fields: object) -> Assignment:
+    def changed_assignment(**fields: object) -> Assignment:
         code = Source(kind=SourceKind.CODE, code="from shop import rows")
         spec = structs.replace(before.processor.spec, source=code, **fields)
         return structs.replace(
             before, processor=structs.replace(before.processor, spec=spec, generation=2)
         )
 
-    assert needs_new_executors(before, changed(), identity)
-    assert not needs_new_executors(before, changed(container=CONTAINER), identity)
+    assert needs_new_executors(before, changed_assignment(), identity)
+    assert not needs_new_executors(before, changed_assignment(container=CONTAINER), identity)
 
 
 def test_functions_run_on_the_python_of_the_image_even_if_another_is_mounted() -> None:
@@ -147,7 +147,7 @@ def test_functions_run_on_the_python_of_the_image_even_if_another_is_mounted() -
         worker="w1", deployment="d", network="shop", agent="a1", status="/run/w",
         image="sha256:1", python="/cache/pythons/1",
     )  # fmt: skip
-    functions = assigned(container=CONTAINER)
+    functions = make_assignment(container=CONTAINER)
     source = Source(kind=SourceKind.COMMAND, command=("jq", "."))
     spec = structs.replace(functions.processor.spec, source=source)
     program = structs.replace(functions, processor=structs.replace(functions.processor, spec=spec))

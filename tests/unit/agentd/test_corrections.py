@@ -21,8 +21,8 @@ from flowctl.errors import BuildFailed
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Source, SourceKind
 from tests import executor_harness
-from tests.agent_transcript import Playbook, assigned
-from tests.inbox import PATIENCE
+from tests.agent_transcript import Playbook, make_assignment
+from tests.inbox import TIMEOUT
 
 PARSE = "parse.deploy1"
 KEY = Key("shop", PARSE)
@@ -30,50 +30,50 @@ KEY = Key("shop", PARSE)
 
 def test_corrected_build_does_not_wait_for_the_next_retry() -> None:
     play = Playbook()
-    play.lists(assigned())
+    play.lists(make_assignment())
     for _ in range(12):
         play.breaks(PARSE)
         while f"build {PARSE} v1.0" not in play.ticks(0.5):
             pass
     play.breaks(PARSE)
-    assert play.hears(BuildInputsChanged(KEY, Version(2, 0))) == [], "another version"
-    assert play.hears(BuildInputsChanged(KEY, Version(1, 0))) == [f"build {PARSE} v1.0"]
+    assert play.receives(BuildInputsChanged(KEY, Version(2, 0))) == [], "another version"
+    assert play.receives(BuildInputsChanged(KEY, Version(1, 0))) == [f"build {PARSE} v1.0"]
 
 
 def test_a_folder_that_appears_corrects_the_build_that_missed_it(tmp_path: Path) -> None:
-    folder, told = tmp_path / "code", SimpleQueue[QueueItem]()
+    folder, results = tmp_path / "code", SimpleQueue[QueueItem]()
 
     def build(_: Assignment) -> BuiltEnvironment:
         if not folder.is_dir():
             raise BuildFailed("no such folder")
         return BuiltEnvironment(python="/env/bin/python")
 
-    builders = Builders(build, told, prune=lambda _: [])
+    builders = Builders(build, results, prune=lambda _: [])
     source = Source(kind=SourceKind.PATH, path=str(folder), module="job")
-    wanted = assigned()
-    spec = replace(wanted.processor.spec, source=source)
-    wanted = replace(wanted, processor=replace(wanted.processor, spec=spec))
-    build = BuildEnvironment(KEY, Version(1, 0), wanted)
+    desired = make_assignment()
+    spec = replace(desired.processor.spec, source=source)
+    desired = replace(desired, processor=replace(desired.processor, spec=spec))
+    build = BuildEnvironment(KEY, Version(1, 0), desired)
     builders.build(build)
-    assert isinstance(told.get(timeout=PATIENCE), BuildFailure)
+    assert isinstance(results.get(timeout=TIMEOUT), BuildFailure)
     assert builders.changed_inputs([KEY]) == []
     folder.mkdir()
     assert builders.changed_inputs([KEY]) == [BuildInputsChanged(KEY, Version(1, 0))]
     assert builders.changed_inputs([KEY]) == []
     builders.build(build)
-    assert isinstance(told.get(timeout=PATIENCE), Built)
+    assert isinstance(results.get(timeout=TIMEOUT), Built)
     assert not builders.has_failed
 
 
 def test_a_failed_build_of_a_removed_deployment_is_forgotten() -> None:
-    told = SimpleQueue[QueueItem]()
+    events = SimpleQueue[QueueItem]()
 
     def build(_: Assignment) -> BuiltEnvironment:
         raise BuildFailed("no such folder")
 
-    builders = Builders(build, told, prune=lambda _: [])
-    builders.build(BuildEnvironment(KEY, Version(1, 0), assigned()))
-    told.get(timeout=PATIENCE)
+    builders = Builders(build, events, prune=lambda _: [])
+    builders.build(BuildEnvironment(KEY, Version(1, 0), make_assignment()))
+    events.get(timeout=TIMEOUT)
     assert builders.has_failed
     assert builders.changed_inputs([]) == []
     assert not builders.has_failed

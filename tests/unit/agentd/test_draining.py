@@ -9,7 +9,7 @@ from agentd import __main__ as agentd
 from agentd.machine.deployment_status import describe
 from agentd.machine.machine import Machine
 from flowctl.model.states import Desired, WorkerStatus
-from tests.agent_transcript import Playbook, assigned
+from tests.agent_transcript import Playbook, make_assignment
 
 PARSE = "parse.deploy1"
 
@@ -18,7 +18,7 @@ PARSE = "parse.deploy1"
 def play() -> Playbook:
     made = Playbook()
     made.machine = Machine("h1", jitter=lambda: 1.0, drain_timeout=100.0)
-    made.runs(assigned())
+    made.runs(make_assignment())
     return made
 
 
@@ -30,7 +30,7 @@ def test_the_limit_applies_to_a_signal(play: Playbook) -> None:
 
 @pytest.mark.parametrize("requested", [Desired.STOPPED, Desired.REMOVED])
 def test_the_limit_does_not_apply_to_a_request(play: Playbook, requested: Desired) -> None:
-    play.lists(assigned(requested=requested))
+    play.lists(make_assignment(requested=requested))
     play.writes(PARSE, WorkerStatus.DRAINING, busy=2)
     assert play.lives(200) == []
     (state,) = play.machine.deployments.values()
@@ -38,7 +38,7 @@ def test_the_limit_does_not_apply_to_a_request(play: Playbook, requested: Desire
 
 
 def test_the_first_signal_to_a_stopping_agent_interrupts_nothing(play: Playbook) -> None:
-    play.lists(assigned(), agent=Desired.STOPPED)
+    play.lists(make_assignment(), agent=Desired.STOPPED)
     assert play.lives(200) == []
     assert play.stops() == []
 
@@ -51,7 +51,7 @@ def test_killing_a_worker_that_ends_anyway_lets_its_calls_clean_up(
 ) -> None:
     (state,) = play.machine.deployments.values()
     assert state.worker is not None
-    forced = replace(assigned(requested=requested), doomed=state.worker.pid)
+    forced = replace(make_assignment(requested=requested), doomed=state.worker.pid)
     assert play.lists(forced)[0] == f"{command} {PARSE}"
     assert play.lives(2) == []
 

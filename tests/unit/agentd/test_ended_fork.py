@@ -16,7 +16,7 @@ from agentd.supervisor import worker_processes
 from agentd.supervisor.preloaded_process import SpareWorker
 from agentd.supervisor.worker_processes import WorkerProcesses
 from flowctl.config.settings import load
-from tests.agent_transcript import assigned
+from tests.agent_transcript import make_assignment
 
 KEY, NAME = Key("shop", "parse.deploy1"), "h1.shop.parse.worker.1"
 
@@ -42,7 +42,7 @@ def test_the_agent_starts_it_again(tmp_path: Path, monkeypatch: pytest.MonkeyPat
     workers.record_idle(RecordIdle(KEY, NAME, served="v1"))
     order = StartWorker(
         key=KEY, name=NAME, version=Version(1, 0), environment=BuiltEnvironment(python="python3"),
-        assignment=assigned(), restarts=0,
+        assignment=make_assignment(), restarts=0,
     )  # fmt: skip
     assert workers.start(order) == StartFailed(KEY, "the worker ended while it started")
     assert not list(workers.folder.glob("*.worker")), "it is not registered any more"

@@ -23,7 +23,7 @@ from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Processor, ProcessorSpec, Source, SourceKind
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 from tests.repositories import Repository
 from tests.wheels import local_package, wheel
 
@@ -49,7 +49,7 @@ def assignment(*requirements: str, source: Source | None = None) -> Assignment:
             name="parse.deploy1",
             processor="parse",
             agent="a",
-            cpus=1,
+            concurrency=1,
             requested_status=Desired.RUNNING,
             status=DeploymentStatus.PENDING,
             **record,
@@ -76,7 +76,7 @@ def package(tmp_path: Path) -> str:
     return f"tinypkg @ file://{wheel(tmp_path)}"
 
 
-def ask(environment: BuiltEnvironment, code: str) -> str:
+def run_python(environment: BuiltEnvironment, code: str) -> str:
     done = subprocess.run(
         [environment.python, "-s", "-c", code], capture_output=True, text=True, check=True, cwd="/"
     )
@@ -91,7 +91,7 @@ def test_without_requirements_the_base_interpreter_is_used_in_isolation(
     probe = (
         "import importlib.util as u; print([n for n in ('msgspec', 'flowctl') if u.find_spec(n)])"
     )
-    assert ask(built, probe) == "[]"
+    assert run_python(built, probe) == "[]"
 
 
 def test_an_installation_without_a_venv_hides_its_packages_behind_an_empty_one(
@@ -100,7 +100,7 @@ def test_an_installation_without_a_venv_hides_its_packages_behind_an_empty_one(
     monkeypatch.setattr(environments, "_is_clean", lambda: False)
     built = build(assignment(), settings=settings)
     assert Path(built.python).is_relative_to(settings.paths.cache)
-    assert ask(built, "import sys; print(sys.prefix != sys.base_prefix)") == "True"
+    assert run_python(built, "import sys; print(sys.prefix != sys.base_prefix)") == "True"
 
 
 @pytest.mark.parametrize("tool", ["uv", pytest.param("pip", marks=pytest.mark.slow)])
@@ -110,7 +110,7 @@ def test_requirements_are_installed_once_and_moved_into_place(
     if tool == "pip":
         monkeypatch.setattr(environments, "_find_uv", lambda: "")
     built = build(assignment(package), settings=settings)
-    assert ask(built, "import tinypkg; print(tinypkg.ANSWER)") == "42"
+    assert run_python(built, "import tinypkg; print(tinypkg.ANSWER)") == "42"
     script = Path(built.python).with_name("tiny")
     assert subprocess.check_output([script], text=True) == "tiny 42\n"
     assert ".tmp-" not in script.read_text()
@@ -146,7 +146,7 @@ def test_processors_of_one_source_are_built_at_the_same_time(settings: Settings)
 
     def many() -> None:
         for _ in range(50):
-            barrier.wait(PATIENCE)
+            barrier.wait(TIMEOUT)
             try:
                 found.append(build(assignment(), settings=settings).key)
             except BuildFailed as error:
@@ -164,12 +164,12 @@ def test_processors_of_one_source_are_built_at_the_same_time(settings: Settings)
 def test_failed_install_leaves_nothing_and_reports_the_last_lines(
     settings: Settings, tmp_path: Path
 ) -> None:
-    wanted = assignment(f"nothing @ file://{tmp_path}/nothing-1.0-py3-none-any.whl")
+    desired = assignment(f"nothing @ file://{tmp_path}/nothing-1.0-py3-none-any.whl")
     with pytest.raises(BuildFailed) as caught:
-        build(wanted, settings=settings)
+        build(desired, settings=settings)
     assert str(caught.value).startswith("installing the requirements failed: ")
     assert "nothing-1.0" in str(caught.value)
-    assert Path(caught.value.log) == log_path(wanted.processor.spec, settings)
+    assert Path(caught.value.log) == log_path(desired.processor.spec, settings)
     assert "failed: installing" in Path(caught.value.log).read_text()
     assert [p for p in (settings.paths.cache / "venvs").iterdir() if p.is_dir()] == []
 
@@ -178,12 +178,12 @@ def test_cache_key_depends_only_on_relevant_inputs(
     settings: Settings, package: str, tmp_path: Path
 ) -> None:
     path = Source(kind=SourceKind.PATH, path=str(tmp_path), module="m")
-    plain, other, wanted = (
+    plain, other, desired = (
         build(assignment(), settings=settings),
         build(assignment(source=path), settings=settings),
         build(assignment(package, "# a comment"), settings=settings),
     )
-    assert len({plain.key, other.key, wanted.key}) == 3
+    assert len({plain.key, other.key, desired.key}) == 3
     assert other.paths == (str(tmp_path),)
     assert build(assignment("", "# only words"), settings=settings).key == plain.key
 
@@ -307,8 +307,8 @@ def test_an_old_checkout_is_not_pruned_while_packages_are_installed_for_it(
     settings: Settings, repository: Source, package: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     build(assignment(source=repository), settings=settings)
-    for each in settings.paths.cache.glob("*/*"):
-        os.utime(each, (0, 0))
+    for item in settings.paths.cache.glob("*/*"):
+        os.utime(item, (0, 0))
     install = environments._install
 
     def slow(*words: Any) -> None:

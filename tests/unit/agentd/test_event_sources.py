@@ -24,11 +24,11 @@ from agentd.system import linux
 from agentd.worker.call.status_file import notify_agent
 from flowctl.errors import BuildFailed
 from flowctl.model.cluster.placement import Assignment
-from tests.agent_transcript import assigned
-from tests.inbox import PATIENCE
+from tests.agent_transcript import make_assignment
+from tests.inbox import TIMEOUT
 
 KEY = Key("shop", "parse.deploy1")
-ORDER = BuildEnvironment(KEY, Version(1, 0), assigned())
+ORDER = BuildEnvironment(KEY, Version(1, 0), make_assignment())
 SITE = BuiltEnvironment(python="/env/bin/python")
 
 
@@ -37,12 +37,12 @@ def _prune(keep: set[str]) -> list[str]:
 
 
 def _order(build: object) -> object:
-    told: SimpleQueue[QueueItem] = SimpleQueue()
-    Builders(build, told, prune=_prune).build(ORDER)  # type: ignore[arg-type]
-    answer = told.get(timeout=PATIENCE)
+    events: SimpleQueue[QueueItem] = SimpleQueue()
+    Builders(build, events, prune=_prune).build(ORDER)  # type: ignore[arg-type]
+    answer = events.get(timeout=TIMEOUT)
     for thread in threading.enumerate():
         if thread.name.startswith("build "):
-            thread.join(PATIENCE)
+            thread.join(TIMEOUT)
     return answer
 
 
@@ -69,7 +69,7 @@ def test_unexpected_build_error_is_also_returned() -> None:
 
 
 def test_concurrent_builds_are_limited() -> None:
-    told: SimpleQueue[QueueItem] = SimpleQueue()
+    events: SimpleQueue[QueueItem] = SimpleQueue()
     entered, go = threading.Semaphore(0), threading.Event()
     running: list[int] = []
     most: list[int] = []
@@ -78,18 +78,18 @@ def test_concurrent_builds_are_limited() -> None:
         running.append(1)
         most.append(len(running))
         entered.release()
-        go.wait(PATIENCE)
+        go.wait(TIMEOUT)
         running.pop()
         return SITE
 
-    builders = Builders(build, told, prune=_prune)
+    builders = Builders(build, events, prune=_prune)
     for _ in range(5):
         builders.build(ORDER)
     for _ in range(BUILDS_AT_ONCE):
-        assert entered.acquire(timeout=PATIENCE)
+        assert entered.acquire(timeout=TIMEOUT)
     go.set()
     for _ in range(5):
-        told.get(timeout=PATIENCE)
+        events.get(timeout=TIMEOUT)
     assert max(most) == BUILDS_AT_ONCE
 
 
@@ -97,26 +97,26 @@ def test_concurrent_builds_are_limited() -> None:
 def test_old_environments_are_removed_or_stay(
     broken: bool, caplog: pytest.LogCaptureFixture
 ) -> None:
-    asked: SimpleQueue[set[str]] = SimpleQueue()
+    requests: SimpleQueue[set[str]] = SimpleQueue()
 
     def prune(keep: set[str]) -> list[str]:
-        asked.put(keep)
+        requests.put(keep)
         if broken:
             raise PermissionError("not yours")
         return ["old"]
 
     caplog.set_level("INFO")
     Builders(lambda _: SITE, SimpleQueue(), prune=prune).prune({"k1"})
-    assert asked.get(timeout=PATIENCE) == {"k1"}
+    assert requests.get(timeout=TIMEOUT) == {"k1"}
     for thread in threading.enumerate():
         if thread.name == "prune":
-            thread.join(PATIENCE)
+            thread.join(TIMEOUT)
     assert ("not yours" if broken else "removed 1") in caplog.text
 
 
 def test_exits_and_signals_arrive_in_one_queue(tmp_path: Path) -> None:
-    told: SimpleQueue[QueueItem] = SimpleQueue()
-    watcher = Watcher(told)
+    events: SimpleQueue[QueueItem] = SimpleQueue()
+    watcher = Watcher(events)
     before = signal.getsignal(signal.SIGUSR1)
     watcher.watch_signals(signal.SIGUSR1)
     watcher.start()
@@ -124,7 +124,7 @@ def test_exits_and_signals_arrive_in_one_queue(tmp_path: Path) -> None:
         pid = processes.spawn([sys.executable, "-S", "-c", ""], {}, tmp_path / "log")
         pidfd = linux.pidfd_open(pid)
         watcher.watch(pidfd, KEY)
-        assert told.get(timeout=PATIENCE) == ProcessEnded(KEY)
+        assert events.get(timeout=TIMEOUT) == ProcessEnded(KEY)
         assert processes.reap(pidfd) == 0
         handler = signal.signal(
             signal.SIGHUP, lambda *_: None
@@ -132,19 +132,19 @@ def test_exits_and_signals_arrive_in_one_queue(tmp_path: Path) -> None:
         signal.raise_signal(signal.SIGHUP)
         signal.signal(signal.SIGHUP, handler)
         signal.raise_signal(signal.SIGUSR1)
-        assert told.get(timeout=PATIENCE) == SignalReceived(signal.SIGUSR1)
-        assert told.empty()
+        assert events.get(timeout=TIMEOUT) == SignalReceived(signal.SIGUSR1)
+        assert events.empty()
     finally:
         signal.set_wakeup_fd(-1)
         signal.signal(signal.SIGUSR1, before)
 
 
 def test_worker_wakeup_works_with_or_without_a_listener(tmp_path: Path) -> None:
-    status, told = tmp_path / "agentd-a1" / "w.status", SimpleQueue[QueueItem]()
+    status, results = tmp_path / "agentd-a1" / "w.status", SimpleQueue[QueueItem]()
     notify_agent(str(status))
     for _ in range(2):  # the pipe of an earlier life is used again
-        watcher = Watcher(told)
+        watcher = Watcher(results)
         watcher.watch_pipe(tmp_path / "agentd-a1.bell")
         watcher.start()
     notify_agent(str(status))
-    assert told.get(timeout=PATIENCE) == StatusFileChanged()
+    assert results.get(timeout=TIMEOUT) == StatusFileChanged()

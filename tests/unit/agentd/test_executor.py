@@ -20,8 +20,8 @@ import agentd
 from agentd.execution.frames import Kind, Reader, pack
 from agentd.execution.launch import PROGRAM
 from agentd.system import linux
-from tests.executors import BASE, Bench, printed, read_all, yields
-from tests.inbox import PATIENCE
+from tests.executors import BASE, Bench, printed_text, read_all, yields
+from tests.inbox import TIMEOUT
 
 pytestmark = pytest.mark.process
 
@@ -61,7 +61,7 @@ def test_a_worker_that_outlived_an_upgrade_still_starts_executors(tmp_path: Path
         assert [frame.kind for frame in frames] == [Kind.READY, Kind.DONE]
         assert frames[1].body == b"42"
         ours.sendall(pack(Kind.STOP, {}))
-        assert process.wait(PATIENCE) == 0
+        assert process.wait(TIMEOUT) == 0
 
 
 # Inputs
@@ -91,7 +91,7 @@ def test_function_is_described_and_called_with_one_value(load: Any) -> None:
     assert frame.head["content_type"] == "application/json"
     assert frame.head["generator"] is False
     assert frame.head["routes"] is None
-    assert 0 <= frame.head["duration"] < PATIENCE, "in seconds"
+    assert 0 <= frame.head["duration"] < TIMEOUT, "in seconds"
 
 
 def test_null_calls_a_function_without_required_parameters_with_none(load: Any) -> None:
@@ -113,7 +113,7 @@ def test_named_arguments_are_spread_by_signature(load: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("body", "said"),
+    ("body", "expected"),
     [
         (b"", "Expecting value"),
         (b"{", "Expecting property name"),
@@ -127,13 +127,13 @@ def test_named_arguments_are_spread_by_signature(load: Any) -> None:
     ids=["empty", "cut", "extra", "twice", "nan", "infinity", "bytes", "deep"],
 )
 def test_an_input_that_is_not_json_is_refused_and_never_run(
-    load: Any, body: bytes, said: str
+    load: Any, body: bytes, expected: str
 ) -> None:
     bench = load("def f(x): print('ran')\n", "f")
     frames = bench.call("f", body=body)
     assert [frame.kind for frame in frames] == [Kind.FAILED]
     assert frames[0].head["type"] == "malformed"
-    assert said in frames[0].head["message"]
+    assert expected in frames[0].head["message"]
 
 
 def test_other_content_types_arrive_as_text_and_bytes(load: Any) -> None:
@@ -300,9 +300,9 @@ def do_something(*args, plugs={}, output={}, **kwargs):
     bench = load(code, "do_something")
     frames = bench.call("do_something", 7, plugs=("parse.rows-store.save",))
     assert yields(frames) == [("store.save", {"got": 7})]
-    assert printed(frames) == "note: seen\n"
+    assert printed_text(frames) == "note: seen\n"
     assert json.loads(frames[-1].body) == "done"
-    arguments = {each["name"]: each["has_default"] for each in bench.ready["tasks"][0]["arguments"]}
+    arguments = {item["name"]: item["has_default"] for item in bench.ready["tasks"][0]["arguments"]}
     assert arguments == {"args": True, "kwargs": True}, "a join waits for none of them"
 
 
@@ -386,7 +386,7 @@ def test_modules_are_imported_from_the_given_paths_not_from_flowctl(
 
 
 @pytest.mark.parametrize(
-    ("code", "kind", "said"),
+    ("code", "kind", "expected"),
     [
         ("def f(:\n", "SyntaxError", "<processor code>"),
         ("import nowhere_to_be_found\n", "ModuleNotFoundError", "nowhere_to_be_found"),
@@ -397,7 +397,7 @@ def test_modules_are_imported_from_the_given_paths_not_from_flowctl(
     ],
 )
 def test_load_failure_reports_the_reason_and_exits(
-    benches: Any, code: str, kind: str, said: str
+    benches: Any, code: str, kind: str, expected: str
 ) -> None:
     bench = benches(code="print('loading')\n" + code, tasks=["parse_row"])
     frame = bench.next()
@@ -406,9 +406,9 @@ def test_load_failure_reports_the_reason_and_exits(
         frame = bench.next()
     assert frame.kind is Kind.BROKEN
     assert frame.head["type"] == kind
-    assert said in frame.head["message"] + frame.head["traceback"]
+    assert expected in frame.head["message"] + frame.head["traceback"]
     assert str(PROGRAM.parent) not in frame.head["traceback"]
-    assert bench.launched.process.wait(PATIENCE) == 3
+    assert bench.launched.process.wait(TIMEOUT) == 3
 
 
 def test_an_override_replaces_a_function_and_a_bad_one_fails_its_own_calls_only(load: Any) -> None:
@@ -499,7 +499,7 @@ def test_a_crash_is_explained_on_stderr(load: Any) -> None:
     bench = load("import ctypes\ndef f(x): ctypes.string_at(0)\n", "f")
     with pytest.raises((EOFError, ConnectionError)):
         bench.call("f", 1)
-    assert bench.launched.process.wait(PATIENCE) == -signal.SIGSEGV
+    assert bench.launched.process.wait(TIMEOUT) == -signal.SIGSEGV
     assert b"Segmentation fault" in read_all(bench.launched.stderr)
 
 
@@ -523,8 +523,8 @@ def f(x):
 """
     bench = load(code, "f")
     frames = bench.call("f", 1)
-    assert printed(frames) == "out 1\nfrom a thread\nbytes\n"
-    stderr = printed(frames, "stderr")
+    assert printed_text(frames) == "out 1\nfrom a thread\nbytes\n"
+    stderr = printed_text(frames, "stderr")
     assert stderr.startswith("halflogged\n")
     assert "UserWarning: warned" in stderr
     assert json.loads(frames[-1].body) is False
@@ -547,7 +547,7 @@ def f(n):
 """
     bench = load(code, "f", output_cap=10_000)
     frames = bench.call("f", 300_000)
-    text = printed(frames)
+    text = printed_text(frames)
     assert text.startswith("first\nxxx")
     assert text.endswith("xxx\nlast\n")
     assert len(text) <= 10_000
@@ -571,7 +571,7 @@ def f(x):
     for _ in range(100):
         frames = bench.call("f", 1)
         assert frames[-1].head["type"] == "Late"
-        assert set(printed(frames)) == {"x", "\n"}
+        assert set(printed_text(frames)) == {"x", "\n"}
 
 
 def test_library_output_goes_to_the_pipes(load: Any) -> None:
@@ -693,10 +693,10 @@ def test_executor_exits_on_stop_and_on_worker_exit(load: Any) -> None:
     code = "import threading\nthreading.Thread(target=threading.Event().wait).start()\ndef f(x): return x\n"
     stopped = load("def f(x): return x\n", "f")
     stopped.send(Kind.STOP)
-    assert stopped.launched.process.wait(PATIENCE) == 0
+    assert stopped.launched.process.wait(TIMEOUT) == 0
     left = load(code, "f")
     left.launched.link.close()
-    assert left.launched.process.wait(PATIENCE) == 0, "a thread of the user does not keep it"
+    assert left.launched.process.wait(TIMEOUT) == 0, "a thread of the user does not keep it"
 
 
 def test_executor_exits_with_its_parent_even_while_user_code_runs(tmp_path: Path) -> None:
@@ -715,12 +715,12 @@ def test_executor_exits_with_its_parent_even_while_user_code_runs(tmp_path: Path
         "os.kill(os.getpid(), signal.SIGKILL)\n"
     )
     done = subprocess.run(
-        [sys.executable, script], stdout=subprocess.PIPE, timeout=PATIENCE, check=False
+        [sys.executable, script], stdout=subprocess.PIPE, timeout=TIMEOUT, check=False
     )
     pid = int(done.stdout)
     with contextlib.suppress(ProcessLookupError):
         fd = linux.pidfd_open(pid)
-        assert select.select([fd], [], [], PATIENCE)[0], "the kernel ended it"
+        assert select.select([fd], [], [], TIMEOUT)[0], "the kernel ended it"
         os.close(fd)
 
 

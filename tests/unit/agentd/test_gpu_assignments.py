@@ -16,7 +16,7 @@ from agentd.host.gpu_assignments import (
     OfferedGpus,
     assign,
     offer,
-    offered,
+    read_offer,
     release_others,
     release_worker,
 )
@@ -37,7 +37,7 @@ def ids(found: AssignedGpus | None) -> list[str] | None:
 
 def test_executors_get_distinct_gpus_until_released(tmp_path: Path) -> None:
     folder = agent(tmp_path)
-    assert offered(folder).gpus == GPUS
+    assert read_offer(folder).gpus == GPUS
     first, second = assign(folder, 3, "w1"), assign(folder, 1, "w2")
     assert first is not None
     assert (ids(first), ids(second)) == (["GPU-0", "GPU-1", "GPU-2"], ["GPU-3"])
@@ -111,7 +111,7 @@ def test_concurrently_starting_executors_never_share_a_gpu(tmp_path: Path) -> No
     folder = agent(tmp_path)
     with ThreadPoolExecutor(8) as threads:
         found = list(threads.map(lambda number: assign(folder, 1, f"w{number}"), range(40)))
-    taken = [gpu.id for each in found if each for gpu in each.gpus]
+    taken = [gpu.id for item in found if item for gpu in item.gpus]
     assert len(set(taken)) == len(taken) >= 1
 
 

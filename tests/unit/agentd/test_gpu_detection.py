@@ -13,7 +13,7 @@ from agentd.host import gpu_detection
 from agentd.host.gpu_assignments import Gpu
 from agentd.host.gpu_detection import GpuDetection, detect
 from tests.gpus import nvidia_smi
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 TWO = (Gpu(id="GPU-a", visible="0"), Gpu(id="GPU-b", visible="1"))
 
@@ -54,15 +54,15 @@ def test_changes_are_reported_and_errors_change_nothing(
     nvidia_smi(folder, "GPU-a", "GPU-b")
     detection = GpuDetection(found.put)
     detection.start()
-    assert found.get(timeout=PATIENCE) == TWO
+    assert found.get(timeout=TIMEOUT) == TWO
     failed = folder / "failed"
     nvidia_smi(folder, body=f"touch {failed}; exit 9")
     while not failed.exists():
         detection.join(0.01)
     nvidia_smi(folder, "GPU-a")
-    assert found.get(timeout=PATIENCE) == TWO[:1]
+    assert found.get(timeout=TIMEOUT) == TWO[:1]
     detection.stop()
-    detection.join(PATIENCE)
+    detection.join(TIMEOUT)
     assert found.empty()
     assert "cannot detect the GPUs of this host: nvidia-smi exited with 9" in caplog.text
 

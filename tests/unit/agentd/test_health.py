@@ -12,7 +12,7 @@ import pytest
 from agentd.daemon import DaemonStatus
 from agentd.health import health_of, serve
 from flowctl.errors import Misconfigured
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 VIEW = DaemonStatus(100.0, "1 worker running, concurrency 2", "", 0, {"running": 1}, 3)
 
@@ -54,7 +54,7 @@ def address() -> Iterator[str]:
 
 
 def _get(url: str) -> str:
-    with urllib.request.urlopen(url, timeout=PATIENCE) as answer:
+    with urllib.request.urlopen(url, timeout=TIMEOUT) as answer:
         return str(answer.read().decode())
 
 

@@ -45,10 +45,10 @@ def test_gpus_are_detected_and_remembered(tmp_path: Path, monkeypatch: pytest.Mo
 def test_configured_resources_override_detection(tmp_path: Path) -> None:
     folder = tmp_path / "agentd-a1"
     folder.mkdir()
-    told = HostOffer(folder, memory=GIB, gpus=parse_gpus("2,GPU-a"))
-    told.start()
-    assert told.current() == Offer(memory=GIB, gpus=2)
-    assert [gpu.visible for gpu in gpu_assignments.offered(folder).gpus] == ["2", "GPU-a"]
+    configured = HostOffer(folder, memory=GIB, gpus=parse_gpus("2,GPU-a"))
+    configured.start()
+    assert configured.current() == Offer(memory=GIB, gpus=2)
+    assert [gpu.visible for gpu in gpu_assignments.read_offer(folder).gpus] == ["2", "GPU-a"]
     assert HostOffer(folder, memory=GIB, gpus=parse_gpus("none")).current().gpus == 0
 
 
@@ -60,7 +60,7 @@ def test_given_gpus_are_those_that_were_found(
     folder.mkdir()
     HostOffer(folder, memory=GIB, gpus=parse_gpus("1,GPU-b,7")).start()
     found = Gpu(id="GPU-b", visible="1"), Gpu(id="7", visible="7")
-    until(lambda: gpu_assignments.offered(folder).gpus == found)
+    until(lambda: gpu_assignments.read_offer(folder).gpus == found)
 
 
 @pytest.mark.parametrize("text", ["", "0,", "1,1"])
@@ -74,15 +74,19 @@ def test_an_option_wins_over_its_environment_variable(monkeypatch: pytest.Monkey
     monkeypatch.setenv("FLOWCTL_MEMORY", "2GB")
     monkeypatch.setenv("FLOWCTL_GPU_DEVICES", "0")
 
-    def given(*arguments: str) -> tuple[Any, ...]:
+    def parse_offer(*arguments: str) -> tuple[Any, ...]:
         found = agentd.command_line().parse_args(arguments)
-        return found.cpus, found.memory, found.gpu_devices
+        return found.slots, found.memory, found.gpu_devices
 
     gpu = Gpu(id="0", visible="0")
-    assert given() == (3, 2 * GIB, (gpu,))
-    assert given("--slots", "5", "--memory", "512M", "--gpu-devices", "none") == (5, GIB // 2, ())
+    assert parse_offer() == (3, 2 * GIB, (gpu,))
+    assert parse_offer("--slots", "5", "--memory", "512M", "--gpu-devices", "none") == (
+        5,
+        GIB // 2,
+        (),
+    )
     monkeypatch.setenv("FLOWCTL_MEMORY", "much")
     with pytest.raises(SystemExit):
-        given()
+        parse_offer()
     with pytest.raises(ArgumentTypeError, match='invalid size "much"'):
         parse_memory("much")

@@ -6,11 +6,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from agentd.machine.idle_deployments import WAKING, served, spare_interpreter
+from agentd.machine.idle_deployments import WAKING, fingerprint, spare_interpreter
 from agentd.machine.inputs import IdleRecovered, Key, MessageArrived
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
-from tests.agent_transcript import SITE, Playbook, assigned
+from tests.agent_transcript import SITE, Playbook, make_assignment
 from tests.flows import plug, socket
 
 PARSE = "parse.deploy1"
@@ -21,20 +21,20 @@ START = [f"record {PARSE} in use", f"start {WORKER} v1.0"]
 
 def rarely_called(*, plugs: tuple[Any, ...] = (), **fields: Any) -> Assignment:
     """Return an assignment whose worker may end."""
-    found = assigned(**{"idle_after": 60.0, **fields})
+    found = make_assignment(**{"idle_after": 60.0, **fields})
     return replace(found, sockets=(socket("parse.rows"),), inbound=plugs)
 
 
-def idle(play: Playbook, wanted: Assignment) -> list[str]:
+def idle(play: Playbook, desired: Assignment) -> list[str]:
     """Bring a deployment to where its worker ends because it has no calls."""
-    play.runs(wanted)
+    play.runs(desired)
     return play.exits(PARSE, 0, was_idle=True)
 
 
 def test_an_idle_deployment_is_watched_and_starts_with_the_first_message() -> None:
     play = Playbook()
-    wanted = rarely_called(plugs=(plug("load.all", "parse.rows"), plug("load.all", "other.rows")))
-    assert idle(play, wanted) == [
+    desired = rarely_called(plugs=(plug("load.all", "parse.rows"), plug("load.all", "other.rows")))
+    assert idle(play, desired) == [
         f"record {PARSE} idle",
         "watch shop.load.all-parse.rows shop.parse.rows",
         f"report {PARSE} running",
@@ -42,8 +42,8 @@ def test_an_idle_deployment_is_watched_and_starts_with_the_first_message() -> No
     assert play.reasons[PARSE] == "idle, starts with the first message"
     assert play.machine.sentence == "1 deployment idle"
     assert play.waits(60) == []
-    assert play.lists(wanted) == []
-    assert play.hears(MessageArrived(KEY)) == START
+    assert play.lists(desired) == []
+    assert play.receives(MessageArrived(KEY)) == START
     play.spawns(PARSE)
     assert play.writes(PARSE, WorkerStatus.RUNNING) == [f"report {PARSE} running"]
     assert play.reasons[PARSE] == ""
@@ -55,7 +55,7 @@ def test_a_start_for_a_message_is_reported_only_if_it_takes_long() -> None:
     play = Playbook()
     idle(play, rarely_called())
     reports = len(play.seen)
-    assert play.hears(MessageArrived(KEY)) == START
+    assert play.receives(MessageArrived(KEY)) == START
     assert play.spawns(PARSE) == []
     assert len(play.seen) == reports
     assert play.ticks(WAKING) == [f"report {PARSE} starting"]
@@ -63,24 +63,24 @@ def test_a_start_for_a_message_is_reported_only_if_it_takes_long() -> None:
 
 
 def test_spare_worker_is_kept_while_a_message_could_start_one() -> None:
-    def wanted_for(assignment: Assignment) -> list[str | None]:
+    def interpreters_for(assignment: Assignment) -> list[str | None]:
         play = Playbook()
         idle(play, assignment)
         before = spare_interpreter(play.machine.deployments.values())
-        play.hears(MessageArrived(KEY))
+        play.receives(MessageArrived(KEY))
         return [before, spare_interpreter(play.machine.deployments.values())]
 
-    assert wanted_for(rarely_called()) == [SITE.python, None]
-    assert wanted_for(rarely_called(env={"A": "b"})) == ["", None]
+    assert interpreters_for(rarely_called()) == [SITE.python, None]
+    assert interpreters_for(rarely_called(env={"A": "b"})) == ["", None]
 
 
 def test_an_idle_deployment_counts_with_its_concurrency_and_has_no_process() -> None:
     play = Playbook()
-    idle(play, rarely_called(cpus=3))
+    idle(play, rarely_called(concurrency=3))
     beat = play.seen[-1].beat
     assert (beat.status, beat.executors, beat.pid) == (WorkerStatus.RUNNING, 3, 0)
     assert (beat.generation, beat.requested_restarts) == (1, 0)
-    play.lists(rarely_called(cpus=5))
+    play.lists(rarely_called(concurrency=5))
     play.waits(3)
     assert play.seen[-1].beat.executors == 5
     reports = len(play.seen)
@@ -90,14 +90,14 @@ def test_an_idle_deployment_counts_with_its_concurrency_and_has_no_process() -> 
 
 def test_no_message_starts_a_paused_deployment_or_a_closed_gate() -> None:
     play = Playbook()
-    wanted = rarely_called()
-    idle(play, wanted)
+    desired = rarely_called()
+    idle(play, desired)
     paused = rarely_called(requested=Desired.PAUSED)
     assert play.lists(paused) == ["watch nothing", f"report {PARSE} paused"]
     play.waits(3)
     assert play.seen[-1].beat.status is WorkerStatus.PAUSED
-    assert play.lists(wanted) == ["watch shop.parse.rows", f"report {PARSE} running"]
-    closed = replace(wanted, processor=replace(wanted.processor, closed=True))
+    assert play.lists(desired) == ["watch shop.parse.rows", f"report {PARSE} running"]
+    closed = replace(desired, processor=replace(desired.processor, closed=True))
     assert play.lists(closed) == ["watch nothing"]
 
 
@@ -108,10 +108,10 @@ def test_a_change_starts_the_worker_so_that_its_errors_are_seen() -> None:
         "a plug": rarely_called(plugs=(plug("load.all", "parse.rows"),)),
         "no end any more": rarely_called(idle_after=0.0),
     }
-    for change, wanted in changes.items():
+    for change, expected in changes.items():
         play = Playbook()
         idle(play, rarely_called())
-        words = play.lists(wanted)
+        words = play.lists(expected)
         assert words[:2] == [f"record {PARSE} in use", "watch nothing"], change
         assert words[2].startswith((f"start {WORKER}", f"build {PARSE}")), change
 
@@ -144,29 +144,32 @@ def test_a_deleted_idle_deployment_leaves_nothing() -> None:
 
 
 def test_a_restarted_agent_starts_no_idle_deployment() -> None:
-    play, wanted = Playbook(), rarely_called()
-    assert play.hears(IdleRecovered(KEY, WORKER, served(wanted))) == []
+    play, desired = Playbook(), rarely_called()
+    assert play.receives(IdleRecovered(KEY, WORKER, fingerprint(desired))) == []
     assert play.waits(3) == []
-    assert play.lists(wanted) == [
+    assert play.lists(desired) == [
         "watch shop.parse.rows",
         f"build {PARSE} v1.0",
         f"report {PARSE} running",
     ]
     assert play.builds(PARSE) == []
-    assert play.hears(MessageArrived(KEY)) == START
+    assert play.receives(MessageArrived(KEY)) == START
 
 
 def test_a_message_that_arrives_during_the_build_starts_the_worker_after_it() -> None:
-    play, wanted = Playbook(), rarely_called()
-    play.hears(IdleRecovered(KEY, WORKER, served(wanted)))
-    play.lists(wanted)
-    assert play.hears(MessageArrived(KEY)) == [f"record {PARSE} in use", f"report {PARSE} building"]
+    play, desired = Playbook(), rarely_called()
+    play.receives(IdleRecovered(KEY, WORKER, fingerprint(desired)))
+    play.lists(desired)
+    assert play.receives(MessageArrived(KEY)) == [
+        f"record {PARSE} in use",
+        f"report {PARSE} building",
+    ]
     assert play.builds(PARSE) == [f"start {WORKER} v1.0"]
 
 
 def test_a_change_during_the_absence_of_the_agent_starts_the_worker() -> None:
     play = Playbook()
-    play.hears(IdleRecovered(KEY, WORKER, served(rarely_called())))
+    play.receives(IdleRecovered(KEY, WORKER, fingerprint(rarely_called())))
     play.lists(rarely_called(generation=2))
     assert play.builds(PARSE) == [f"start {WORKER} v2.0", f"report {PARSE} starting"]
 

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from agentd.machine.inputs import Key, Tick, Version
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from tests.agent_transcript import Playbook, assigned
+from tests.agent_transcript import Playbook, make_assignment
 
 PARSE = "parse.deploy1"
 WORKER = "h1.shop.parse.worker.1"
@@ -15,19 +15,19 @@ WORKER = "h1.shop.parse.worker.1"
 def test_a_deployment_comes_up() -> None:
     play = Playbook()
     assert play.ticks() == []
-    assert play.lists(assigned()) == [f"build {PARSE} v1.0", f"report {PARSE} building"]
+    assert play.lists(make_assignment()) == [f"build {PARSE} v1.0", f"report {PARSE} building"]
     assert play.builds(PARSE) == [f"start {WORKER} v1.0", f"report {PARSE} starting"]
     assert play.spawns(PARSE) == []
     assert play.writes(PARSE, WorkerStatus.STARTING, executors=0) == []
     assert play.writes(PARSE, WorkerStatus.RUNNING, executors=1) == [f"report {PARSE} updating"]
     assert play.writes(PARSE, WorkerStatus.RUNNING, executors=2) == [f"report {PARSE} running"]
-    assert play.lists(assigned()) == []
+    assert play.lists(make_assignment()) == []
     assert play.machine.sentence == "1 worker running, concurrency 2"
 
 
 def test_executor_crash_does_not_change_the_deployment() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     assert play.writes(PARSE, WorkerStatus.RUNNING, executors=1) == []
     assert play.writes(PARSE, WorkerStatus.STARTING, executors=0) == []
     assert play.writes(PARSE, WorkerStatus.RUNNING, executors=2) == []
@@ -35,7 +35,7 @@ def test_executor_crash_does_not_change_the_deployment() -> None:
 
 def test_two_deployments_of_a_processor_have_a_worker_each() -> None:
     play = Playbook()
-    play.runs(assigned(number=1), assigned(number=2, cpus=3))
+    play.runs(make_assignment(number=1), make_assignment(number=2, concurrency=3))
     assert {state.worker.name for state in play.machine.deployments.values() if state.worker} == {
         "h1.shop.parse.worker.1",
         "h1.shop.parse.worker.2",
@@ -45,24 +45,24 @@ def test_two_deployments_of_a_processor_have_a_worker_each() -> None:
 
 def test_scaling_up_restarts_nothing() -> None:
     play = Playbook()
-    play.runs(assigned(cpus=2))
-    assert play.lists(assigned(cpus=4)) == [f"report {PARSE} updating"]
+    play.runs(make_assignment(concurrency=2))
+    assert play.lists(make_assignment(concurrency=4)) == [f"report {PARSE} updating"]
     assert play.writes(PARSE, WorkerStatus.RUNNING, executors=4) == [f"report {PARSE} running"]
 
 
 def test_pause_and_resume_restart_nothing() -> None:
     play = Playbook()
-    play.runs(assigned())
-    assert play.lists(assigned(requested=Desired.PAUSED)) == []
+    play.runs(make_assignment())
+    assert play.lists(make_assignment(requested=Desired.PAUSED)) == []
     assert play.writes(PARSE, WorkerStatus.PAUSED) == [f"report {PARSE} paused"]
-    assert play.lists(assigned()) == []
+    assert play.lists(make_assignment()) == []
     assert play.writes(PARSE, WorkerStatus.RUNNING) == [f"report {PARSE} running"]
 
 
 def test_a_new_generation_is_built_before_the_old_worker_ends() -> None:
     play = Playbook()
-    play.runs(assigned())
-    new = assigned(generation=2)
+    play.runs(make_assignment())
+    new = make_assignment(generation=2)
     assert play.lists(new) == [f"build {PARSE} v2.0", f"report {PARSE} updating"]
     assert play.lives(60) == []
     assert play.builds(PARSE) == [f"drain {PARSE}", f"report {PARSE} updating"]
@@ -75,23 +75,23 @@ def test_a_new_generation_is_built_before_the_old_worker_ends() -> None:
 
 def test_a_change_during_a_build_is_built_after_it() -> None:
     play = Playbook()
-    play.lists(assigned())
-    assert play.lists(assigned(generation=2)) == []
+    play.lists(make_assignment())
+    assert play.lists(make_assignment(generation=2)) == []
     assert play.builds(PARSE) == [f"build {PARSE} v2.0"]
     assert play.builds(PARSE) == [f"start {WORKER} v2.0", f"report {PARSE} starting"]
 
 
 def test_failed_build_of_a_removed_deployment_is_not_reported() -> None:
     play = Playbook()
-    play.lists(assigned())
-    play.lists(assigned(generation=2))
+    play.lists(make_assignment())
+    play.lists(make_assignment(generation=2))
     assert play.breaks(PARSE) == [f"build {PARSE} v2.0"]
 
 
 def test_a_restart_on_request_builds_again() -> None:
     play = Playbook()
-    play.runs(assigned())
-    assert play.lists(assigned(restarts=1)) == [
+    play.runs(make_assignment())
+    assert play.lists(make_assignment(restarts=1)) == [
         f"build {PARSE} v1.1",
         f"report {PARSE} updating",
     ]
@@ -99,8 +99,8 @@ def test_a_restart_on_request_builds_again() -> None:
 
 def test_a_failed_build_leaves_the_old_worker_alone() -> None:
     play = Playbook()
-    play.runs(assigned())
-    play.lists(assigned(generation=2))
+    play.runs(make_assignment())
+    play.lists(make_assignment(generation=2))
     assert play.breaks(PARSE) == [f"report {PARSE} error"]
     assert play.reasons[PARSE] == "the previous version keeps running\nbuild: no network"
     assert play.lives(1) == [f"build {PARSE} v2.0"]
@@ -109,7 +109,7 @@ def test_a_failed_build_leaves_the_old_worker_alone() -> None:
 
 def test_failed_build_is_retried_with_backoff() -> None:
     play = Playbook()
-    play.lists(assigned())
+    play.lists(make_assignment())
     assert play.breaks(PARSE) == [f"report {PARSE} error"]
     pauses = []
     for _ in range(12):
@@ -124,17 +124,17 @@ def test_failed_build_is_retried_with_backoff() -> None:
 
 def test_a_new_generation_is_tried_at_once_after_failures() -> None:
     play = Playbook()
-    play.lists(assigned())
+    play.lists(make_assignment())
     for _ in range(8):
         play.breaks(PARSE)
         play.waits(300)
     play.breaks(PARSE)
-    assert play.lists(assigned(generation=2))[0] == f"build {PARSE} v2.0"
+    assert play.lists(make_assignment(generation=2))[0] == f"build {PARSE} v2.0"
 
 
 def test_killed_worker_restarts_with_the_existing_build() -> None:
     play = Playbook(jitter=0.0)
-    play.runs(assigned())
+    play.runs(make_assignment())
     assert play.exits(PARSE, -9) == [f"start {WORKER} v1.0", f"report {PARSE} starting"]
     assert play.reasons[PARSE] == "worker ended by SIGKILL"
     play.spawns(PARSE)
@@ -145,17 +145,17 @@ def test_killed_worker_restarts_with_the_existing_build() -> None:
 
 def test_manually_killed_worker_is_replaced_at_once_without_a_crash_loop() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     for times in range(1, 8):
         worker = play.machine.deployments[Key("shop", PARSE)].worker
         assert worker is not None
-        wanted = assigned(doomed=worker.pid)
-        assert play.lists(wanted) == [f"kill {PARSE}"]
-        assert play.lists(wanted) == []  # once is enough
+        desired = make_assignment(doomed=worker.pid)
+        assert play.lists(desired) == [f"kill {PARSE}"]
+        assert play.lists(desired) == []  # once is enough
         assert play.exits(PARSE, -9)[0] == f"start {WORKER} v1.0"
         assert play.reasons[PARSE] == "worker was killed by a user"
         play.spawns(PARSE)
-        assert play.lists(wanted) == []  # the next one is another process
+        assert play.lists(desired) == []  # the next one is another process
         assert play.writes(PARSE, WorkerStatus.RUNNING) == [f"report {PARSE} running"]
         assert play.machine.restarts == times
 
@@ -172,7 +172,7 @@ def _crash(play: Playbook, times: int) -> None:
 
 def test_five_exits_in_five_minutes_are_a_crash_loop() -> None:
     play = Playbook()
-    play.lists(assigned())
+    play.lists(make_assignment())
     play.builds(PARSE)
     _crash(play, 4)
     assert play.statuses[PARSE] is DeploymentStatus.STARTING
@@ -191,15 +191,18 @@ def test_five_exits_in_five_minutes_are_a_crash_loop() -> None:
 
 def test_a_change_ends_a_crash_loop() -> None:
     play = Playbook()
-    play.lists(assigned())
+    play.lists(make_assignment())
     play.builds(PARSE)
     _crash(play, 5)
-    assert play.lists(assigned(restarts=1)) == [f"build {PARSE} v1.1", f"report {PARSE} building"]
+    assert play.lists(make_assignment(restarts=1)) == [
+        f"build {PARSE} v1.1",
+        f"report {PARSE} building",
+    ]
 
 
 def test_ten_healthy_minutes_reset_the_crash_count() -> None:
     play = Playbook()
-    play.lists(assigned())
+    play.lists(make_assignment())
     play.builds(PARSE)
     _crash(play, 4)
     while play.machine.deployments[Key("shop", PARSE)].worker is None:
@@ -213,7 +216,7 @@ def test_ten_healthy_minutes_reset_the_crash_count() -> None:
 
 def test_an_import_error_is_shown_and_the_worker_left_alone() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     words = play.writes(PARSE, WorkerStatus.FAILED, executors=0, reason="ImportError: nope")
     assert words == [f"report {PARSE} error"]
     assert play.reasons[PARSE] == "ImportError: nope"
@@ -223,7 +226,7 @@ def test_an_import_error_is_shown_and_the_worker_left_alone() -> None:
 
 def test_hung_worker_is_killed_and_restarted() -> None:
     play = Playbook(jitter=0.0)
-    play.runs(assigned())
+    play.runs(make_assignment())
     assert play.waits(19) == []
     assert play.waits(1) == [f"kill {PARSE}"]
     assert play.waits(60) == []
@@ -233,24 +236,24 @@ def test_hung_worker_is_killed_and_restarted() -> None:
 
 def test_agent_pause_does_not_count_as_missed_worker_heartbeats() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     assert play.ticks(3600) == []
     assert play.lives(5) == []
 
 
 def test_full_disk_does_not_count_as_missed_worker_heartbeats() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     for _ in range(600):
         play.now += 1.0
-        assert play.hears(Tick({}, blind=True)) == []
+        assert play.receives(Tick({}, blind=True)) == []
     assert play.waits(19) == []
     assert play.waits(1) == [f"kill {PARSE}"]
 
 
 def test_worker_has_a_minute_for_its_first_heartbeat() -> None:
     play = Playbook()
-    play.lists(assigned())
+    play.lists(make_assignment())
     play.builds(PARSE)
     play.spawns(PARSE)
     assert play.waits(59) == []
@@ -259,7 +262,7 @@ def test_worker_has_a_minute_for_its_first_heartbeat() -> None:
 
 def test_status_file_of_another_process_is_not_a_heartbeat() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     assert play.exits(PARSE) != []
     play.ticks(1)
     play.spawns(PARSE)
@@ -268,27 +271,27 @@ def test_status_file_of_another_process_is_not_a_heartbeat() -> None:
 
 def test_stop_drains_and_keeps_the_deployment() -> None:
     play = Playbook()
-    play.runs(assigned())
-    stopped = assigned(requested=Desired.STOPPED)
+    play.runs(make_assignment())
+    stopped = make_assignment(requested=Desired.STOPPED)
     assert play.lists(stopped) == [f"drain {PARSE}", f"report {PARSE} stopping"]
     assert play.lists(stopped) == []
     assert play.exits(PARSE, 0) == [f"forget {WORKER}", f"report {PARSE} stopped"]
     assert play.waits(10) == []
-    assert play.lists(assigned()) == [f"start {WORKER} v1.0", f"report {PARSE} starting"]
+    assert play.lists(make_assignment()) == [f"start {WORKER} v1.0", f"report {PARSE} starting"]
 
 
 def test_a_processor_that_is_stopped_or_disabled_stops_its_deployments() -> None:
-    stopped = replace(assigned().processor, requested_status=Desired.STOPPED)
-    for changed in (replace(assigned(), processor=stopped), assigned(enabled=False)):
+    stopped = replace(make_assignment().processor, requested_status=Desired.STOPPED)
+    for changed in (replace(make_assignment(), processor=stopped), make_assignment(enabled=False)):
         play = Playbook()
-        play.runs(assigned())
+        play.runs(make_assignment())
         assert play.lists(changed)[0] == f"drain {PARSE}"
 
 
 def test_a_draining_worker_is_killed_only_if_it_hangs() -> None:
     play = Playbook()
-    play.runs(assigned())
-    play.lists(assigned(requested=Desired.STOPPED))
+    play.runs(make_assignment())
+    play.lists(make_assignment(requested=Desired.STOPPED))
     assert play.lives(600) == []
     assert play.waits(21) == [f"kill {PARSE}"]
     assert play.exits(PARSE, -9) == [f"forget {WORKER}", f"report {PARSE} stopped"]
@@ -297,8 +300,8 @@ def test_a_draining_worker_is_killed_only_if_it_hangs() -> None:
 
 def test_removed_deployment_drains_then_finishes() -> None:
     play = Playbook()
-    play.runs(assigned())
-    removed = assigned(requested=Desired.REMOVED)
+    play.runs(make_assignment())
+    removed = make_assignment(requested=Desired.REMOVED)
     assert play.lists(removed) == [f"drain {PARSE}", f"report {PARSE} stopping"]
     assert play.exits(PARSE, 0) == [f"forget {WORKER}", f"finish {PARSE}"]
     assert play.lists(removed) == [f"finish {PARSE}"]
@@ -308,7 +311,7 @@ def test_removed_deployment_drains_then_finishes() -> None:
 
 def test_unlisted_deployment_is_stopped() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     assert play.lists() == [f"drain {PARSE}"]
     assert play.exits(PARSE, 0) == [f"forget {WORKER}"]
     assert play.machine.deployments == {}
@@ -317,15 +320,15 @@ def test_unlisted_deployment_is_stopped() -> None:
 
 def test_deployment_relisted_while_draining_is_restarted() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     play.lists()
-    assert play.lists(assigned()) == []
+    assert play.lists(make_assignment()) == []
     assert play.exits(PARSE, 0) == [f"start {WORKER} v1.0", f"report {PARSE} starting"]
 
 
 def test_a_start_that_fails_builds_again_after_a_pause() -> None:
     play = Playbook()
-    play.lists(assigned())
+    play.lists(make_assignment())
     play.builds(PARSE)
     assert play.refuses(PARSE, "no space left on device") == [f"report {PARSE} error"]
     assert play.waits(1) == [f"build {PARSE} v1.0"]
@@ -334,7 +337,7 @@ def test_a_start_that_fails_builds_again_after_a_pause() -> None:
 
 def test_agent_continues_without_the_database() -> None:
     play = Playbook(jitter=0.0)
-    play.runs(assigned())
+    play.runs(make_assignment())
     play.loses_state()
     assert play.lives(3600) == []
     assert (
@@ -344,15 +347,15 @@ def test_agent_continues_without_the_database() -> None:
     assert play.exits(PARSE)[0] == f"start {WORKER} v1.0"
     play.spawns(PARSE)
     play.writes(PARSE, WorkerStatus.RUNNING)
-    assert play.lists(assigned()) == []
+    assert play.lists(make_assignment()) == []
     assert play.machine.sentence == "1 worker running, concurrency 2"
 
 
 def test_a_report_that_the_database_lost_is_repeated() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     play.statuses[PARSE] = DeploymentStatus.LOST
-    assert play.lists(assigned()) == [f"report {PARSE} running"]
+    assert play.lists(make_assignment()) == [f"report {PARSE} running"]
 
 
 def test_adopted_worker_keeps_running() -> None:
@@ -360,7 +363,7 @@ def test_adopted_worker_keeps_running() -> None:
     assert play.adopts(PARSE) == []
     assert play.waits(10) == []
     assert play.writes(PARSE, WorkerStatus.RUNNING) == []
-    assert play.lists(assigned(status=DeploymentStatus.RUNNING)) == []
+    assert play.lists(make_assignment(status=DeploymentStatus.RUNNING)) == []
     assert play.exits(PARSE, None)[-1] == f"report {PARSE} starting"
     assert play.waits(1) == [f"start {WORKER} v1.0"]
 
@@ -369,7 +372,7 @@ def test_an_adopted_worker_of_an_old_version_is_replaced() -> None:
     play = Playbook()
     play.adopts(PARSE, Version(-1, -1), known=False)
     play.writes(PARSE, WorkerStatus.RUNNING)
-    assert play.lists(assigned())[0] == f"build {PARSE} v1.0"
+    assert play.lists(make_assignment())[0] == f"build {PARSE} v1.0"
     assert play.builds(PARSE)[0] == f"drain {PARSE}"
 
 
@@ -382,7 +385,7 @@ def test_unassigned_adopted_worker_is_stopped() -> None:
 def test_dead_worker_is_restarted_or_forgotten() -> None:
     play = Playbook()
     play.misses(PARSE)
-    assert play.lists(assigned())[0] == f"build {PARSE} v1.0"
+    assert play.lists(make_assignment())[0] == f"build {PARSE} v1.0"
     play = Playbook()
     play.misses(PARSE)
     assert play.lists() == [f"forget {WORKER}"]
@@ -390,14 +393,14 @@ def test_dead_worker_is_restarted_or_forgotten() -> None:
 
 def test_a_signal_leaves_the_workers_running() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     assert play.stops(workers=False) == ["leave"]
     assert play.ticks() == []
 
 
 def test_a_signal_ends_the_workers_first() -> None:
     play = Playbook()
-    play.runs(assigned(), assigned(number=2))
+    play.runs(make_assignment(), make_assignment(number=2))
     assert play.stops() == [
         "drain parse.deploy1",
         "drain parse.deploy2",
@@ -416,7 +419,7 @@ def test_a_signal_ends_the_workers_first() -> None:
 
 def test_a_second_signal_interrupts_calls_and_then_kills() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     play.stops()
     assert play.stops() == [f"interrupt {PARSE}"]
     assert play.lives(9) == []
@@ -427,21 +430,21 @@ def test_a_second_signal_interrupts_calls_and_then_kills() -> None:
 def test_stop_request_stops_all_workers() -> None:
     for wish in (Desired.STOPPED, Desired.REMOVED):
         play = Playbook()
-        play.runs(assigned())
-        assert play.lists(assigned(), agent=wish)[0] == f"drain {PARSE}"
+        play.runs(make_assignment())
+        assert play.lists(make_assignment(), agent=wish)[0] == f"drain {PARSE}"
         assert play.exits(PARSE, 0)[-1] == "leave, all stopped"
 
 
 def test_paused_agent_keeps_its_deployments_and_accepts_no_new_ones() -> None:
     play = Playbook()
-    play.runs(assigned())
-    assert play.lists(assigned(), agent=Desired.PAUSED) == []
+    play.runs(make_assignment())
+    assert play.lists(make_assignment(), agent=Desired.PAUSED) == []
     assert play.machine.status is AgentStatus.RUNNING
 
 
 def test_heartbeats_are_periodic_and_changes_are_sent_immediately() -> None:
     play = Playbook()
-    play.runs(assigned())
+    play.runs(make_assignment())
     beats, seen = len(play.beats), len(play.seen)
     play.lives(20)
     assert len(play.beats) - beats == 10
@@ -461,5 +464,5 @@ def test_heartbeats_are_periodic_and_changes_are_sent_immediately() -> None:
 def test_deployments_are_counted_and_not_named() -> None:
     """Every account can read this sentence, also those of other networks."""
     play = Playbook()
-    play.lists(*(assigned(number=number) for number in range(1, 7)))
+    play.lists(*(make_assignment(number=number) for number in range(1, 7)))
     assert play.machine.sentence == "building 6 deployments"

@@ -12,7 +12,7 @@ import pytest
 from agentd.host import processes
 from agentd.host.processes import Identity
 from agentd.system import linux
-from tests.inbox import PATIENCE, until
+from tests.inbox import TIMEOUT, until
 
 SLEEP = [sys.executable, "-S", "-c", "import time; print('up', flush=True); time.sleep(100)"]
 
@@ -22,7 +22,7 @@ def _spawn(tmp_path: Path, *command: str) -> int:
 
 
 def _end(pidfd: int) -> int | None:
-    assert select.select([pidfd], [], [], PATIENCE)[0], "did not end"
+    assert select.select([pidfd], [], [], TIMEOUT)[0], "did not end"
     return processes.reap(pidfd)
 
 
@@ -70,7 +70,7 @@ def test_unused_pid_matches_no_process() -> None:
 def test_unreaped_zombie_does_not_count_as_alive(tmp_path: Path) -> None:
     pid = _spawn(tmp_path, "/bin/true")
     pidfd = linux.pidfd_open(pid)
-    assert select.select([pidfd], [], [], PATIENCE)[0]
+    assert select.select([pidfd], [], [], TIMEOUT)[0]
     assert processes.identify(pid) is None
     processes.send(pidfd, signal.SIGKILL)
     assert processes.reap(pidfd) == 0
@@ -137,6 +137,6 @@ def test_a_portable_build_of_python_starts_and_ends_processes(
 
 def test_the_exit_code_outlasts_the_start_of_other_programs(tmp_path: Path) -> None:
     pidfd = linux.pidfd_open(_spawn(tmp_path, "/bin/false"))
-    assert select.select([pidfd], [], [], PATIENCE)[0]
+    assert select.select([pidfd], [], [], TIMEOUT)[0]
     assert _end(linux.pidfd_open(_spawn(tmp_path, "/bin/true"))) == 0
     assert processes.reap(pidfd) == 1

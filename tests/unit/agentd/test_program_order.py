@@ -73,18 +73,18 @@ def run(monkeypatch: pytest.MonkeyPatch) -> Iterator[object]:
     not os.access("/proc/self/syscall", os.R_OK), reason="this kernel does not show system calls"
 )
 def test_late_events_are_not_treated_as_extra_output(run: object) -> None:
-    ask = run(ANSWERS)
-    answers = [ask(number) for number in range(50)]
+    call = run(ANSWERS)
+    answers = [call(number) for number in range(50)]
     assert [number for number, _ in answers] == list(range(50))
     assert len({pid for _, pid in answers}) == 1
 
 
 def test_log_lines_are_still_found(run: object) -> None:
-    ask = run(LOGS)
+    call = run(LOGS)
 
     def answer(number: int) -> object:
         try:
-            return ask(number)
+            return call(number)
         except Fault as fault:
             return fault.args
 
@@ -95,9 +95,9 @@ def test_log_lines_are_still_found(run: object) -> None:
 
 
 def test_a_program_that_stays_busy_is_not_waited_for(run: object) -> None:
-    ask = run(BUSY)
-    assert ask(1) == 1
+    call = run(BUSY)
+    assert call(1) == 1
     began = time.monotonic()
     with pytest.raises(Fault, match="cannot be distinguished"):
-        ask(2)
+        call(2)
     assert time.monotonic() - began < 30

@@ -13,8 +13,8 @@ import pytest
 
 from agentd.execution.frames import Frame, Kind, pack
 from agentd.system import linux
-from tests.executors import Bench, printed
-from tests.inbox import PATIENCE
+from tests.executors import Bench, printed_text
+from tests.inbox import TIMEOUT
 
 pytestmark = pytest.mark.process
 
@@ -48,7 +48,7 @@ def test_a_program_answers_line_by_line_and_is_kept(program: Any) -> None:
     ready = bench.next()
     assert ready.head["tasks"] == [{"name": "any", "module": "", "arguments": [], "source": ""}]
     first = bench.call("any", body=b'{\n "a": [1,\n 2]}')
-    assert printed(first, "stderr") == "heard\n"
+    assert printed_text(first, "stderr") == "heard\n"
     value, _, pid = json.loads(first[-1].body)
     assert value == {"a": [1, 2]}
     assert json.loads(bench.call("any", "ä" * 100_000)[-1].body)[1:] == [100_003, pid]
@@ -56,20 +56,22 @@ def test_a_program_answers_line_by_line_and_is_kept(program: Any) -> None:
 
 
 @pytest.mark.parametrize(
-    ("value", "kind", "said"),
+    ("value", "kind", "expected"),
     [
         ("die", "command", "exited with 7"),
         ("bad", "command", "{oops"),
         ("big", "TooLarge", "1048576"),
     ],
 )
-def test_a_program_that_fails_is_restarted(program: Any, value: str, kind: str, said: str) -> None:
+def test_a_program_that_fails_is_restarted(
+    program: Any, value: str, kind: str, expected: str
+) -> None:
     bench = program()
     bench.next()
     pid = json.loads(bench.call("any", 1)[-1].body)[2]
     failure = bench.failure("any", value)
     assert failure["type"] == kind
-    assert said in failure["message"]
+    assert expected in failure["message"]
     assert json.loads(bench.call("any", 1)[-1].body)[2] != pid
 
 
@@ -79,7 +81,7 @@ def test_extra_program_output_cannot_shift_the_responses(program: Any) -> None:
     assert json.loads(bench.call("any", "two")[-1].body) == 1
     frames = bench.call("any", "after")
     assert json.loads(frames[-1].body)[0] == "after"
-    assert "more than one line" in printed(frames, "stderr")
+    assert "more than one line" in printed_text(frames, "stderr")
 
 
 def test_program_that_responds_early_gets_the_next_request_intact(
@@ -102,8 +104,8 @@ def test_a_program_ends_with_its_executor(program: Any) -> None:
     pid = json.loads(bench.call("any", 1)[-1].body)
     fd = linux.pidfd_open(pid)
     bench.send(Kind.STOP)
-    assert bench.launched.process.wait(PATIENCE) == 0
-    assert select.select([fd], [], [], PATIENCE)[0]
+    assert bench.launched.process.wait(TIMEOUT) == 0
+    assert select.select([fd], [], [], TIMEOUT)[0]
     os.close(fd)
 
 
@@ -116,7 +118,7 @@ def test_missing_program_is_reported_immediately(program: Any) -> None:
 # Programs that write more than their answers
 
 
-def ask(bench: Bench, count: int) -> list[Frame]:
+def send_calls(bench: Bench, count: int) -> list[Frame]:
     """Send calls with the inputs 0, 1, 2... at once; return how each ended."""
     frames = b"".join(
         pack(Kind.CALL, {"id": f"c{n}", "task": "any"}, b"%d" % n) for n in range(count)
@@ -144,7 +146,7 @@ for line in sys.stdin:
 def test_a_log_line_is_never_the_answer_of_another_call(program: Any, pause: str) -> None:
     bench = program(sys.executable, "-c", LOGS.replace("PAUSE", pause))
     bench.next()
-    ended = ask(bench, 8)
+    ended = send_calls(bench, 8)
     for number, frame in enumerate(ended):
         if frame.kind is Kind.DONE:
             assert json.loads(frame.body) == {"price": 10 * number}
@@ -160,7 +162,7 @@ def test_a_program_with_a_process_for_each_call_may_finish_its_work(
     code = LOGS.replace("time.sleep(PAUSE)", "time.sleep(0.05); open('stored', 'a').write(line)")
     bench = program(sys.executable, "-c", code)
     bench.next()
-    done = [frame for frame in ask(bench, 5) if frame.kind is Kind.DONE]
+    done = [frame for frame in send_calls(bench, 5) if frame.kind is Kind.DONE]
     assert len(done) >= 4
     assert (tmp_path / "stored").read_text().split() == ["0", "1", "2", "3", "4"]
 
@@ -169,7 +171,7 @@ def test_a_program_that_writes_only_answers_keeps_its_process(program: Any) -> N
     code = "import os, sys\nfor line in sys.stdin: print([int(line), os.getpid()])"
     bench = program(sys.executable, "-c", code)
     bench.next()
-    ended = [json.loads(frame.body) for frame in ask(bench, 3000)]
+    ended = [json.loads(frame.body) for frame in send_calls(bench, 3000)]
     assert [number for number, _ in ended] == list(range(3000))
     assert len({pid for _, pid in ended}) == 1
 
@@ -177,13 +179,13 @@ def test_a_program_that_writes_only_answers_keeps_its_process(program: Any) -> N
 def test_a_program_that_ends_after_each_answer_loses_no_call(program: Any) -> None:
     bench = program("sh", "-c", "read line; echo $line")
     bench.next()
-    assert [frame.body for frame in ask(bench, 10)] == [b"%d" % n for n in range(10)]
+    assert [frame.body for frame in send_calls(bench, 10)] == [b"%d" % n for n in range(10)]
 
 
 def test_a_program_that_reads_nothing_answers_each_call(program: Any) -> None:
     bench = program("sh", "-c", "echo 7")
     bench.next()
-    assert [frame.body for frame in ask(bench, 10)] == [b"7"] * 10
+    assert [frame.body for frame in send_calls(bench, 10)] == [b"7"] * 10
 
 
 WITH_IDS = """
@@ -206,12 +208,12 @@ for line in sys.stdin:
 def test_program_using_ids_may_write_other_output(program: Any) -> None:
     bench = program(sys.executable, "-c", WITH_IDS, env={"FLOWCTL_ANSWERS": "ids"})
     bench.next()
-    ended = ask(bench, 50)
+    ended = send_calls(bench, 50)
     assert (ended[3].head["type"], ended[3].head["message"]) == ("command", "out of tea")
     answers = [json.loads(frame.body) for frame in ended if frame.kind is Kind.DONE]
     assert [order for order, _ in answers] == [n for n in range(50) if n != 3]
     assert len({pid for _, pid in answers}) == 1
-    assert '"msg": "order 8"' in printed(bench.call("any", 8))
+    assert '"msg": "order 8"' in printed_text(bench.call("any", 8))
 
 
 def test_unknown_response_mode_is_rejected(program: Any) -> None:

@@ -8,14 +8,14 @@ from agentd.host import resources
 
 def test_the_host_is_measured(tmp_path: Path) -> None:
     seen = resources.measure_host(tmp_path)
-    assert seen.cpus == resources.CPUS >= 1
+    assert seen.cores == resources.CORES >= 1
     assert 0 < seen.memory_available < seen.memory_total
     assert 0 < seen.disk_free <= seen.disk_total
     assert 0.0 <= seen.cpu_percent <= 100.0
 
 
 def test_process_usage_is_summed_and_dead_processes_count_zero() -> None:
-    meter = resources.Meter()
+    meter = resources.UsageMeter()
     meter.measure("w", [os.getpid()])
     sum(range(1_000_000))
     cpu, memory = meter.measure("w", [os.getpid(), 2**22 + 1])

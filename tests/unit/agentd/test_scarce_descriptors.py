@@ -39,7 +39,7 @@ def _executor() -> None:
     _close(started)
 
 
-def _contained() -> None:
+def _start_contained() -> None:
     container: Any = FailingContainer()
     started = ContainedExecutor(container, env={}, permits=0)
     started._starter.join()
@@ -57,7 +57,7 @@ def _open() -> set[Path]:
     return {number for number in listed if number.exists()}  # not that of the list itself
 
 
-@pytest.mark.parametrize("start", [_permits, _executor, _contained])
+@pytest.mark.parametrize("start", [_permits, _executor, _start_contained])
 def test_a_failed_start_leaves_no_descriptor_open(start: Callable[[], None]) -> None:
     before, (soft, hard) = _open(), resource.getrlimit(resource.RLIMIT_NOFILE)
     failures = 0

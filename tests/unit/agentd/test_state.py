@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.executors import printed
+from tests.executors import printed_text
 
 pytestmark = pytest.mark.process
 
@@ -94,7 +94,7 @@ def f(x):
 """
     bench = load(code, "f")
     for x in ("kept", "dropped", "again"):
-        assert printed(bench.call("f", x)) == f"tea {x}\n"
+        assert printed_text(bench.call("f", x)) == f"tea {x}\n"
 
 
 def test_leftover_alarm_does_not_interrupt_a_later_call(load: Any) -> None:

@@ -25,7 +25,7 @@ from agentd.supervisor.event_sources import QueueItem
 from flowctl.errors import FlowError, NotFound, SchemaMismatch, StateUnavailable
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from tests.agent_transcript import assigned
+from tests.agent_transcript import make_assignment
 from tests.fleets import agent
 
 KEY = Key("shop", "parse.deploy1")
@@ -76,7 +76,7 @@ class Store:
         self.calls.append(call)
 
     def listen(self, act: Callable[[], None]) -> Any:
-        return SimpleNamespace(hears=True, close=lambda: None)
+        return SimpleNamespace(is_listening=True, close=lambda: None)
 
     def check_compatible(self) -> None:
         self._answer("schema")
@@ -89,7 +89,7 @@ class Store:
 
     def assignments(self, name: str) -> list[Any]:
         self._answer("assignments", name)
-        return [assigned()]
+        return [make_assignment()]
 
     def agent(self, name: str) -> Any:
         self._answer("agent", name)
@@ -119,19 +119,19 @@ class Store:
     def forget_worker(self, name: str) -> None:
         self._answer("forget_worker", name)
 
-    def named(self, name: str) -> list[tuple[Any, ...]]:
+    def calls_to(self, name: str) -> list[tuple[Any, ...]]:
         return [call[1:] for call in self.calls if call[0] == name]
 
 
 class Bench:
     def __init__(self, tmp_path: Path) -> None:
-        self.store, self.clock, self.told = Store(), Clock(), SimpleQueue[QueueItem]()
+        self.store, self.clock, self.events = Store(), Clock(), SimpleQueue[QueueItem]()
         self.control: Any = SimpleNamespace(store=self.store, clock=self.clock)
         self.heeded: list[Sequence[Any]] = []
         self.state_sync = StateSync(
             self._open,
-            describe_agent("h1", cpus=4, labels={"disk": "ssd"}, port=0, version="1"),
-            self.told,
+            describe_agent("h1", slots=4, labels={"disk": "ssd"}, port=0, version="1"),
+            self.events,
             clock=self.clock,
             folder=tmp_path,
             set_requests=self.heeded.append,
@@ -144,7 +144,7 @@ class Bench:
     def turn(self) -> list[object]:
         self.clock.at += 0.25
         self.state_sync._run_once(self.control)
-        return [self.told.get() for _ in range(self.told.qsize())]
+        return [self.events.get() for _ in range(self.events.qsize())]
 
 
 @pytest.fixture
@@ -153,7 +153,7 @@ def bench(tmp_path: Path) -> Bench:
 
 
 def test_assignments_are_listed_at_start_on_change_and_periodically(bench: Bench) -> None:
-    has_assignments = [AssignmentsRead((assigned(),), Desired.RUNNING)]
+    has_assignments = [AssignmentsRead((make_assignment(),), Desired.RUNNING)]
     assert bench.turn() == has_assignments
     assert bench.turn() == []
     bench.store.number = 2
@@ -235,20 +235,20 @@ def test_each_report_type_is_stored_correctly(bench: Bench) -> None:
     bench.state_sync.send(FinishDeployment(KEY))
     bench.state_sync.send(DeleteWorker(BEAT.name))
     bench.turn()
-    ((beat,),) = bench.store.named("beat")
-    assert (beat.name, beat.sentence, beat.cpus, beat.labels) == (
+    ((beat,),) = bench.store.calls_to("beat")
+    assert (beat.name, beat.sentence, beat.slots, beat.labels) == (
         "h1",
         "all well",
         4,
         {"disk": "ssd"},
     )
     assert beat.resources.memory_total > 0
-    assert bench.store.named("report") == [
+    assert bench.store.calls_to("report") == [
         ("parse.deploy1", "shop", DeploymentStatus.ERROR, "why", 3)
     ]
-    assert bench.store.named("beat_worker")[0][0].memory > 0
-    assert bench.store.named("finish") == [("parse.deploy1", "shop")]
-    assert bench.store.named("forget_worker") == [(BEAT.name,)]
+    assert bench.store.calls_to("beat_worker")[0][0].memory > 0
+    assert bench.store.calls_to("finish") == [("parse.deploy1", "shop")]
+    assert bench.store.calls_to("forget_worker") == [(BEAT.name,)]
 
 
 def test_worker_update_repeats_the_last_measurements(bench: Bench) -> None:
@@ -256,7 +256,7 @@ def test_worker_update_repeats_the_last_measurements(bench: Bench) -> None:
     bench.turn()
     bench.state_sync.send(ReportWorker(BEAT, (1,), measure=False))
     bench.turn()
-    (first,), (second,) = bench.store.named("beat_worker")
+    (first,), (second,) = bench.store.calls_to("beat_worker")
     assert first.memory == second.memory > 0
 
 
@@ -269,9 +269,9 @@ def test_newest_report_is_kept_while_the_database_is_down(bench: Bench) -> None:
     assert bench.turn() == [DatabaseUnavailable("it does not answer")]
     assert bench.turn() == []
     bench.store.broken = None
-    assert bench.turn() == [AssignmentsRead((assigned(),), Desired.RUNNING)]
-    assert [beat.sentence for (beat,) in bench.store.named("beat")] == ["beat 99"]
-    assert [words[3] for words in bench.store.named("report")] == ["report 99"]
+    assert bench.turn() == [AssignmentsRead((make_assignment(),), Desired.RUNNING)]
+    assert [beat.sentence for (beat,) in bench.store.calls_to("beat")] == ["beat 99"]
+    assert [words[3] for words in bench.store.calls_to("report")] == ["report 99"]
 
 
 def test_an_older_schema_is_reported_and_waited_for(bench: Bench) -> None:
@@ -291,7 +291,7 @@ def test_report_about_a_deleted_object_is_dropped(bench: Bench) -> None:
     bench.turn()
     bench.store.calls.clear()
     bench.turn()
-    assert bench.store.named("report") == []
+    assert bench.store.calls_to("report") == []
 
 
 def test_heartbeat_returns_requests_to_the_agent(bench: Bench) -> None:
@@ -299,12 +299,12 @@ def test_heartbeat_returns_requests_to_the_agent(bench: Bench) -> None:
     bench.store.requested = Desired.STOPPED
     assert bench.turn() == []
     bench.state_sync.send(ReportAgent(AgentStatus.RUNNING, ""))
-    assert bench.turn() == [AssignmentsRead((assigned(),), Desired.STOPPED)]
+    assert bench.turn() == [AssignmentsRead((make_assignment(),), Desired.STOPPED)]
 
 
 def test_unregistered_agent_runs(bench: Bench) -> None:
     bench.store.known = False
-    assert bench.turn() == [AssignmentsRead((assigned(),), Desired.RUNNING)]
+    assert bench.turn() == [AssignmentsRead((make_assignment(),), Desired.RUNNING)]
 
 
 def test_pending_reports_are_flushed_at_shutdown(bench: Bench) -> None:
@@ -312,7 +312,7 @@ def test_pending_reports_are_flushed_at_shutdown(bench: Bench) -> None:
     bench.state_sync.send(ReportAgent(AgentStatus.STOPPED, "bye"))
     bench.state_sync.stop(20)
     assert not bench.state_sync.is_alive()
-    assert bench.store.named("beat")[-1][0].status is AgentStatus.STOPPED
+    assert bench.store.calls_to("beat")[-1][0].status is AgentStatus.STOPPED
 
 
 def test_shutdown_wait_is_bounded(bench: Bench) -> None:

@@ -25,7 +25,7 @@ def test_health_is_answered_while_all_requests_are_in_use() -> None:
 
         guard = _Guard(app, Limits(requests=2))
 
-        async def ask(path: str) -> list[dict[str, Any]]:
+        async def request(path: str) -> list[dict[str, Any]]:
             sent: list[dict[str, Any]] = []
 
             async def send(message: Any) -> None:
@@ -37,15 +37,15 @@ def test_health_is_answered_while_all_requests_are_in_use() -> None:
             await guard({"type": "http", "path": path}, receive, send)
             return sent
 
-        running = [asyncio.create_task(ask(path)) for path in ("/", "/", "/health", "/health")]
+        running = [asyncio.create_task(request(path)) for path in ("/", "/", "/health", "/health")]
         assert sorted([await begun.get() for _ in running]) == ["/", "/", "/health", "/health"]
         for path in ("/v1/processors", "/health"):
-            start, body = await ask(path)
+            start, body = await request(path)
             assert start["status"] == 503
             assert "2 requests are being answered" in json.loads(body["body"])["detail"]
         ends.set()
         await asyncio.gather(*running)
-        assert await ask("/") == []
+        assert await request("/") == []
 
     asyncio.run(play())
 

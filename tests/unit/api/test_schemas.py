@@ -24,7 +24,7 @@ TREE = {
 }  # fmt: skip
 
 
-def declared(schema: object) -> Socket:
+def with_schema(schema: object) -> Socket:
     spec = structs.replace(SOCKET.spec, schemas={"": json.dumps(schema)})
     return structs.replace(SOCKET, spec=spec)
 
@@ -35,7 +35,7 @@ def body_of(described: dict[str, Any]) -> Any:
 
 
 def test_references_lead_to_components() -> None:
-    described = document([declared(TREE)])
+    described = document([with_schema(TREE)])
     assert body_of(described) == {"$ref": "#/components/schemas/shop_price_total"}
     schemas = described["components"]["schemas"]
     place = "#/components/schemas/shop_price_total"
@@ -50,7 +50,7 @@ def test_references_lead_to_components() -> None:
 
 @pytest.mark.parametrize(("schema", "described"), [(True, {}), (False, {"not": {}})])
 def test_a_schema_can_be_true_or_false(schema: bool, described: object) -> None:
-    socket = declared(schema)
+    socket = with_schema(schema)
     assert body_of(document([socket])) == described
     assert takes_text(socket)
     assert not requires_body(socket)

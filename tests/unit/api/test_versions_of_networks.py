@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from starlette.requests import Request
 
-from flowctl.api.reading import Reading
+from flowctl.api.reading import ReadHandlers
 from flowctl.client.session import ClientSession
 from flowctl.errors import NotFound
 from flowctl.services.control import Control
@@ -19,11 +19,11 @@ def get(control: Control, name: str) -> dict[str, Any]:
     """Return the document at `/v1/versions/NAME`."""
     place = {"kind": "versions", "name": name}
     request = Request({"type": "http", "path_params": place, "query_string": b"", "headers": []})
-    return Reading(ClientSession(control.settings))._one(request, control)
+    return ReadHandlers(ClientSession(control.settings))._one(request, control)
 
 
 def test_versions_of_a_network_are_listed(control: Control) -> None:
-    acting = control.acting("cli", "flowctl apply")
+    acting = control.for_user("cli", "flowctl apply")
     for name in ("shop", "other"):
         recipe = recipes.Recipe(spec=shop(name=name), source="")
         recipes.apply(acting, recipes.plan(acting, recipe))

@@ -24,7 +24,7 @@ from flowctl.model.networks.nodes import CANVASES
 from flowctl.model.synonyms import OLDER
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax import schema
-from flowctl.recipe.syntax.kinds import Forms, Record
+from flowctl.recipe.syntax.kinds import Forms, RecordKind
 
 
 @processor(requirements=["httpx"], env={"A": "b"})
@@ -123,7 +123,7 @@ def test_undecorated_override_is_not_a_socket() -> None:
     assert list(recipe_of(Less)["processors"]["less"]["sockets"]) == ["drop"]
 
 
-def _nested() -> type:
+def _nested_class() -> type:
     @processor
     class Inner:
         pass
@@ -183,7 +183,7 @@ def _same_processor_twice() -> type:
 @pytest.mark.parametrize(
     ("make", "complaint"),
     [
-        (_nested, "not at the top level of its module"),
+        (_nested_class, "not at the top level of its module"),
         (_plug_without_socket, "Loose.f has a plug but is not a socket"),
         (_plug_to_nobody, "OrderStore.save, which is no socket of the network"),
         (_plug_to_two, "OrderStore.save, which is 2 sockets of the network"),
@@ -233,16 +233,16 @@ def test_class_without_a_file_must_declare_its_source(monkeypatch: pytest.Monkey
         recipe_of(OrderStore)
 
 
-def _keys(kind: Record | Forms) -> set[str]:
-    if isinstance(kind, Record):
+def _keys(kind: RecordKind | Forms) -> set[str]:
+    if isinstance(kind, RecordKind):
         names = {key.name for key in kind.keys}
         return names | {OLDER[name] for name in names & OLDER.keys()}
-    assert isinstance(kind.long, Record)
+    assert isinstance(kind.long, RecordKind)
     return _keys(kind.long)
 
 
 @pytest.mark.parametrize(
-    ("said", "kind", "elsewhere"),
+    ("declared", "kind", "elsewhere"),
     [
         (options.ProcessorOptions, schema.PROCESSOR, {"sockets"}),
         (options.SocketOptions, schema.SOCKET, {"task"}),
@@ -250,8 +250,10 @@ def _keys(kind: Record | Forms) -> set[str]:
         (options.NetworkOptions, schema.RECIPE, {"version", "network", "processors", "plugs"}),
     ],
 )
-def test_decorators_know_every_key_of_a_recipe(said: Any, kind: Any, elsewhere: set[str]) -> None:
-    assert set(get_type_hints(said)) | elsewhere == _keys(kind)
+def test_decorators_know_every_key_of_a_recipe(
+    declared: Any, kind: Any, elsewhere: set[str]
+) -> None:
+    assert set(get_type_hints(declared)) | elsewhere == _keys(kind)
 
 
 def test_processor_types_are_declared_in_the_decorator() -> None:
@@ -299,7 +301,7 @@ def test_canvases_reference_functions_or_recipe_names() -> None:
         "sockets": {"complete": {}, "start": {"every": "5s"}},
     }
     spec = parse(json.dumps(found))
-    (bill,) = (each for each in spec.processors if each.name == "bill")
+    (bill,) = (spec for spec in spec.processors if spec.name == "bill")
     assert bill.canvas == "funnel([store.save, [prices.total, prices.total]], prices.total)"
 
 

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench.figures import Figures, Notes, collected
+from tests.bench.figures import Figures, Notes, collect
 from tests.bench.goals import verdicts
 from tests.bench.names import CELERY, OURS
-from tests.bench.report import limits, written
+from tests.bench.report import limits, with_tables
 
 
 def fails() -> float:
@@ -24,7 +24,7 @@ def test_failed_measurement_keeps_the_others(
         notes.take("ours/one", lambda value=value: value)
     notes.take("ours", lambda: {"p50": 2.0})
     notes.take("ours/two", fails)
-    assert collected(tmp_path / "notes") == Figures(
+    assert collect(tmp_path / "notes") == Figures(
         {"race/ours/one": 3.0, "race/ours/p50": 2.0},
         {"race/ours/two": "TimeoutError: the worker did not come"},
     )
@@ -32,10 +32,10 @@ def test_failed_measurement_keeps_the_others(
 
 
 def test_part_without_output_has_no_figures(tmp_path: Path) -> None:
-    assert collected(tmp_path / "notes") == Figures({}, {})
+    assert collect(tmp_path / "notes") == Figures({}, {})
 
 
-def told(**figures: float) -> dict[str, object]:
+def sample_record(**figures: float) -> dict[str, object]:
     return {
         "date": "2026-11-24 05:00", "machine": "two cpus", "minutes": 3.0,
         "options": {"rounds": 1, "seconds": 3.0}, "figures": figures,
@@ -54,16 +54,16 @@ def test_a_goal_is_met_not_met_or_not_measured() -> None:
 
 def test_documents_keep_their_prose_and_get_updated_tables() -> None:
     page = "Before.\n<!-- bench: hops -->\nold\n<!-- end -->\nBetween.\n<!-- bench: run -->\n<!-- end -->\n"
-    found = written(page, told(**{f"race/{OURS}/one": 4321.0}))
+    found = with_tables(page, sample_record(**{f"race/{OURS}/one": 4321.0}))
     assert "Before." in found
     assert "Between." in found
     assert "old" not in found
     assert f"| {OURS} | 4,321 " in found
     assert "backlog/the part" in found
-    assert written(found, told(**{f"race/{OURS}/one": 4321.0})) == found
+    assert with_tables(found, sample_record(**{f"race/{OURS}/one": 4321.0})) == found
 
 
 def test_missed_goal_needs_an_explanation() -> None:
-    run = told(**{f"race/{OURS}/one": 10.0, f"race/{OURS}/p50": 100.0})
+    run = sample_record(**{f"race/{OURS}/one": 10.0, f"race/{OURS}/p50": 100.0})
     assert limits("- **1a** Two\n  cpus.\n- **2a** None.\n", run) == {"1a": "Two cpus.", "3a": ""}
     assert limits("- **1a, 3a** Two cpus.\n", run) == {"1a": "Two cpus.", "3a": "Two cpus."}

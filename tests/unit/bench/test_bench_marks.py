@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.bench.race.marks import Nap, Stage, flows, idle, joined, makespan, rate
+from tests.bench.race.marks import Nap, Stage, flows, idle, makespan, rate, time_to_join
 
 SECOND = 1_000_000_000
 
@@ -43,5 +43,5 @@ def test_idle_time_is_unused_capacity_while_calls_were_waiting() -> None:
 
 def test_added_worker_counts_as_joined_at_its_first_call() -> None:
     naps = [Nap(0, SECOND, 1), Nap(2 * SECOND, 3 * SECOND, 1), Nap(5 * SECOND, 6 * SECOND, 2)]
-    assert joined(naps, SECOND) == 4
-    assert joined(naps[:2], SECOND) is None
+    assert time_to_join(naps, SECOND) == 4
+    assert time_to_join(naps[:2], SECOND) is None

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.bench.figures import Notes, collected
+from tests.bench.figures import Notes, collect
 from tests.bench.names import GUARANTEES
 from tests.bench.race import course
 from tests.bench.race.peers import PACKAGES
@@ -37,5 +37,5 @@ def test_a_system_that_cannot_be_installed_is_reported_and_left_out(
 
     monkeypatch.setattr(course, "python", python)
     notes = Notes(tmp_path / "notes", "race")
-    assert course.installed(notes) == [program for program in PACKAGES if program != "dbos"]
-    assert list(collected(tmp_path / "notes").failures) == ["race/dbos"]
+    assert course.install_peers(notes) == [program for program in PACKAGES if program != "dbos"]
+    assert list(collect(tmp_path / "notes").failures) == ["race/dbos"]

@@ -12,7 +12,7 @@ def test_one_part_replaces_only_its_own_figures(tmp_path, monkeypatch):
     record, values = tmp_path / "speed.json", {"startup": 1.0, "idle": 1.0, "api": 1.0}
     monkeypatch.setattr(bench, "QUIET", 0.0)
     monkeypatch.setattr(
-        bench, "measured", lambda name, _options: Figures({f"{name}/time": values[name]}, {})
+        bench, "measure_part", lambda name, _options: Figures({f"{name}/time": values[name]}, {})
     )
     monkeypatch.setattr(
         bench, "PARTS", {name: part for name, part in bench.PARTS.items() if name in values}
@@ -21,34 +21,34 @@ def test_one_part_replaces_only_its_own_figures(tmp_path, monkeypatch):
 
     values["idle"] = 2.0
     monkeypatch.setattr(bench, "machine", lambda: "another machine")
-    told = bench.run(["idle"], Options(), record)
+    results = bench.run(["idle"], Options(), record)
 
-    assert told == json.loads(record.read_text())
-    assert told["figures"] == {"startup/time": 1.0, "idle/time": 2.0, "api/time": 1.0}
-    assert told["machine"] == whole["machine"]
-    assert "Measured separately: `idle`" in summary(told)
-    assert "another machine" in summary(told)
+    assert results == json.loads(record.read_text())
+    assert results["figures"] == {"startup/time": 1.0, "idle/time": 2.0, "api/time": 1.0}
+    assert results["machine"] == whole["machine"]
+    assert "Measured separately: `idle`" in summary(results)
+    assert "another machine" in summary(results)
     assert "Measured separately" not in summary(whole)
 
 
 def test_only_figures_measured_under_load_are_marked_doubtful():
     part = {"seconds": 1, "others, % of all cpus": 1.0}
     busy = {**part, "others, % of all cpus": 80.0, "date": "today", "machine": "this machine"}
-    told = bench._new_record(Options()) | {"minutes": 1.0, "parts": {"idle": part, "api": busy}}
-    assert "Before each part, other programs used at most 1 % of the CPU time." in summary(told)
+    reported = bench._new_record(Options()) | {"minutes": 1.0, "parts": {"idle": part, "api": busy}}
+    assert "Before each part, other programs used at most 1 % of the CPU time." in summary(reported)
     assert (
         "`api` on today; this machine.\nOther programs used 80 % of the CPU time before `api`, so"
-        in summary(told)
+        in summary(reported)
     )
 
 
 def test_a_figure_with_a_failed_round_still_counts_as_measured():
-    told = bench._new_record(Options()) | {
+    reported = bench._new_record(Options()) | {
         "minutes": 1.0,
         "figures": {"race/a": [1.0]},
         "failures": {"race/a": "late", "race/b": "late"},
     }
-    assert summary(told).endswith(
+    assert summary(reported).endswith(
         "- race/a failed in some rounds; the others count.\n- Not measured: race/b (late)."
     )
 
@@ -56,9 +56,11 @@ def test_a_figure_with_a_failed_round_still_counts_as_measured():
 def test_a_whole_run_keeps_the_parts_that_it_does_not_measure(tmp_path, monkeypatch):
     record = tmp_path / "speed.json"
     monkeypatch.setattr(bench, "QUIET", 0.0)
-    monkeypatch.setattr(bench, "measured", lambda name, _options: Figures({f"{name}/x": 1.0}, {}))
+    monkeypatch.setattr(
+        bench, "measure_part", lambda name, _options: Figures({f"{name}/x": 1.0}, {})
+    )
     monkeypatch.setattr(bench, "PARTS", {name: bench.PARTS[name] for name in ("idle", "endurance")})
     for names in (["idle"], ["endurance"], ["idle"]):
-        told = bench.run(names, Options(), record)
-    assert told["figures"] == {"idle/x": 1.0, "endurance/x": 1.0}
-    assert "Measured separately: `endurance`" in summary(told)
+        results = bench.run(names, Options(), record)
+    assert results["figures"] == {"idle/x": 1.0, "endurance/x": 1.0}
+    assert "Measured separately: `endurance`" in summary(results)

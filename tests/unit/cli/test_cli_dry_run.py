@@ -40,25 +40,25 @@ def leaves(command: Any, path: str) -> Iterator[tuple[str, Any]]:
     below = getattr(command, "commands", {})
     if not below:
         yield path, command
-    for name, each in below.items():
-        yield from leaves(each, f"{path} {name}")
+    for name, item in below.items():
+        yield from leaves(item, f"{path} {name}")
 
 
 def dry() -> list[str]:
     """Return the commands that have the option."""
     found = [leaf for name, place in COMMANDS.items() for leaf in leaves(load(place, name), name)]
-    return [path for path, each in found if any("--dry-run" in p.opts for p in each.params)]
+    return [path for path, item in found if any("--dry-run" in p.opts for p in item.params)]
 
 
-def everything(control: Control) -> dict[str, Any]:
+def full_state(control: Control) -> dict[str, Any]:
     """Return all that a command could change: tables, messages, files of the home."""
-    rows = [*queues.listed(control), *trash.listed(control)]
+    rows = [*queues.list_queues(control), *trash.list_trash(control)]
     files = control.settings.paths.config.parent.rglob("*")
     kept = [file for file in files if file.is_file() and ".db" not in file.name]
     return {
         "tables": database.dump(control),
-        "queues": {row.name: queues.everything(control, row.name) for row in rows},
-        "files": {str(each): each.read_bytes() for each in kept},
+        "queues": {row.name: queues.all_messages(control, row.name) for row in rows},
+        "files": {str(item): item.read_bytes() for item in kept},
     }
 
 
@@ -67,12 +67,12 @@ def flowctl(tmp_path: Path) -> Command:
     """A home in which there is something to remove, to keep and to move."""
     with home(tmp_path / "home") as made:
         made.apply(shop())
-        control = made.control.acting("cli", "flowctl test")
+        control = made.control.for_user("cli", "flowctl test")
         socket = sockets.find(control, "parse.do")
         calls.send(control, socket, [calls.json_payload("1"), calls.json_payload("2")])
         queues.purge(control, "shop.parse.do")
         calls.send(control, socket, [calls.json_payload("3")])
-        control.store.traffic.recorder.commit([stores.finished("a" * 32)])
+        control.store.traffic.recorder.commit([stores.finished_commit("a" * 32)])
         processors.scale(control, "parse", "5")
         processors.scale(control, "parse", "6")
         library.add(control, "parser", ["parse"])
@@ -93,8 +93,8 @@ def test_every_command_with_a_dry_run_is_tried() -> None:
 )
 def test_a_dry_run_writes_nothing(flowctl: Command, command: str, arguments: list[str]) -> None:
     with open_control(load_settings(flowctl.environment), name="test") as control:
-        before = everything(control)
+        before = full_state(control)
         flowctl.ok(*command.split(), *arguments, "--dry-run")
-        assert everything(control) == before
+        assert full_state(control) == before
         flowctl.ok(*command.split(), *arguments)
-        assert everything(control) != before, "the arguments change something"
+        assert full_state(control) != before, "the arguments change something"

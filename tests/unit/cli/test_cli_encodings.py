@@ -26,7 +26,7 @@ else:
 """
 
 
-def shown(form: str, encoding: str) -> bytes:
+def stdout_bytes(form: str, encoding: str) -> bytes:
     """What a command writes to a stdout in that encoding."""
     root = Path(__file__).parents[3]
     done = subprocess.run(
@@ -41,11 +41,11 @@ def shown(form: str, encoding: str) -> bytes:
 
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1", "utf-8"])
 def test_json_and_yaml_hold_the_same_in_every_encoding(encoding: str) -> None:
-    assert json.loads(shown("json", encoding)) == VALUE
-    assert json.loads(shown("jsonl", encoding)) == VALUE
-    assert document(shown("yaml", encoding).decode()) == VALUE
+    assert json.loads(stdout_bytes("json", encoding)) == VALUE
+    assert json.loads(stdout_bytes("jsonl", encoding)) == VALUE
+    assert document(stdout_bytes("yaml", encoding).decode()) == VALUE
 
 
 def test_text_output_escapes_characters_the_terminal_lacks() -> None:
-    assert shown("text", "latin-1").startswith("Zoë \\U0001f469".encode("latin-1"))
-    assert shown("text", "ascii").startswith(b"Zo\\xeb ")
+    assert stdout_bytes("text", "latin-1").startswith("Zoë \\U0001f469".encode("latin-1"))
+    assert stdout_bytes("text", "ascii").startswith(b"Zo\\xeb ")

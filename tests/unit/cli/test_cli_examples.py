@@ -31,7 +31,7 @@ PUBLIC = {
 """All commands except those that only `flowctl host` runs."""
 
 
-def parsed(line: str) -> Any:
+def parse_line(line: str) -> Any:
     """Return the command that a line runs, after parsing all of its arguments up to a pipe or file."""
     program, *words = takewhile(lambda word: word not in ("|", "<", ">"), shlex.split(line))
     assert program == "flowctl"
@@ -59,12 +59,12 @@ def test_the_help_of_a_command_ends_with_valid_examples(path: str) -> None:
     assert len(lines) in (1, 2)
     for line in lines:
         assert line.startswith("  flowctl ")
-        run = parsed(line)
-        own = [each for _, each in commands(command, path) if each.callback]
-        assert run.callback.__wrapped__ in [each.callback.__wrapped__ for each in own], line
+        run = parse_line(line)
+        own = [item for _, item in commands(command, path) if item.callback]
+        assert run.callback.__wrapped__ in [item.callback.__wrapped__ for item in own], line
 
 
 def test_an_example_with_an_unknown_option_or_argument_is_refused() -> None:
     for line in ("flowctl scale price=4 --speed 3", "flowctl undo 1 2", "flowctl queue look x"):
         with pytest.raises(typer.TyperException):
-            parsed(line)
+            parse_line(line)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.cli.frame.flags import Color, colorful, hoist, wants_json
+from flowctl.cli.frame.flags import Color, colorful, hoist, requests_json
 
 
 @pytest.mark.parametrize(
@@ -27,7 +27,7 @@ def test_global_flags_go_first(line: list[str], sorted_line: list[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "wanted"),
+    ("line", "expected"),
     [
         (["ls", "-o", "json"], True),
         (["ls", "-ojsonl"], True),
@@ -36,8 +36,8 @@ def test_global_flags_go_first(line: list[str], sorted_line: list[str]) -> None:
         (["ls"], False),
     ],
 )
-def test_unparsable_command_line_still_selects_json_output(line: list[str], wanted: bool) -> None:
-    assert wants_json(line) is wanted
+def test_unparsable_command_line_still_selects_json_output(line: list[str], expected: bool) -> None:
+    assert requests_json(line) is expected
 
 
 def test_colours_follow_flag_then_environment_then_terminal() -> None:

@@ -19,7 +19,7 @@ def flowctl(tmp_path: Path) -> Command:
     begin = datetime.now(UTC) - timedelta(hours=3)
     with home(tmp_path / "home") as made:
         made.clock.at = begin
-        made.control = made.control.acting("cli", "flowctl apply shop.yaml")
+        made.control = made.control.for_user("cli", "flowctl apply shop.yaml")
         made.apply(shop(("parse", "store")))
         made.clock.pass_by(3600)
         operations.find("delete", "processor").run(made.control, "shop/store", "")
@@ -49,7 +49,7 @@ def test_the_document_names_the_time_and_what_is_unknown(flowctl: Command) -> No
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "said"),
+    ("words", "code", "expected"),
     [
         (("--at", "4h"), 4, "did not exist at"),
         (("--at", "noon"), 2, 'invalid time "noon"'),
@@ -58,7 +58,7 @@ def test_the_document_names_the_time_and_what_is_unknown(flowctl: Command) -> No
     ],
 )
 def test_other_times_are_refused(
-    flowctl: Command, words: tuple[str, ...], code: int, said: str
+    flowctl: Command, words: tuple[str, ...], code: int, expected: str
 ) -> None:
     refused = flowctl("graph", "shop", *words)
-    assert (refused.code, said in refused.err) == (code, True), refused.err
+    assert (refused.code, expected in refused.err) == (code, True), refused.err

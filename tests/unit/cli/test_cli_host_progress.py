@@ -21,7 +21,7 @@ def progress(stream: io.StringIO, monkeypatch: pytest.MonkeyPatch, *, quiet: boo
     monkeypatch.setenv("COLUMNS", "80")
     with HostProgress(Flags(quiet=quiet), ["h1", "h2", "h3"]) as shown:
         shown.end("h2")
-        shown.tell("h1", "installing")
+        shown.report("h1", "installing")
         shown.end("h1")
     return stream.getvalue()
 

@@ -17,8 +17,8 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import sockets
-from tests.command import PATIENCE, Command
-from tests.stores import apply, finished, shop
+from tests.command import TIMEOUT, Command
+from tests.stores import apply, finished_commit, shop
 
 COUNT = 1203
 
@@ -43,7 +43,9 @@ def home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Command, Co
 
 def record(control: Control, letter: str, count: int, **fields: object) -> None:
     names = [f"{letter}{number:04}" for number in range(count)]
-    batch = [finished(name, result=b"20", size=2, run_id=RunId(name), **fields) for name in names]
+    batch = [
+        finished_commit(name, result=b"20", size=2, run_id=RunId(name), **fields) for name in names
+    ]
     control.store.traffic.recorder.commit(batch)
 
 
@@ -54,7 +56,7 @@ def test_calls_that_arrive_meanwhile_change_nothing(home: tuple[Command, Control
     first = process.stdout.readline()  # the pipe is full now, and most is still to be read
     record(control, "later", 50, received_at=control.clock.now())
     found = [json.loads(line) for line in [first, *process.stdout]]
-    process.communicate(timeout=PATIENCE)
+    process.communicate(timeout=TIMEOUT)
     assert process.returncode == 0
     assert [item["id"] for item in found] == [f"c{n:04}" for n in reversed(range(COUNT))]
     assert {item["result"] for item in found} == {20}

@@ -19,7 +19,7 @@ def flowctl(tmp_path: Path) -> Command:
     """A network `shop` whose processor `parse` is locked by Ana."""
     with home(tmp_path / "home") as made:
         made.apply(shop())
-        ana = replace(made.control, author=Author(who="ana@host", face="cli"))
+        ana = replace(made.control, author=Author(who="ana@host", interface="cli"))
         locks.lock(ana, "processor", "parse", "month end")
     return Command(tmp_path / "home")
 

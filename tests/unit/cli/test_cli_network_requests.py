@@ -20,7 +20,7 @@ def flowctl(tmp_path: Path) -> Command:
     return Command(tmp_path / "home")
 
 
-def requested(flowctl: Command, network: str) -> dict[str, str]:
+def requested_statuses(flowctl: Command, network: str) -> dict[str, str]:
     listed = flowctl.ok("ls", "processors", "-n", network, "-o", "json").json["items"]
     return {item["name"]: item["requested_status"] for item in listed}
 
@@ -31,11 +31,23 @@ def test_pause_and_resume_leave_stopped_processors_as_they_are(flowctl: Command)
     assert "pause requested for 1 processor; unchanged: off (disabled), store (stopped)" in (
         paused.out + paused.err
     )
-    assert requested(flowctl, "price") == {"off": "stopped", "price": "paused", "store": "stopped"}
+    assert requested_statuses(flowctl, "price") == {
+        "off": "stopped",
+        "price": "paused",
+        "store": "stopped",
+    }
     flowctl.ok("resume", "network", "price")
-    assert requested(flowctl, "price") == {"off": "stopped", "price": "running", "store": "stopped"}
+    assert requested_statuses(flowctl, "price") == {
+        "off": "stopped",
+        "price": "running",
+        "store": "stopped",
+    }
     flowctl.ok("start", "network", "price")
-    assert requested(flowctl, "price") == {"off": "stopped", "price": "running", "store": "running"}
+    assert requested_statuses(flowctl, "price") == {
+        "off": "stopped",
+        "price": "running",
+        "store": "running",
+    }
 
 
 def test_a_request_that_fits_no_processor_is_refused_with_the_reason(flowctl: Command) -> None:
@@ -50,8 +62,12 @@ def test_a_request_that_fits_no_processor_is_refused_with_the_reason(flowctl: Co
 
 def test_a_kind_before_a_slash_is_the_network_of_a_processor(flowctl: Command) -> None:
     flowctl.ok("stop", "net/price")
-    assert requested(flowctl, "net") == {"off": "stopped", "price": "stopped", "store": "running"}
-    assert requested(flowctl, "price")["store"] == "running"
+    assert requested_statuses(flowctl, "net") == {
+        "off": "stopped",
+        "price": "stopped",
+        "store": "running",
+    }
+    assert requested_statuses(flowctl, "price")["store"] == "running"
     assert flowctl("stop", "network/net", "proc/price").code != 0
-    assert requested(flowctl, "price")["store"] == "running"
+    assert requested_statuses(flowctl, "price")["store"] == "running"
     assert flowctl("stop", "agent/h1", "proc/price").code == 2

@@ -7,7 +7,7 @@ import pytest
 import yaml
 
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat
-from flowctl.cli.frame.output import grid, show_sheet, show_table, tinted
+from flowctl.cli.frame.output import colorize_status, grid, show_sheet, show_table
 from flowctl.render.basics.table import Field, Sheet, build
 
 NOW = datetime(2026, 11, 5, tzinfo=UTC)
@@ -24,25 +24,25 @@ THINGS = [
 TABLE = build("things", FIELDS, THINGS, NOW, name=lambda thing: thing["name"])
 
 
-def written(capsys: pytest.CaptureFixture[str], output: OutputFormat, **flags: object) -> str:
+def render(capsys: pytest.CaptureFixture[str], output: OutputFormat, **flags: object) -> str:
     show_table(TABLE, Flags(output=output, color=Color.NEVER, **flags))  # type: ignore[arg-type]
     return capsys.readouterr().out
 
 
 def test_a_table_shows_names_as_they_are(capsys: pytest.CaptureFixture[str]) -> None:
-    lines = written(capsys, OutputFormat.TABLE).splitlines()
+    lines = render(capsys, OutputFormat.TABLE).splitlines()
     assert lines[0].split() == ["NAME", "STATUS", "CPUS"]
     assert lines[1].split() == ["007", "running", "2"]
     assert lines[2].split() == ["b", "1e5", "10"]
 
 
 def test_wide_shows_more_and_no_headers_shows_less(capsys: pytest.CaptureFixture[str]) -> None:
-    assert "only wide" in written(capsys, OutputFormat.WIDE)
-    assert "NAME" not in written(capsys, OutputFormat.TABLE, headers=False)
+    assert "only wide" in render(capsys, OutputFormat.WIDE)
+    assert "NAME" not in render(capsys, OutputFormat.TABLE, headers=False)
 
 
 def test_json_has_kind_version_and_items(capsys: pytest.CaptureFixture[str]) -> None:
-    document = json.loads(written(capsys, OutputFormat.JSON))
+    document = json.loads(render(capsys, OutputFormat.JSON))
     assert document["version"] == 1
     assert document["kind"] == "things"
     assert document["items"][0] == {
@@ -54,29 +54,29 @@ def test_json_has_kind_version_and_items(capsys: pytest.CaptureFixture[str]) -> 
 
 
 def test_jsonl_is_one_item_a_line(capsys: pytest.CaptureFixture[str]) -> None:
-    items = [json.loads(line) for line in written(capsys, OutputFormat.JSONL).splitlines()]
+    items = [json.loads(line) for line in render(capsys, OutputFormat.JSONL).splitlines()]
     assert [item["name"] for item in items] == ["007", "b"]
 
 
 def test_yaml_has_the_same_content_as_json(capsys: pytest.CaptureFixture[str]) -> None:
-    text = written(capsys, OutputFormat.YAML)
-    assert yaml.safe_load(text) == json.loads(written(capsys, OutputFormat.JSON))
+    text = render(capsys, OutputFormat.YAML)
+    assert yaml.safe_load(text) == json.loads(render(capsys, OutputFormat.JSON))
 
 
 def test_name_output_is_usable_by_other_commands(capsys: pytest.CaptureFixture[str]) -> None:
-    assert written(capsys, OutputFormat.NAME) == "007\nb\n"
+    assert render(capsys, OutputFormat.NAME) == "007\nb\n"
 
 
 def test_an_empty_table_writes_nothing_to_stdout(capsys: pytest.CaptureFixture[str]) -> None:
     show_table(build("things", FIELDS, [], NOW), Flags())
-    said = capsys.readouterr()
-    assert said.out == ""
-    assert said.err == "no things\n"
+    captured = capsys.readouterr()
+    assert captured.out == ""
+    assert captured.err == "no things\n"
 
 
 def test_only_the_first_status_is_coloured() -> None:
-    assert tinted("parse  running  running") == "parse  \x1b[32mrunning\x1b[0m  running"
-    assert tinted("running-late.x  -") == "running-late.x  -"
+    assert colorize_status("parse  running  running") == "parse  \x1b[32mrunning\x1b[0m  running"
+    assert colorize_status("running-late.x  -") == "running-late.x  -"
 
 
 def test_colours_do_not_change_the_text() -> None:

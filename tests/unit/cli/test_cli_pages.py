@@ -53,7 +53,7 @@ def test_a_document_is_the_same_in_pages(
 
 
 @pytest.mark.parametrize(
-    "output", [each for each in OutputFormat if each not in (OutputFormat.TABLE, OutputFormat.WIDE)]
+    "output", [item for item in OutputFormat if item not in (OutputFormat.TABLE, OutputFormat.WIDE)]
 )
 def test_a_page_is_written_before_the_next_is_read(
     capsys: pytest.CaptureFixture[str], output: OutputFormat

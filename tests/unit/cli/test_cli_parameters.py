@@ -6,11 +6,11 @@ import pytest
 
 from flowctl.cli.commands.explain import find
 from flowctl.cli.frame.options import pairs, schedule_of
-from flowctl.cli.frame.watch import changed
+from flowctl.cli.frame.watch import diff_listing
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.recipe.syntax.schema import describe
 from flowctl.recipe.syntax.times import moment, seconds
-from flowctl.services.cluster.processors import target_cpus
+from flowctl.services.cluster.processors import resolve_concurrency
 
 NOW = datetime(2026, 11, 5, 12, 0, tzinfo=UTC)
 
@@ -37,22 +37,22 @@ def test_timestamps() -> None:
         moment("yesterday", NOW)
 
 
-@pytest.mark.parametrize(("amount", "cpus"), [("4", 4), ("+2", 5), ("-3", 0), ("0", 0)])
-def test_valid_concurrency_amounts(amount: str, cpus: int) -> None:
-    assert target_cpus(3, amount) == cpus
+@pytest.mark.parametrize(("amount", "concurrency"), [("4", 4), ("+2", 5), ("-3", 0), ("0", 0)])
+def test_valid_concurrency_amounts(amount: str, concurrency: int) -> None:
+    assert resolve_concurrency(3, amount) == concurrency
 
 
 @pytest.mark.parametrize("amount", ["-4", "many", "", "1.5", "1000000"])
 def test_invalid_concurrency_amounts(amount: str) -> None:
     with pytest.raises(InvalidInput):
-        target_cpus(3, amount)
+        resolve_concurrency(3, amount)
 
 
 def test_watch_reports_added_changed_and_removed_rows() -> None:
-    told = changed(
+    updated = diff_listing(
         {"a": {"n": 1}, "b": {"n": 1}, "c": {"n": 1}}, {"a": {"n": 1}, "b": {"n": 2}, "d": {"n": 1}}
     )
-    assert told == [
+    assert updated == [
         {"change": "changed", "n": 2},
         {"change": "added", "n": 1},
         {"change": "deleted", "n": 1},

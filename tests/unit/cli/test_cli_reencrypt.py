@@ -43,7 +43,9 @@ def values(flowctl: Command) -> dict[str, str]:
     """Return all values, decrypted with the keys that are in the file now."""
     keys = PrivateKeys(key_file(flowctl))
     with open_control(load({"FLOWCTL_HOME": str(flowctl.home)})) as control:
-        return {secret.name: keys.decrypt(secret) for secret in control.store.secrets.listed()}
+        return {
+            secret.name: keys.decrypt(secret) for secret in control.store.secrets.list_secrets()
+        }
 
 
 def generation(flowctl: Command) -> int:

@@ -29,10 +29,10 @@ def test_retention_ages_are_set_shown_and_reset(flowctl: Command) -> None:
 
 
 def test_permanent_deletion_requires_confirmation(flowctl: Command) -> None:
-    asked = flowctl("gc", "--older-than", "0", "--no-input")
-    assert asked.code == 2
+    result = flowctl("gc", "--older-than", "0", "--no-input")
+    assert result.code == 2
     assert flowctl("gc", FLOWCTL_READONLY="1").code == 6
-    assert "Permanently delete" in asked.err
+    assert "Permanently delete" in result.err
     items = json.loads(flowctl.ok("gc", "--older-than", "0", "-y", "-o", "json").out)["items"]
     assert [item["kind"] for item in items] == ["calls", "events"]
     assert items[1]["count"] > 0

@@ -19,10 +19,10 @@ def flowctl(tmp_path_factory: pytest.TempPathFactory) -> Command:
 
 
 def test_rows_columns_and_order_are_chosen(flowctl: Command) -> None:
-    said = flowctl.ok(
+    result = flowctl.ok(
         "ls", "processors", "--columns", "name,cpus", "--sort", "-name", "--no-headers"
     )
-    assert [line.split() for line in said.out.splitlines()] == [
+    assert [line.split() for line in result.out.splitlines()] == [
         ["store", "2"],
         ["parse", "2"],
         ["mail", "2"],
@@ -53,10 +53,10 @@ def test_jq_accepts_any_output_and_prints_raw_strings(flowctl: Command) -> None:
 
 def test_top_shows_hosts_processors_and_queues(flowctl: Command) -> None:
     flowctl.ok("send", "shop/parse.do", "1")
-    said = flowctl.ok("top").out
-    assert "Hosts\n" in said
-    assert "Processors\n" in said
-    assert "shop.parse.do" in said
+    output = flowctl.ok("top").out
+    assert "Hosts\n" in output
+    assert "Processors\n" in output
+    assert "shop.parse.do" in output
     whole = flowctl.ok("top", "-o", "json").json
     assert {"hosts", "processors", "queues"} <= set(whole)
     assert flowctl.ok("top", "processors", "--jq", ".items | map(.ready) | add").out == "1\n"

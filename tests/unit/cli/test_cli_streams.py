@@ -6,14 +6,14 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.cli.frame.streams import is_unwritable, tell
+from flowctl.cli.frame.streams import is_unwritable, write_stderr
 
 
 def test_stderr_messages_to_a_full_disk_are_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     with Path("/dev/full").open("w") as full:
         monkeypatch.setattr("sys.stderr", full)
-        tell("one\n")
-        tell("two\n")
+        write_stderr("one\n")
+        write_stderr("two\n")
         assert os.path.samestat(os.fstat(full.fileno()), Path(os.devnull).stat())
 
 

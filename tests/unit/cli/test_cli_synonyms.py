@@ -9,7 +9,7 @@ from tests.surface.listing import options
 
 @pytest.mark.parametrize("name", ["--slots", "--cpus"])
 def test_an_agent_takes_both_names(name: str) -> None:
-    assert command_line().parse_args([name, "8"]).cpus == 8
+    assert command_line().parse_args([name, "8"]).slots == 8
 
 
 def test_every_command_with_a_cpus_flag_accepts_concurrency() -> None:

@@ -21,7 +21,7 @@ class Plan(Struct, frozen=True, kw_only=True):
 
 class Job(Struct, frozen=True, kw_only=True):
     name: str
-    cpus: Annotated[int, RecipeKey("Concurrency.", name="concurrency"), CommandOption()] = 2
+    concurrency: Annotated[int, RecipeKey("Concurrency.", name="concurrency"), CommandOption()] = 2
     delay: Annotated[float, RecipeKey("Delay."), CommandOption("Time, such as 5s.")] = 1.0
     tags: Annotated[tuple[str, ...], RecipeKey("Tags.", "text"), CommandOption()] = ()
     env: Annotated[dict[str, str], RecipeKey("Variables.", "variable"), CommandOption()] = {}
@@ -49,7 +49,7 @@ def test_options_change_only_the_named_fields() -> None:
     words = ("--cpus", "5", "--delay", "1m", "--env", "A=", "--env", "C=3", "-m", "9")
     assert run(job, *words)[0] == Job(
         name="a",
-        cpus=5,
+        concurrency=5,
         delay=60.0,
         env={"B": "2", "C": "3"},
         note="old",

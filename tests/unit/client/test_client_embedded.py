@@ -11,12 +11,12 @@ from msgspec import structs
 from starlette.requests import Request
 
 from flowctl.api.access import Limits
-from flowctl.api.calls import Calls
+from flowctl.api.calls import CallHandlers
 from flowctl.client import Flow, streams
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import RunId
 from flowctl.services.access import tokens
-from tests.stores import finished
+from tests.stores import finished_commit
 
 CODE = "source: {code: 'def f(n): return n'}"
 TAX = f"""\
@@ -47,12 +47,12 @@ def run(flow: Flow) -> list[str]:
     control, found = flow._session.control, []
     for message in control.broker.peek("kiosk.vat-rate.find"):
         value, run_id = int(message.body), RunId(message.id)
-        first = finished(
+        first = finished_commit(
             message.id, network="kiosk", socket="vat-rate.find", run_id=run_id,
             result=b"%d" % (value + 10),
         )  # fmt: skip
         first.call = structs.replace(first.call, outputs=1)
-        last = finished(
+        last = finished_commit(
             f"{message.id}-last", network="kiosk", socket="vat-sum.add", run_id=run_id,
             parent=message.id, result=b"%d" % (value + 100),
         )  # fmt: skip
@@ -81,7 +81,7 @@ def test_result_url_returns_the_network_output(kiosk: Flow) -> None:
     sent = kiosk.vat.find.send(1)
     headers = [(b"authorization", f"Bearer {secret}".encode())]
     request = Request({"type": "http", "path_params": {"name": sent.id}, "headers": headers})
-    server = Calls(kiosk._session, Limits())
+    server = CallHandlers(kiosk._session, Limits())
     assert asyncio.run(server.result(request)).status_code == 202
     run(kiosk)
     answer = asyncio.run(server.result(request))

@@ -28,7 +28,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 from tests.stores import call
 
 RECIPE = """\
@@ -73,7 +73,7 @@ def ends(shop: Flow, handle: Handle, result: bytes | None = b"1", **fields: Any)
     shop._session.control.store.traffic.recorder.commit([item])
 
 
-def waiting(shop: Flow, queue: str) -> int:
+def count_waiting(shop: Flow, queue: str) -> int:
     found = shop._session.control.broker.depth([queue])
     return found[queue].ready if queue in found else 0
 
@@ -97,12 +97,12 @@ def test_call_is_queued_finishes_and_can_be_fetched_by_any_client(shop: Flow) ->
         fetched = other.handle(handle.id)
         assert fetched == handle
         assert {fetched, handle} == {handle}
-        assert fetched.result(timeout=PATIENCE) == {"b": [1.5, None]}
+        assert fetched.result(timeout=TIMEOUT) == {"b": [1.5, None]}
     assert (handle.status, handle.done) == ("finished", True)
     assert handle.call.socket == "price.total"
     assert len(handle.trace()) == 1
     assert f"run {handle.id}" in str(handle.trace())
-    assert [each.id for each in handle.trace()] == [handle.id]
+    assert [item.id for item in handle.trace()] == [handle.id]
 
 
 def test_failure_has_the_remote_traceback_and_is_never_reconstructed(shop: Flow) -> None:
@@ -124,8 +124,8 @@ def test_results_are_bytes_and_text_by_their_content_type(shop: Flow) -> None:
     raw, text = shop.price.total.send(b"\x00\xff"), shop.price.total.send("x")
     ends(shop, raw, b"\x89\x00", content_type="image/png")
     ends(shop, text, "ü".encode(), content_type="text/plain")
-    assert raw.result(PATIENCE) == b"\x89\x00"
-    assert text.result(PATIENCE) == "ü"
+    assert raw.result(TIMEOUT) == b"\x89\x00"
+    assert text.result(TIMEOUT) == "ü"
     peeked = shop._session.control.broker.peek("shop.price.total")
     assert {m.content_type for m in peeked} == {"application/octet-stream", "application/json"}
 
@@ -134,13 +134,13 @@ def test_same_key_gives_one_call(shop: Flow) -> None:
     first = shop.price.total.send([1], key="order-1")
     assert shop.price.total.send([1], key="order-1") == first
     assert shop.price.total.send([1], key="order-2") != first
-    assert len({each.id for each in shop.price.total.send_many([1, 2, 3], key="k")}) == 3
+    assert len({item.id for item in shop.price.total.send_many([1, 2, 3], key="k")}) == 3
 
 
 def test_delay_postpones_the_call(shop: Flow) -> None:
     shop.price.total.send([1], delay=600)
     shop.price.total.send([1])
-    assert waiting(shop, "shop.price.total") == 1
+    assert count_waiting(shop, "shop.price.total") == 1
     with pytest.raises(InvalidInput, match="must not be negative"):
         shop.price.total.send([1], delay=-1)
 
@@ -173,11 +173,11 @@ def test_unrecorded_call_is_not_awaited(shop: Flow) -> None:
     ):
         with pytest.raises(Refused, match="quick stores no results"):
             wait()
-    assert waiting(shop, "shop.quick.go") == 0
+    assert count_waiting(shop, "shop.quick.go") == 0
     handle = shop.quick.go.send(1)
     with pytest.raises(Refused, match="track: errors"):
         handle.result()
-    assert waiting(shop, "shop.quick.go") == 1
+    assert count_waiting(shop, "shop.quick.go") == 1
 
 
 class Eager(list[Any]):
@@ -188,14 +188,14 @@ class Eager(list[Any]):
         self.taken = 0
 
     def __iter__(self) -> Iterator[Any]:
-        for each in range(len(self)):
+        for item in range(len(self)):
             self.taken += 1
-            yield each
+            yield item
 
 
 def test_map_limits_calls_in_flight(shop: Flow) -> None:
     source = Eager(40)
-    results = shop.price.total.map(source, ahead=10, timeout=PATIENCE)
+    results = shop.price.total.map(source, ahead=10, timeout=TIMEOUT)
     assert source.taken == 10
     seen = 0
     for number in range(40):
@@ -233,14 +233,14 @@ def test_map_raises_or_returns_failures_in_position(shop: Flow) -> None:
 
 
 def test_abandoning_an_async_wait_leaks_nothing(shop: Flow) -> None:
-    async def impatient() -> None:
+    async def time_out_early() -> None:
         handle = await shop.price.total.asend([1])
         with pytest.raises(TimedOut):
             await handle.aresult(timeout=0)
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(handle.aresult(), 0.05)
 
-    asyncio.run(impatient())
+    asyncio.run(time_out_early())
 
 
 def test_a_recipe_is_a_file_a_spec_or_a_class(home: Path) -> None:

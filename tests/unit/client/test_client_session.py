@@ -29,11 +29,11 @@ def test_a_socket_is_looked_up_again_only_after_a_change(
     looked: list[str] = []
     find = sockets.find
 
-    def noted(control: Control, name: str) -> Socket:
+    def record_lookup(control: Control, name: str) -> Socket:
         looked.append(name)
         return find(control, name)
 
-    monkeypatch.setattr(sockets, "find", noted)
+    monkeypatch.setattr(sockets, "find", record_lookup)
     opened = ClientSession(settings)
     opened.open()
     try:
@@ -45,7 +45,7 @@ def test_a_socket_is_looked_up_again_only_after_a_change(
         apply(store, shop(processors=(processor("store", "save"),), plugs=()))
         with pytest.raises(NotFound):
             opened.socket("parse.rows")
-        assert {each.queue for each in found} == {"shop.parse.rows"}
+        assert {socket.queue for socket in found} == {"shop.parse.rows"}
     finally:
         opened.close()
         store.close()

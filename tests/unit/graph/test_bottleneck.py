@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from flowctl.graph.bottleneck import (
     PlugRate,
     ProcessorLoad,
-    limiting,
+    find_limit,
     service_time,
 )
 from flowctl.graph.live import PlugLive
@@ -25,7 +25,7 @@ class Synthetic:
         self.rng = rng = random.Random(seed)
         count = rng.randint(2, 9)
         self.names = [f"p{n}" for n in range(count)]
-        self.cpus = {name: rng.randint(1, 6) for name in self.names}
+        self.concurrency = {name: rng.randint(1, 6) for name in self.names}
         self.service = {name: 10 ** rng.uniform(-2, -0.3) for name in self.names}
         self.gain: dict[tuple[str, str], float] = {}
         for n, name in enumerate(self.names[1:], 1):
@@ -45,7 +45,7 @@ class Synthetic:
         self.direct = {name: rate * factor for name, rate in self.direct.items()}
 
     def load(self, name: str) -> float:
-        return self.offered[name] * self.service[name] / self.cpus[name]
+        return self.offered[name] * self.service[name] / self.concurrency[name]
 
     def _flow(self, *, capped: bool) -> dict[str, float]:
         rates: dict[str, float] = {}
@@ -54,23 +54,23 @@ class Synthetic:
             rate += sum(
                 rates[source] * gain for (source, to), gain in self.gain.items() if to == name
             )
-            most = self.cpus[name] / self.service[name]
+            most = self.concurrency[name] / self.service[name]
             rates[name] = min(rate, most) if capped else rate
         return rates
 
-    def measured(self, value: float) -> float:
+    def add_noise(self, value: float) -> float:
         return value * self.rng.uniform(1 - NOISE, 1 + NOISE)
 
     def stages(self) -> list[ProcessorLoad]:
         return [
             ProcessorLoad(
                 name=name,
-                cpus=self.cpus[name],
+                concurrency=self.concurrency[name],
                 utilisation=min(
-                    1, self.measured(self.done[name] * self.service[name] / self.cpus[name])
+                    1, self.add_noise(self.done[name] * self.service[name] / self.concurrency[name])
                 ),
-                done=self.measured(self.done[name]),
-                direct=self.measured(self.direct[name]),
+                done=self.add_noise(self.done[name]),
+                direct=self.add_noise(self.direct[name]),
                 depth=10,
             )
             for name in self.names
@@ -78,7 +78,7 @@ class Synthetic:
 
     def flows(self) -> list[PlugRate]:
         return [
-            PlugRate(source=source, target=target, rate=self.measured(self.done[source] * gain))
+            PlugRate(source=source, target=target, rate=self.add_noise(self.done[source] * gain))
             for (source, target), gain in self.gain.items()
         ]
 
@@ -90,91 +90,101 @@ def test_bottleneck_of_random_flows_is_found_with_its_required_concurrency() -> 
     right = balanced = 0
     for seed in range(200):
         flow = Synthetic(seed)
-        found = limiting(flow.stages(), flow.flows())
+        found = find_limit(flow.stages(), flow.flows())
         assert found is not None
         right += found.processor == flow.truth()
         needs = math.ceil(flow.offered[found.processor] * flow.service[found.processor])
-        balanced += abs(found.cpus - needs) <= max(1, 0.1 * needs)
+        balanced += abs(found.concurrency - needs) <= max(1, 0.1 * needs)
     assert right >= 190
     assert balanced >= 190
 
 
 def test_a_flow_that_keeps_up_has_no_bottleneck() -> None:
-    stages = [ProcessorLoad(name="a", cpus=2, utilisation=0.4, done=10, direct=10)]
-    assert limiting(stages, []) is None
+    stages = [ProcessorLoad(name="a", concurrency=2, utilisation=0.4, done=10, direct=10)]
+    assert find_limit(stages, []) is None
 
 
 def test_processor_with_zero_concurrency_and_a_backlog_is_the_bottleneck() -> None:
     stages = [
-        ProcessorLoad(name="a", cpus=2, utilisation=1.0, done=10, direct=20),
-        ProcessorLoad(name="b", cpus=0, depth=40),
+        ProcessorLoad(name="a", concurrency=2, utilisation=1.0, done=10, direct=20),
+        ProcessorLoad(name="b", concurrency=0, depth=40),
     ]
-    found = limiting(stages, [PlugRate(source="a", target="b", rate=10)])
+    found = find_limit(stages, [PlugRate(source="a", target="b", rate=10)])
     assert found is not None
-    assert (found.processor, found.reason, found.cpus) == ("b", "no executor runs, 40 wait", 1)
+    assert (found.processor, found.reason, found.concurrency) == (
+        "b",
+        "no executor runs, 40 wait",
+        1,
+    )
 
 
 def test_processor_draining_its_backlog_gets_no_scale_up_advice() -> None:
-    stage = ProcessorLoad(name="a", cpus=1, utilisation=0.99, done=5, direct=0.007, depth=1400)
-    found = limiting([stage], [])
+    stage = ProcessorLoad(
+        name="a", concurrency=1, utilisation=0.99, done=5, direct=0.007, depth=1400
+    )
+    found = find_limit([stage], [])
     assert found is not None
     assert found.reason == "99% of 1 executor busy, gets nothing new, can do 5.05/s, 1400 wait"
     assert found.advice == "its concurrency suffices for new calls, it is processing the backlog"
-    found = limiting([replace(stage, direct=15)], [])
+    found = find_limit([replace(stage, direct=15)], [])
     assert found is not None
     assert found.advice == "concurrency 4 would balance it"
 
 
 def test_large_backlog_with_idle_executors_is_not_reported_as_keeping_up() -> None:
-    stage = ProcessorLoad(name="a", cpus=1, utilisation=0.26, done=0.85, direct=1, depth=726)
-    found = limiting([stage, ProcessorLoad(name="b", cpus=1, utilisation=0.1, done=9, depth=3)], [])
+    stage = ProcessorLoad(name="a", concurrency=1, utilisation=0.26, done=0.85, direct=1, depth=726)
+    found = find_limit(
+        [stage, ProcessorLoad(name="b", concurrency=1, utilisation=0.1, done=9, depth=3)], []
+    )
     assert found is not None
     assert (found.processor, found.idle) == ("a", True)
     assert found.reason == "only 26% busy, does 0.85/s, 726 wait"
-    assert limiting([replace(stage, depth=12)], []) is None
+    assert find_limit([replace(stage, depth=12)], []) is None
 
 
 def test_rate_limited_processor_gets_no_scale_up_advice() -> None:
-    stage = ProcessorLoad(name="a", cpus=2, utilisation=0.01, done=1, direct=50, depth=59, rate=1.0)
-    found = limiting([stage], [])
+    stage = ProcessorLoad(
+        name="a", concurrency=2, utilisation=0.01, done=1, direct=50, depth=59, rate=1.0
+    )
+    found = find_limit([stage], [])
     assert found is not None
     assert found.reason == "its rate allows 1/s, 59 wait"
     assert found.advice == "a higher concurrency would not help: raise its rate"
-    slow = limiting([replace(stage, utilisation=1.0)], [])
+    slow = find_limit([replace(stage, utilisation=1.0)], [])
     assert slow is not None
     assert not slow.rated, "its cpus are busy all the time, whatever its rate allows"
-    assert limiting([replace(stage, direct=1, depth=0)], []) is None
+    assert find_limit([replace(stage, direct=1, depth=0)], []) is None
 
 
 def test_stopped_processor_with_a_backlog_is_the_bottleneck() -> None:
-    found = limiting([ProcessorLoad(name="a", cpus=3, depth=7, serves=False)], [])
+    found = find_limit([ProcessorLoad(name="a", concurrency=3, depth=7, serves=False)], [])
     assert found is not None
     assert found.reason == "it takes no calls, 7 wait"
 
 
 def test_a_slow_processor_does_not_hide_a_slower_one_behind_it() -> None:
     stages = [
-        ProcessorLoad(name="first", cpus=1, utilisation=1.0, done=10, direct=15),
-        ProcessorLoad(name="second", cpus=1, utilisation=1.0, done=5, depth=300),
+        ProcessorLoad(name="first", concurrency=1, utilisation=1.0, done=10, direct=15),
+        ProcessorLoad(name="second", concurrency=1, utilisation=1.0, done=5, depth=300),
     ]
-    found = limiting(stages, [PlugRate(source="first", target="second", rate=10)])
+    found = find_limit(stages, [PlugRate(source="first", target="second", rate=10)])
     assert found is not None
-    assert (found.processor, found.cpus) == ("second", 4)
+    assert (found.processor, found.concurrency) == ("second", 4)
 
 
 def test_cycle_converges() -> None:
     stages = [
-        ProcessorLoad(name="a", cpus=1, utilisation=0.95, done=20, direct=10),
-        ProcessorLoad(name="b", cpus=1, utilisation=0.1, done=20),
+        ProcessorLoad(name="a", concurrency=1, utilisation=0.95, done=20, direct=10),
+        ProcessorLoad(name="b", concurrency=1, utilisation=0.1, done=20),
     ]
     flows = [PlugRate(source="a", target="b", rate=20), PlugRate(source="b", target="a", rate=10)]
-    found = limiting(stages, flows)
+    found = find_limit(stages, flows)
     assert found is not None
     assert found.processor == "a"
 
 
 def test_unmeasured_values_are_not_guessed() -> None:
-    assert service_time(ProcessorLoad(name="a", cpus=1)) is None
+    assert service_time(ProcessorLoad(name="a", concurrency=1)) is None
     assert PlugLive(depth=5).drains_in is None
     assert PlugLive(depth=5, limit=9).fills_in is None
 
@@ -188,7 +198,7 @@ def test_queue_is_empty_at_the_predicted_time(seed: int) -> None:
         in_rate=arrive * rng.uniform(0.99, 1.01),
         out_rate=leave * rng.uniform(0.99, 1.01),
     )
-    assert noisy.drains_in == pytest.approx(simulated(depth, arrive, leave, rng), rel=0.2)
+    assert noisy.drains_in == pytest.approx(simulate(depth, arrive, leave, rng), rel=0.2)
 
 
 @pytest.mark.parametrize("seed", range(50))
@@ -196,10 +206,10 @@ def test_queue_is_full_at_the_predicted_time(seed: int) -> None:
     rng = random.Random(seed)
     depth, arrive, leave = rng.randint(0, 500), rng.uniform(60, 200), rng.uniform(0, 50)
     numbers = PlugLive(depth=depth, in_rate=arrive, out_rate=leave, limit=depth + 4000)
-    assert numbers.fills_in == pytest.approx(simulated(4000, leave, arrive, rng), rel=0.2)
+    assert numbers.fills_in == pytest.approx(simulate(4000, leave, arrive, rng), rel=0.2)
 
 
-def simulated(held: int, plus: float, minus: float, rng: random.Random) -> float:
+def simulate(held: int, plus: float, minus: float, rng: random.Random) -> float:
     """Return when something that changes by single random steps has lost what it held."""
     now, plus_at, minus_at = 0.0, _gap(plus, rng), _gap(minus, rng)
     while held > 0:

@@ -1,7 +1,7 @@
 """From a topology to a graph."""
 
 from flowctl.graph.build import VertexKind, around, build
-from flowctl.graph.picture import Options, draw
+from flowctl.graph.picture import PictureOptions, draw
 from flowctl.recipe.load.parse import parse
 from flowctl.services.monitoring import flow_graphs
 from tests.drawings import R1, graph, overlay, read, topology_of
@@ -65,9 +65,9 @@ plugs: [tidy.complete -> b.inc]
     assert [e.name for e in fine.edges if e.source == "wide.start"] == [
         "wide.start calls a.inc", "wide.start calls tidy.start", "wide.start calls a.total",
     ]  # fmt: skip
-    for each in (coarse, fine):
-        read(draw(each))
-        read(draw(each, Options(ascii=True, live=True)), overlay(each))
+    for item in (coarse, fine):
+        read(draw(item))
+        read(draw(item, PictureOptions(ascii=True, live=True)), overlay(item))
 
 
 def test_around_keeps_nearby_vertices() -> None:

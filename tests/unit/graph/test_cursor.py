@@ -3,13 +3,13 @@
 from flowctl.graph.cursor import Item, Side, at, cycle, in_order, place, step
 from flowctl.graph.layout import Orient
 from flowctl.graph.minimap import minimap
-from flowctl.graph.picture import Options, draw
+from flowctl.graph.picture import PictureOptions, draw
 from tests.drawings import R1, graph
 
 
 def test_cursor_moves_from_a_card_to_its_edge_and_on():
     of = graph("a>b", "b>c")
-    layout = draw(of, Options(orient=Orient.LR)).layout
+    layout = draw(of, PictureOptions(orient=Orient.LR)).layout
     line = step(of, layout, Item("a"), Side.RIGHT)
     assert line == Item("e0", True)
     assert step(of, layout, line, Side.RIGHT) == Item("b")
@@ -18,7 +18,7 @@ def test_cursor_moves_from_a_card_to_its_edge_and_on():
 
 def test_back_edge_is_followed_in_visual_direction():
     of = graph("a>b", "b>c", "c>a")
-    layout = draw(of, Options(orient=Orient.LR)).layout
+    layout = draw(of, PictureOptions(orient=Orient.LR)).layout
     back = Item("e2", True)
     assert layout.wires["e2"].back
     assert step(of, layout, back, Side.LEFT) == Item("a")
@@ -27,7 +27,7 @@ def test_back_edge_is_followed_in_visual_direction():
 
 def test_sideways_move_selects_the_next_edge_of_the_card():
     of = graph("a>b", "a>c")
-    layout = draw(of, Options(orient=Orient.LR)).layout
+    layout = draw(of, PictureOptions(orient=Orient.LR)).layout
     lines = sorted(("e0", "e1"), key=lambda name: layout.wires[name].points[0].y)
     found = step(of, layout, Item(lines[0], True), Side.DOWN, "a")
     assert found == Item(lines[1], True)
@@ -36,7 +36,7 @@ def test_sideways_move_selects_the_next_edge_of_the_card():
 
 def test_every_item_is_found_on_its_own_cells():
     of = graph(*R1)
-    picture = draw(of, Options(orient=Orient.TB)).picture
+    picture = draw(of, PictureOptions(orient=Orient.TB)).picture
     for item in in_order(of, picture.layout):
         box = place(picture, item)
         assert at(of, picture, box.x, box.y) == item
@@ -44,10 +44,10 @@ def test_every_item_is_found_on_its_own_cells():
 
 def test_cursor_wraps_around():
     order = [Item(name) for name in "abcd"]
-    wanted = [Item("b"), Item("d")]
-    assert cycle(order, wanted, Item("b"), 1) == Item("d")
-    assert cycle(order, wanted, Item("d"), 1) == Item("b")
-    assert cycle(order, wanted, Item("a"), -1) == Item("d")
+    expected = [Item("b"), Item("d")]
+    assert cycle(order, expected, Item("b"), 1) == Item("d")
+    assert cycle(order, expected, Item("d"), 1) == Item("b")
+    assert cycle(order, expected, Item("a"), -1) == Item("d")
     assert cycle(order, [], Item("a"), 1) is None
 
 

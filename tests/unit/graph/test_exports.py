@@ -10,7 +10,7 @@ import pytest
 from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.exports import document, dot, mermaid
 from flowctl.graph.layout import Orient
-from flowctl.graph.picture import Options, draw
+from flowctl.graph.picture import PictureOptions, draw
 from flowctl.graph.svg import svg
 from tests.drawings import R1, graph, overlay
 from tests.needs import need
@@ -39,13 +39,13 @@ def test_dot_escapes_special_characters() -> None:
 
 def test_graphviz_parses_the_dot_output() -> None:
     need(shutil.which("dot") is not None, "Graphviz")
-    for each in (ODD, graph(*R1)):
+    for item in (ODD, graph(*R1)):
         plain = subprocess.run(
             ["dot", "-Tplain"],
-            input=dot(each), text=True, check=True, timeout=180, capture_output=True,
+            input=dot(item), text=True, check=True, timeout=180, capture_output=True,
         ).stdout  # fmt: skip
         kinds = Counter(line.partition(" ")[0] for line in plain.splitlines())
-        assert (kinds["node"], kinds["edge"]) == (len(each.vertices), len(each.edges))
+        assert (kinds["node"], kinds["edge"]) == (len(item.vertices), len(item.edges))
 
 
 def test_mermaid_escapes_special_characters() -> None:
@@ -70,7 +70,7 @@ def test_document_contains_the_metrics() -> None:
 @pytest.mark.parametrize("live", [False, True])
 def test_svg_is_well_formed_and_whole(orient: Orient, live: bool) -> None:
     reference = graph(*R1, "a<b>c&d")
-    drawn = svg(draw(reference, Options(orient=orient, live=live)), overlay(reference))
+    drawn = svg(draw(reference, PictureOptions(orient=orient, live=live)), overlay(reference))
     root = ElementTree.fromstring(drawn)
     space = "{http://www.w3.org/2000/svg}"
     assert len(root.findall(f"{space}polyline")) == len(reference.edges)

@@ -9,7 +9,7 @@ from flowctl.graph.build import Graph, VertexKind, build
 from flowctl.graph.exports import dot, mermaid
 from flowctl.graph.frames import Area, frames
 from flowctl.graph.layout import Orient
-from flowctl.graph.picture import Drawing, Options, draw, text
+from flowctl.graph.picture import Drawing, PictureOptions, draw, text
 from flowctl.graph.svg import svg
 from flowctl.recipe.load.parse import parse
 from tests.drawings import R1, graph, topology_of
@@ -20,7 +20,7 @@ GROUPS = {
 }  # fmt: skip
 
 
-def grouped(shape: Graph, groups: dict[str, str]) -> Graph:
+def with_groups(shape: Graph, groups: dict[str, str]) -> Graph:
     vertices = (replace(v, group=groups.get(v.name, "")) for v in shape.vertices)
     return replace(shape, vertices=tuple(vertices))
 
@@ -31,8 +31,8 @@ def cells(drawing: Drawing, name: str) -> Area:
 
 
 def test_a_group_is_drawn_as_a_frame_with_its_name() -> None:
-    shape = grouped(graph("a>b", "b>c"), {"a": "intake", "b": "intake"})
-    assert text(draw(shape, Options(orient=Orient.LR))) == [
+    shape = with_groups(graph("a>b", "b>c"), {"a": "intake", "b": "intake"})
+    assert text(draw(shape, PictureOptions(orient=Orient.LR))) == [
         "· intake ·········",
         "·┌───┐      ┌───┐·      ┌───┐",
         "·│ a ├──e0─▶│ b ├───e1─▶│ c │",
@@ -44,8 +44,8 @@ def test_a_group_is_drawn_as_a_frame_with_its_name() -> None:
 @pytest.mark.parametrize("orient", Orient)
 @pytest.mark.parametrize("line", [True, False])
 def test_frames_contain_their_cards_and_nothing_else(orient: Orient, *, line: bool) -> None:
-    shape = grouped(graph(*R1), GROUPS)
-    drawing = draw(shape, Options(orient=orient, line=line))
+    shape = with_groups(graph(*R1), GROUPS)
+    drawing = draw(shape, PictureOptions(orient=orient, line=line))
     found = drawing.layout.frames
     assert {frame.name for frame in found} == set(GROUPS.values())
     for vertex in shape.vertices:
@@ -86,7 +86,7 @@ processors:
 plugs: [price.total -> till.receipt]
 """
     shape = build(topology_of(parse(recipe)))
-    rows = text(draw(shape, Options(orient=Orient.LR)))
+    rows = text(draw(shape, PictureOptions(orient=Orient.LR)))
     assert "*" in rows[1]
     assert "".join(rows).count("*") == 1
     assert 'subgraph cluster_1 { label="intake";' in dot(shape)

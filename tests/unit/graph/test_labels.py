@@ -14,26 +14,26 @@ VERTEX = Vertex(name="a", processor="a", rows=("x > y",))
 GRAPH = Graph(name="g", vertices=(VERTEX, Vertex(name="b", processor="b")), edges=(EDGE,))
 
 
-def said(level: Level, **numbers: object) -> str:
+def label_at(level: Level, **numbers: object) -> str:
     overlay = Overlay(plugs={"e": PlugLive(**numbers)})
     return edge_text(EDGE, overlay, level, label_width(GRAPH, level, live=True))
 
 
 def test_edge_label_fits_the_available_space() -> None:
     numbers = {"depth": 1204, "in_rate": 340.0, "out_rate": 335.2, "trend": Trend.GROWING}
-    assert said(Level.RATE, **numbers) == "335/s"
-    assert said(Level.SHORT, **numbers) == "1.2k▲ 335/s"
-    assert said(Level.FULL, **numbers) == "1.2k▲ 340→335/s"
-    assert said(Level.FULL, limit=5000, **numbers) == "1.2k▲ 340→335/s full 13m11s"
+    assert label_at(Level.RATE, **numbers) == "335/s"
+    assert label_at(Level.SHORT, **numbers) == "1.2k▲ 335/s"
+    assert label_at(Level.FULL, **numbers) == "1.2k▲ 340→335/s"
+    assert label_at(Level.FULL, limit=5000, **numbers) == "1.2k▲ 340→335/s full 13m11s"
 
 
 def test_shrinking_queue_shows_time_until_empty() -> None:
-    shown = said(Level.FULL, depth=600, in_rate=1.0, out_rate=11.0, trend=Trend.SHRINKING)
+    shown = label_at(Level.FULL, depth=600, in_rate=1.0, out_rate=11.0, trend=Trend.SHRINKING)
     assert shown == "600▼ 1.0→11/s empty 1m"
 
 
 def test_unknown_value_is_a_question_mark() -> None:
-    assert said(Level.FULL) == "?= ?→?/s"
+    assert label_at(Level.FULL) == "?= ?→?/s"
 
 
 @given(
@@ -61,9 +61,9 @@ def test_static_edge_shows_its_sockets() -> None:
 @pytest.mark.parametrize(
     ("numbers", "line"),
     [
-        (ProcessorLive(wanted=4, running=3, utilisation=0.87), "3/4 87%"),
-        (ProcessorLive(wanted=4, running=4, failures=12, limiting="slow"), "b 4/4 !12"),
-        (ProcessorLive(wanted=1, status="paused"), "paused"),
+        (ProcessorLive(desired=4, running=3, utilisation=0.87), "3/4 87%"),
+        (ProcessorLive(desired=4, running=4, failures=12, limiting="slow"), "b 4/4 !12"),
+        (ProcessorLive(desired=1, status="paused"), "paused"),
         (None, ""),
     ],
 )
@@ -73,7 +73,7 @@ def test_card_shows_the_processor_status(numbers: ProcessorLive | None, line: st
 
 
 def test_failures_go_before_the_load_where_room_is_short() -> None:
-    numbers = ProcessorLive(wanted=16, running=16, utilisation=1, failures=3)
+    numbers = ProcessorLive(desired=16, running=16, utilisation=1, failures=3)
     overlay = Overlay(processors={"a": numbers})
     assert card_text(VERTEX, overlay, Level.RATE)[1] == "16/16 !3"
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.graph.build import VertexKind, build
-from flowctl.graph.picture import Options, draw
+from flowctl.graph.picture import PictureOptions, draw
 from flowctl.recipe.load.parse import parse
 from tests.drawings import topology_of
 
@@ -26,4 +26,4 @@ def test_a_missing_end_is_a_card(grain: VertexKind, name: str) -> None:
     whole = topology_of(parse(RECIPE))
     graph = build(replace(whole, processors=whole.processors[:1], sockets=whole.sockets[:1]), grain)
     assert [vertex.name for vertex in graph.vertices][1:] == [name]
-    assert name in draw(graph, Options()).layout.boxes
+    assert name in draw(graph, PictureOptions()).layout.boxes

@@ -9,7 +9,7 @@ from flowctl.graph.build import VertexKind
 from flowctl.graph.glyphs import UNICODE
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Orient
-from flowctl.graph.picture import Options, draw, text
+from flowctl.graph.picture import PictureOptions, draw, text
 from flowctl.recipe.load.parse import parse
 from flowctl.services.monitoring import flow_graphs
 from tests.drawings import R1, graph, overlay, read, topology_of
@@ -18,7 +18,7 @@ from tests.picture import Reader, Unreadable
 ROOT = Path(__file__).parents[3]
 RECIPES = sorted((ROOT / "recipes").glob("*/recipe.yaml"))
 EVERY_WAY = [
-    Options(orient=orient, ascii=plain, live=live, level=level)
+    PictureOptions(orient=orient, ascii=plain, live=live, level=level)
     for orient in Orient
     for plain in (False, True)
     for live in (False, True)
@@ -27,7 +27,7 @@ EVERY_WAY = [
 
 
 @pytest.mark.parametrize("options", EVERY_WAY, ids=repr)
-def test_the_reference_is_drawn_right(options: Options) -> None:
+def test_the_reference_is_drawn_right(options: PictureOptions) -> None:
     reference = graph(*R1)
     drawing = draw(reference, options)
     read(drawing, overlay(reference))
@@ -40,13 +40,13 @@ def test_the_reference_is_drawn_right(options: Options) -> None:
 def test_every_shipped_recipe_is_drawn_right(path: Path, grain: VertexKind, orient: Orient) -> None:
     spec = parse(path.read_text(), source=str(path), folder=str(path.parent))
     found = flow_graphs.graph(topology_of(spec), flow_graphs.GraphSelection(grain, rows=True))
-    read(draw(found, Options(orient=orient)))
-    read(draw(found, Options(orient=orient, live=True, ascii=True)), overlay(found))
+    read(draw(found, PictureOptions(orient=orient)))
+    read(draw(found, PictureOptions(orient=orient, live=True, ascii=True)), overlay(found))
 
 
 def test_the_reference_fits_a_small_terminal_with_all_its_rates() -> None:
     reference = graph(*R1)
-    drawing = draw(reference, Options(width=60, height=24, live=True))
+    drawing = draw(reference, PictureOptions(width=60, height=24, live=True))
     assert (drawing.level, drawing.layout.orient) == (Level.RATE, Orient.TB)
     assert drawing.layout.width <= 60
     assert drawing.layout.height <= 24
@@ -55,7 +55,7 @@ def test_the_reference_fits_a_small_terminal_with_all_its_rates() -> None:
 
 @pytest.mark.parametrize("live", [False, True])
 def test_the_reference_reads_left_to_right_in_160_columns(live: bool) -> None:
-    drawing = draw(graph(*R1), Options(width=160, live=live))
+    drawing = draw(graph(*R1), PictureOptions(width=160, live=live))
     assert drawing.layout.orient is Orient.LR
     assert drawing.layout.width <= 160
     assert drawing.picture.labels
@@ -63,7 +63,7 @@ def test_the_reference_reads_left_to_right_in_160_columns(live: bool) -> None:
 
 def test_reference_graph_matches_its_text_snapshot() -> None:
     assert (
-        "\n".join(text(draw(graph(*R1), Options(width=60, height=24, level=Level.NONE))))
+        "\n".join(text(draw(graph(*R1), PictureOptions(width=60, height=24, level=Level.NONE))))
         == """\
                                       [ http_in ]
                                         ▼     │
@@ -90,7 +90,7 @@ def test_reference_graph_matches_its_text_snapshot() -> None:
 
 def test_metrics_never_change_the_layout() -> None:
     reference = graph(*R1)
-    drawing = draw(reference, Options(live=True))
+    drawing = draw(reference, PictureOptions(live=True))
     still, moving = text(drawing), text(drawing, overlay(reference))
     slots = {
         (x, slot.y)
@@ -114,7 +114,7 @@ def test_redrawing_keeps_the_order() -> None:
 
 
 def test_a_graph_without_edges_is_a_row_of_cards() -> None:
-    drawing = draw(graph("a", "b", "c"), Options(width=60))
+    drawing = draw(graph("a", "b", "c"), PictureOptions(width=60))
     assert drawing.layout.height == 3 or drawing.layout.width <= 60
     read(drawing)
 
@@ -132,7 +132,7 @@ def test_truncated_label_is_marked() -> None:
     assert "a-very-long-name-of-a-plug-…" in "\n".join(text(drawing))
 
 
-def broken(rows: list[str], old: str, new: str) -> list[str]:
+def replace_once(rows: list[str], old: str, new: str) -> list[str]:
     y = next(y for y, row in enumerate(rows) if old in row)
     return [*rows[:y], rows[y].replace(old, new, 1), *rows[y + 1 :]]
 
@@ -143,8 +143,8 @@ def broken(rows: list[str], old: str, new: str) -> list[str]:
 )
 def test_picture_parser_detects_errors(old: str, new: str) -> None:
     drawing = draw(
-        graph("a>b", "a>c", "b>d", "c>d", "a>d"), Options(orient=Orient.LR, level=Level.NONE)
+        graph("a>b", "a>c", "b>d", "c>d", "a>d"), PictureOptions(orient=Orient.LR, level=Level.NONE)
     )
-    rows = broken(text(drawing), old, new)
+    rows = replace_once(text(drawing), old, new)
     with pytest.raises(Unreadable):
         Reader(rows, drawing.picture, UNICODE).read()

@@ -7,29 +7,29 @@ import pytest
 from flowctl.graph.glyphs import ASCII, UNICODE
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Orient
-from flowctl.graph.picture import Options, draw, text
-from flowctl.graph.wrap import ROOM, cuts, lines, pieces, sheets, squeezed
+from flowctl.graph.picture import PictureOptions, draw, text
+from flowctl.graph.wrap import ROOM, cuts, lines, pieces, sheets, squeeze
 from tests.drawings import R1, graph, overlay
 from tests.picture import Reader
 
 FAN = [f"s>w{n}" for n in range(14)] + [f"w{n}>t" for n in range(14)] + ["t>u", "u>v", "v>s"]
 
 
-def scattered(seed: int):
+def scattered_graph(seed: int):
     rng = random.Random(seed)
     ends = [(rng.randrange(24), rng.randrange(24)) for _ in range(34)]
     forward = [f"v{min(a, b)}>v{max(a, b)}" for a, b in ends if a != b]
     return graph(*dict.fromkeys(forward), "v20>v3", "v9!>v21")
 
 
-GRAPHS = [graph(*R1), graph(*FAN), *(scattered(seed) for seed in range(6))]
+GRAPHS = [graph(*R1), graph(*FAN), *(scattered_graph(seed) for seed in range(6))]
 
 
 @pytest.mark.parametrize("of", GRAPHS, ids=lambda of: f"{len(of.vertices)}")
 @pytest.mark.parametrize("width", [48, 60, 80, 120])
 @pytest.mark.parametrize("plain", [False, True])
 def test_wrapped_picture_rejoins_to_the_original(of, width, plain):
-    drawing = draw(of, Options(orient=Orient.LR, live=True, level=Level.SHORT, ascii=plain))
+    drawing = draw(of, PictureOptions(orient=Orient.LR, live=True, level=Level.SHORT, ascii=plain))
     where = cuts(drawing.picture, width)
     assert where is not None
     rows = text(drawing, overlay(of))
@@ -57,29 +57,31 @@ def join(left: str, right: str) -> str:
 @pytest.mark.parametrize("of", GRAPHS, ids=lambda of: f"{len(of.vertices)}")
 @pytest.mark.parametrize("plain", [False, True])
 def test_compressed_rows_have_the_same_content(of, plain):
-    drawing = draw(of, Options(orient=Orient.LR, level=Level.NONE, ascii=plain))
+    drawing = draw(of, PictureOptions(orient=Orient.LR, level=Level.NONE, ascii=plain))
     rows = text(drawing)
     glyphs = ASCII if plain else UNICODE
     read = [
-        sorted(map(repr, Reader(each, drawing.picture, glyphs).read()))
-        for each in (rows, squeezed(rows))
+        sorted(map(repr, Reader(item, drawing.picture, glyphs).read()))
+        for item in (rows, squeeze(rows))
     ]
     assert read[0] == read[1]
-    assert len(squeezed(rows)) <= len(rows)
+    assert len(squeeze(rows)) <= len(rows)
 
 
 @pytest.mark.parametrize("width", [40, 60, 80])
 @pytest.mark.parametrize("live", [False, True])
 def test_nothing_is_wider_than_the_terminal(width, live):
     wide = graph(*FAN, "x>y", "alone")
-    shown = lines(sheets(wide, Options(width=width, live=live)), overlay(wide) if live else None)
+    shown = lines(
+        sheets(wide, PictureOptions(width=width, live=live)), overlay(wide) if live else None
+    )
     assert max(map(len, shown)) <= width
     for vertex in wide.vertices:
         assert any(vertex.name in row for row in shown)
 
 
 def test_picture_that_fits_is_not_wrapped():
-    several = sheets(graph(*R1), Options(width=60))
+    several = sheets(graph(*R1), PictureOptions(width=60))
     assert len(several) == 1
     assert not several[0].cuts
     assert lines(several) == text(several[0].drawing)

@@ -15,7 +15,7 @@ def test_later_ids_sort_later(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(clock, "era", lambda moment=moment: moment)
         made.append(new_id())
     assert made == sorted(made)
-    assert all(is_id(each) for each in made)
+    assert all(is_id(item) for item in made)
 
 
 def test_era_wraps_around(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,7 @@ SCALE = Scale(min=0, max=5, queue=100, cooldown=60)
 
 
 @pytest.mark.parametrize(
-    ("demand", "cpus"),
+    ("demand", "concurrency"),
     [
         (Demand(), 0),
         (Demand(ready=1), 1),
@@ -20,20 +20,20 @@ SCALE = Scale(min=0, max=5, queue=100, cooldown=60)
         (Demand(busy=9), 5),
     ],
 )
-def test_required_concurrency(demand, cpus):
-    assert needed_concurrency(SCALE, demand) == cpus
+def test_required_concurrency(demand, concurrency):
+    assert needed_concurrency(SCALE, demand) == concurrency
 
 
 def test_the_lower_bound_holds():
     assert needed_concurrency(Scale(min=2, max=4), Demand()) == 2
 
 
-def walk(cpus, *steps):
+def walk(concurrency, *steps):
     """Run (seconds, ready) steps and return the cpus after each."""
     memory, seen = None, []
     for now, ready in steps:
-        cpus, memory = autoscale(SCALE, cpus, Demand(ready=ready), memory, now)
-        seen.append(cpus)
+        concurrency, memory = autoscale(SCALE, concurrency, Demand(ready=ready), memory, now)
+        seen.append(concurrency)
     return seen
 
 

@@ -28,7 +28,7 @@ from tests.canvases import BAD, funnel, parallel, pipeline, segment, step
 ONE = Value(b"1")
 
 
-def told(moves: Iterable[Move]) -> list[str]:
+def summarize(moves: Iterable[Move]) -> list[str]:
     """Moves in short, such as `send 0.1`."""
     return [f"{type(move).__name__.lower()} {path_text(move.path)}".strip() for move in moves]
 
@@ -47,7 +47,7 @@ def told(moves: Iterable[Move]) -> list[str]:
     ],
 )  # fmt: skip
 def test_initial_steps_of_a_canvas(tree: Node, moves: list[str]) -> None:
-    assert told(enter(tree, (), ONE)) == moves
+    assert summarize(enter(tree, (), ONE)) == moves
 
 
 @pytest.mark.parametrize(
@@ -64,7 +64,7 @@ def test_initial_steps_of_a_canvas(tree: Node, moves: list[str]) -> None:
     ],
 )
 def test_result_is_routed_to_the_next_step(tree: Node, path: Path, moves: list[str]) -> None:
-    assert told(complete_child(tree, path, ONE)) == moves
+    assert summarize(complete_child(tree, path, ONE)) == moves
 
 
 def test_a_thousand_empty_patterns_in_a_row_need_no_deep_stack() -> None:
@@ -76,7 +76,7 @@ def test_complete_list_is_forwarded() -> None:
     (final,) = complete_list(funnel(step(), step(), final=step("c.list")), (), [b"1", b'"x"'])
     assert isinstance(final, Send)
     assert (final.path, final.value.body) == ((2,), b'[1,"x"]')
-    assert told(complete_list(pipeline(parallel(step()), step()), (0,), [b"1"])) == [
+    assert summarize(complete_list(pipeline(parallel(step()), step()), (0,), [b"1"])) == [
         "close 0",
         "send 1",
     ]

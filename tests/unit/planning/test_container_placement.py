@@ -13,7 +13,7 @@ READY = Resources(container_engine="podman")
 
 
 def test_only_agents_with_an_engine_get_containers() -> None:
-    agents = [fleets.agent("h1", cpus=8), fleets.agent("h2", cpus=1, resources=READY)]
+    agents = [fleets.agent("h1", slots=8), fleets.agent("h2", slots=1, resources=READY)]
     capacity = FreeCapacity(agents, [])
     assert capacity.take(SPEC, "BALANCED", 2) == ("h2", 1)
     assert capacity.take(SPEC, "BALANCED", 2) is None

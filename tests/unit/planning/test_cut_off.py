@@ -3,7 +3,7 @@
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.placement import Create, Retire
 from flowctl.model.states import DeploymentStatus, WorkerStatus
-from flowctl.planning.cut_off import plan_around, stalled
+from flowctl.planning.cut_off import plan_around, stalled_agents
 from tests.fleets import agent, deployment, fleet, processor, worker
 
 FULL = Resources(disk_total=10**9, disk_free=4096)
@@ -15,20 +15,23 @@ def moves(plan):
 
 def test_an_agent_is_stalled_only_if_none_of_its_workers_works():
     lacking = worker("parse.deploy1", status=WorkerStatus.UNREACHABLE)
-    assert stalled(fleet(agents=[agent()], workers=[lacking])) == {"h1"}
-    assert not stalled(fleet(agents=[agent()], workers=[lacking, worker("sum.deploy1")]))
+    assert stalled_agents(fleet(agents=[agent()], workers=[lacking])) == {"h1"}
+    assert not stalled_agents(fleet(agents=[agent()], workers=[lacking, worker("sum.deploy1")]))
 
 
 def test_a_full_disk_stalls_an_agent_when_a_deployment_fails():
     failed = [deployment("parse.deploy1", status=DeploymentStatus.ERROR)]
-    assert stalled(fleet(agents=[agent(resources=FULL)], deployments=failed)) == {"h1"}
-    assert not stalled(fleet(agents=[agent()], deployments=failed))
-    assert not stalled(fleet([], [agent(resources=FULL)], [deployment("parse.deploy1")]))
+    assert stalled_agents(fleet(agents=[agent(resources=FULL)], deployments=failed)) == {"h1"}
+    assert not stalled_agents(fleet(agents=[agent()], deployments=failed))
+    assert not stalled_agents(fleet([], [agent(resources=FULL)], [deployment("parse.deploy1")]))
 
 
 def test_only_processors_that_fit_elsewhere_move():
     both = fleet(
-        [processor("parse", cpus=1), processor("train", cpus=1, labels={"gpu": "yes"})],
+        [
+            processor("parse", concurrency=1),
+            processor("train", concurrency=1, labels={"gpu": "yes"}),
+        ],
         [agent("h1", labels={"gpu": "yes"}), agent("h2")],
         [deployment("parse.deploy1"), deployment("train.deploy1")],
     )
@@ -39,5 +42,7 @@ def test_only_processors_that_fit_elsewhere_move():
 
 def test_nothing_moves_to_an_agent_that_is_no_better():
     for other, avoided in ((agent("h2"), {"h2"}), (agent("h2", resources=FULL), set())):
-        both = fleet([processor(cpus=1)], [agent("h1"), other], [deployment("parse.deploy1")])
+        both = fleet(
+            [processor(concurrency=1)], [agent("h1"), other], [deployment("parse.deploy1")]
+        )
         assert not plan_around(both, {"h1"}, avoided).steps

@@ -24,7 +24,7 @@ def test_slots_are_assigned_once():
     room = FreeCapacity([agent("h1", 2), agent("h2", 1)], [])
     spec = processor().spec
     given = [room.take(spec, "BALANCED", 1) for _ in range(4)]
-    assert sorted(each[0] for each in given[:3]) == ["h1", "h1", "h2"]
+    assert sorted(item[0] for item in given[:3]) == ["h1", "h1", "h2"]
     assert given[3] is None
 
 

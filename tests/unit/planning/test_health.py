@@ -17,14 +17,19 @@ REMOVED = {"requested_status": Desired.REMOVED}
 @pytest.mark.parametrize(
     ("wish", "deployments", "lack", "status"),
     [
-        ({"cpus": 0}, [], "", ProcessorStatus.READY),
-        ({"cpus": 1}, [], "there is no agent", ProcessorStatus.PENDING),
-        ({"cpus": 1}, [], "", ProcessorStatus.STARTING),
-        ({"cpus": 1}, [deployment("parse.deploy1", **BUILDING)], "", ProcessorStatus.STARTING),
-        ({"cpus": 1}, [deployment("parse.deploy1")], "", ProcessorStatus.RUNNING),
-        ({"cpus": 2}, [deployment("parse.deploy1")], "wants", ProcessorStatus.RUNNING),
+        ({"concurrency": 0}, [], "", ProcessorStatus.READY),
+        ({"concurrency": 1}, [], "there is no agent", ProcessorStatus.PENDING),
+        ({"concurrency": 1}, [], "", ProcessorStatus.STARTING),
         (
-            {"cpus": 2},
+            {"concurrency": 1},
+            [deployment("parse.deploy1", **BUILDING)],
+            "",
+            ProcessorStatus.STARTING,
+        ),
+        ({"concurrency": 1}, [deployment("parse.deploy1")], "", ProcessorStatus.RUNNING),
+        ({"concurrency": 2}, [deployment("parse.deploy1")], "wants", ProcessorStatus.RUNNING),
+        (
+            {"concurrency": 2},
             [deployment("parse.deploy1"), deployment("parse.deploy2", **BUILDING)],
             "",
             ProcessorStatus.STARTING,
@@ -64,17 +69,17 @@ def test_status(wish, deployments, lack, status):
 
 def test_a_broken_deployment_is_the_processors_error():
     broken = deployment("parse.deploy2", status=DeploymentStatus.ERROR, reason="No module named x")
-    seen = health(processor(cpus=2), [deployment("parse.deploy1"), broken], [])
+    seen = health(processor(concurrency=2), [deployment("parse.deploy1"), broken], [])
     assert seen.status is ProcessorStatus.ERROR
     assert seen.error == "parse.deploy2 on h1: No module named x"
 
 
 def test_only_serving_concurrency_is_counted():
     deployments = [
-        deployment("parse.deploy1", cpus=2),
-        deployment("parse.deploy2", cpus=3),
-        deployment("parse.deploy3", cpus=4, requested_status=Desired.REMOVED),
-        deployment("parse.deploy4", cpus=1, status=DeploymentStatus.LOST),
+        deployment("parse.deploy1", concurrency=2),
+        deployment("parse.deploy2", concurrency=3),
+        deployment("parse.deploy3", concurrency=4, requested_status=Desired.REMOVED),
+        deployment("parse.deploy4", concurrency=1, status=DeploymentStatus.LOST),
     ]
     workers = [
         worker("parse.deploy1", 2),
@@ -83,15 +88,17 @@ def test_only_serving_concurrency_is_counted():
         worker("parse.deploy3", 4),
         worker("parse.deploy4", 1),
     ]
-    seen = health(processor(cpus=6), deployments, workers)
+    seen = health(processor(concurrency=6), deployments, workers)
     assert (seen.deployed, seen.running) == (6, 3)
 
 
 def test_converged_means_no_change_is_pending():
-    wanted = processor(cpus=1)
+    desired = processor(concurrency=1)
     serving = [worker("parse.deploy1", 1)]
-    assert health(wanted, [deployment("parse.deploy1")], serving).is_settled(wanted)
-    assert not health(wanted, [deployment("parse.deploy1")], []).is_settled(wanted)
-    assert not health(wanted, [deployment("parse.deploy1", **BUILDING)], []).is_settled(wanted)
-    assert not health(wanted, [], []).is_settled(wanted)
-    assert health(wanted, [], [], "there is no agent").is_settled(wanted)
+    assert health(desired, [deployment("parse.deploy1")], serving).is_in_desired_state(desired)
+    assert not health(desired, [deployment("parse.deploy1")], []).is_in_desired_state(desired)
+    assert not health(desired, [deployment("parse.deploy1", **BUILDING)], []).is_in_desired_state(
+        desired
+    )
+    assert not health(desired, [], []).is_in_desired_state(desired)
+    assert health(desired, [], [], "there is no agent").is_in_desired_state(desired)

@@ -26,13 +26,13 @@ PIP = "/opt/flowctl/r/installer/pip"
 FULL = msgspec.structs.replace(BARE, pip=True)
 
 
-def built(found: HostFacts, pip: str) -> list[str]:
+def build_commands(found: HostFacts, pip: str) -> list[str]:
     steps = host_install.build(found, "/opt/flowctl/r", python="python3", wheel="f.whl", pip=pip)
     return [" ".join(step.run) or f"send {step.send} to {step.to}" for step in steps]
 
 
 def test_release_is_installed_with_the_bundled_pip() -> None:
-    assert built(BARE, "pip.whl") == [
+    assert build_commands(BARE, "pip.whl") == [
         "mkdir -p /opt/flowctl",
         "python3 -m venv --without-pip /opt/flowctl/r",
         "send pip.whl to /opt/flowctl/r/pip.whl",
@@ -44,9 +44,9 @@ def test_release_is_installed_with_the_bundled_pip() -> None:
 
 
 def test_host_needs_pip_if_none_is_bundled() -> None:
-    assert "python3 -m venv /opt/flowctl/r" in built(FULL, "")
+    assert "python3 -m venv /opt/flowctl/r" in build_commands(FULL, "")
     with pytest.raises(Refused, match="cannot make a venv") as refused:
-        built(BARE, "")
+        build_commands(BARE, "")
     assert "apt install python3-venv" in refused.value.remedy
 
 
@@ -59,12 +59,12 @@ def test_old_python_is_rejected_with_a_remedy() -> None:
 
 def test_unspecified_settings_are_kept() -> None:
     urls = {"state": "s", "broker": "b"}
-    before = InstalledConfig(cpus=4, labels=("gpu=yes",), scheduler=True, cluster="c")
+    before = InstalledConfig(slots=4, labels=("gpu=yes",), scheduler=True, cluster="c")
     assert host_install.merge_config(before, RequestedOptions(), **urls) == HostConfig(
-        cpus=4, labels=("gpu=yes",), scheduler=True, **urls
+        slots=4, labels=("gpu=yes",), scheduler=True, **urls
     )
-    told = RequestedOptions(cpus=0, labels=(), scheduler=False)
-    assert host_install.merge_config(before, told, **urls) == HostConfig(**urls)
+    requested = RequestedOptions(slots=0, labels=(), scheduler=False)
+    assert host_install.merge_config(before, requested, **urls) == HostConfig(**urls)
     assert host_install.merge_config(None, RequestedOptions(), **urls) == HostConfig(**urls)
 
 
@@ -86,7 +86,7 @@ def test_invalid_label_never_reaches_a_unit(label: str) -> None:
 
 def test_shell_startup_output_before_the_response_is_ignored() -> None:
     text = "Welcome to h1!\n" + json.dumps({"cpus": 2}) + "\n"
-    assert host_install.answer(text, DaemonOptions) == DaemonOptions(cpus=2)
+    assert host_install.answer(text, DaemonOptions) == DaemonOptions(slots=2)
 
 
 @pytest.mark.parametrize("text", ["", "Welcome to h1!"])
@@ -109,10 +109,10 @@ def test_host_reports_its_state_without_passwords(tmp_path: Path) -> None:
     release = tmp_path / "0.1.0-5f2c81aa-x7ab"
     release.mkdir()
     (tmp_path / host_install.CURRENT).symlink_to(release.name)
-    order = HostConfig(cpus=2, state="postgresql://me:secret@db/x", broker="amqp://me:secret@mq/")
+    order = HostConfig(slots=2, state="postgresql://me:secret@db/x", broker="amqp://me:secret@mq/")
     (tmp_path / host_install.ORDER).write_bytes(msgspec.json.encode(order))
     found = probe(tmp_path)
     assert (found.path, found.release) == (str(tmp_path), release.name)
     assert found.order == InstalledConfig(
-        cpus=2, cluster=host_install.cluster(order.state, order.broker)
+        slots=2, cluster=host_install.cluster(order.state, order.broker)
     )

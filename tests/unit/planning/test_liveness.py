@@ -33,7 +33,7 @@ def test_never_seen_agent_gets_the_full_grace_period():
 
 def test_only_a_new_heartbeat_resets_the_timeout():
     later = START + timedelta(hours=9)
-    heard = record_beats({}, [("h1", START), ("h2", START)], 5.0)
-    heard = record_beats(heard, [("h1", later), ("h2", START)], 7.0)
-    assert heard == {"h1": LastBeat(later, 7.0), "h2": LastBeat(START, 5.0)}
-    assert record_beats(heard, [], 8.0) == {}
+    beats = record_beats({}, [("h1", START), ("h2", START)], 5.0)
+    beats = record_beats(beats, [("h1", later), ("h2", START)], 7.0)
+    assert beats == {"h1": LastBeat(later, 7.0), "h2": LastBeat(START, 5.0)}
+    assert record_beats(beats, [], 8.0) == {}

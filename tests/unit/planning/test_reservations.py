@@ -12,14 +12,14 @@ from flowctl.model.networks.reservations import Offer, Reservation
 from flowctl.model.states import Desired
 from flowctl.planning.placement import plan
 from tests import fleets
-from tests.fleets import deployment, fleet, processor, taken
+from tests.fleets import apply_steps, deployment, fleet, processor
 
 GIB = 2**30
 
 
-def agent(name: str, *, cpus: int = 8, memory: float = 0, gpus: int = 0, **fields: Any) -> Agent:
+def agent(name: str, *, slots: int = 8, memory: float = 0, gpus: int = 0, **fields: Any) -> Agent:
     offer = Offer(memory=int(memory * GIB), gpus=gpus)
-    return fleets.agent(name, cpus, resources=Resources(offer=offer), **fields)
+    return fleets.agent(name, slots, resources=Resources(offer=offer), **fields)
 
 
 def needs(memory: float = 0, gpu: int = 0) -> Reservation:
@@ -29,14 +29,17 @@ def needs(memory: float = 0, gpu: int = 0) -> Reservation:
 @pytest.mark.parametrize("strategy", ["BALANCED", "EFFICIENT"])
 def test_executors_are_placed_where_their_reservations_fit(strategy: str) -> None:
     agents = [agent("north", memory=5), agent("old"), agent("south", memory=3, gpus=4)]
-    wanted = [
-        processor("load", cpus=9, resources=needs(memory=1)),
-        processor("train", age=1, cpus=3, resources=needs(gpu=2)),
+    expected = [
+        processor("load", concurrency=9, resources=needs(memory=1)),
+        processor("train", age=1, concurrency=3, resources=needs(gpu=2)),
     ]
-    result = plan(fleet(wanted, agents, strategy=strategy))
-    found = {(step.processor, step.agent): step.cpus for step in result.steps}  # type: ignore[attr-defined]
+    result = plan(fleet(expected, agents, strategy=strategy))
+    found = {(step.processor, step.agent): step.concurrency for step in result.steps}  # type: ignore[attr-defined]
     assert found == {("load", "north"): 5, ("load", "south"): 3, ("train", "south"): 2}
-    assert [(lack.processor, lack.cpus) for lack in result.unplaced] == [("load", 1), ("train", 1)]
+    assert [(lack.processor, lack.concurrency) for lack in result.unplaced] == [
+        ("load", 1),
+        ("train", 1),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -63,7 +66,7 @@ def test_executors_are_placed_where_their_reservations_fit(strategy: str) -> Non
             [agent("north", memory=4), agent("south", gpus=4)],
             "needs 1 GiB of memory and 1 GPU per executor; no agent has both free",
         ),
-        (needs(gpu=1), [agent("south", cpus=0, gpus=4)], "needs 1 slot, 0 free on 1 agent"),
+        (needs(gpu=1), [agent("south", slots=0, gpus=4)], "needs 1 slot, 0 free on 1 agent"),
         (needs(gpu=1), [agent("south", gpus=4, requested_status=Desired.PAUSED)], "agent south is paused"),
     ],
 )  # fmt: skip
@@ -75,7 +78,10 @@ def test_the_reason_names_the_resource_and_the_agent(
 
 
 def test_reservation_of_a_retired_deployment_is_held_until_its_worker_exits() -> None:
-    owners = [processor("old", cpus=0, resources=needs(gpu=1)), processor(resources=needs(gpu=1))]
+    owners = [
+        processor("old", concurrency=0, resources=needs(gpu=1)),
+        processor(resources=needs(gpu=1)),
+    ]
     retired = deployment("old.deploy1", requested_status=Desired.REMOVED)
     snapshot = fleet(owners, [agent("h1", gpus=1)], [retired])
     assert plan(snapshot).steps == ()
@@ -84,15 +90,15 @@ def test_reservation_of_a_retired_deployment_is_held_until_its_worker_exits() ->
 
 def test_an_agent_that_offers_less_loses_the_newest_executors() -> None:
     owners = [
-        processor("first", cpus=2, resources=needs(memory=1)),
-        processor("plain", age=1, cpus=2),
-        processor("last", age=2, cpus=3, resources=needs(memory=1)),
+        processor("first", concurrency=2, resources=needs(memory=1)),
+        processor("plain", age=1, concurrency=2),
+        processor("last", age=2, concurrency=3, resources=needs(memory=1)),
     ]
-    claims = [deployment(f"{owner.name}.deploy1", "h1", owner.spec.cpus) for owner in owners]
+    claims = [deployment(f"{owner.name}.deploy1", "h1", owner.spec.concurrency) for owner in owners]
     result = plan(fleet(owners, [agent("h1", memory=3.5)], claims))
     assert result.steps == (
         Resize(
-            network="shop", processor="last", agent="h1", deployment="last.deploy1", cpus=1
+            network="shop", processor="last", agent="h1", deployment="last.deploy1", concurrency=1
         ),
     )  # fmt: skip
     without = plan(fleet(owners, [agent("h1")], claims)).steps
@@ -104,17 +110,17 @@ def test_an_agent_that_offers_less_loses_the_newest_executors() -> None:
 
 def test_a_deployment_that_is_retired_after_it_was_reduced_keeps_all_slots() -> None:
     owners = [
-        processor("train", cpus=2, resources=needs(memory=1)),
-        processor("plain", age=1, cpus=8),
+        processor("train", concurrency=2, resources=needs(memory=1)),
+        processor("plain", age=1, concurrency=8),
     ]
-    snapshot = fleet(owners, [agent("h1", cpus=8)], [deployment("train.deploy1", "h1", 4)])
+    snapshot = fleet(owners, [agent("h1", slots=8)], [deployment("train.deploy1", "h1", 4)])
     found = plan(snapshot)
-    created = [step.cpus for step in found.steps if isinstance(step, Create)]
+    created = [step.concurrency for step in found.steps if isinstance(step, Create)]
     assert created == [4]
 
 
 def test_pinned_deployments_are_not_moved_but_reported() -> None:
-    owners = [processor("mine", cpus=3, resources=needs(memory=1, gpu=1))]
+    owners = [processor("mine", concurrency=3, resources=needs(memory=1, gpu=1))]
     others = [processor("other", age=1, resources=needs(memory=1))]
     claims = [deployment("mine.deploy1", "h1", 3, pinned=True), deployment("other.deploy1", "h1")]
     agents = [agent("h1", memory=3, gpus=1), agent("h2", memory=1)]
@@ -124,15 +130,17 @@ def test_pinned_deployments_are_not_moved_but_reported() -> None:
         (Create, "other", "h2"),
     ]
     (lack,) = result.unplaced
-    assert (lack.processor, lack.cpus) == ("mine", 0)
+    assert (lack.processor, lack.concurrency) == ("mine", 0)
     assert lack.reason == "pinned deployments reserve 2 GPUs more than agent h1 offers"
 
 
 def test_a_larger_reservation_moves_what_does_not_fit_any_more() -> None:
     agents = [agent("h1", memory=4), agent("h2", memory=4)]
-    small = fleet([processor(cpus=4, resources=needs(memory=1))], agents, strategy="EFFICIENT")
-    placed = taken(small, plan(small).steps)
-    assert {claim.agent: claim.cpus for claim in placed.deployments} == {"h1": 4}
-    grown = fleet([processor(cpus=4, resources=needs(memory=2))], agents, placed.deployments)
-    after = taken(grown, plan(grown).steps)
-    assert {claim.agent: claim.cpus for claim in after.deployments} == {"h1": 2, "h2": 2}
+    small = fleet(
+        [processor(concurrency=4, resources=needs(memory=1))], agents, strategy="EFFICIENT"
+    )
+    placed = apply_steps(small, plan(small).steps)
+    assert {claim.agent: claim.concurrency for claim in placed.deployments} == {"h1": 4}
+    grown = fleet([processor(concurrency=4, resources=needs(memory=2))], agents, placed.deployments)
+    after = apply_steps(grown, plan(grown).steps)
+    assert {claim.agent: claim.concurrency for claim in after.deployments} == {"h1": 2, "h2": 2}

@@ -38,14 +38,14 @@ def test_idle_executors_go_first(claims, busy, overage, changed):
 @pytest.mark.parametrize(("busy", "idle"), [(1, 2), (2, 1)])
 def test_the_planner_retires_the_idle_deployment(busy, idle):
     deployments = [deployment(f"parse.deploy{n}", f"h{n}") for n in (1, 2)]
-    present = fleet([processor(cpus=1)], [agent("h1"), agent("h2")], deployments)
+    present = fleet([processor(concurrency=1)], [agent("h1"), agent("h2")], deployments)
     (step,) = plan(replace(present, workers=(worker(f"parse.deploy{busy}", busy=1),))).steps
     assert step.deployment == f"parse.deploy{idle}"
 
 
 def test_an_agent_with_fewer_slots_keeps_the_busy_deployment():
-    processors = [processor("old", cpus=1), processor("new", cpus=1, age=1)]
-    present = fleet(processors, [agent(cpus=1)], map(deployment, ("old.deploy1", "new.deploy1")))
+    processors = [processor("old", concurrency=1), processor("new", concurrency=1, age=1)]
+    present = fleet(processors, [agent(slots=1)], map(deployment, ("old.deploy1", "new.deploy1")))
     assert [step.deployment for step in plan(present).steps] == ["new.deploy1"]
     (step,) = plan(replace(present, workers=(worker("new.deploy1", busy=1),))).steps
     assert step.deployment == "old.deploy1"
@@ -61,8 +61,10 @@ def test_an_agent_with_fewer_slots_keeps_the_busy_deployment():
     ],
 )
 def test_calls_of_a_retired_deployment_count_towards_the_concurrency(busy, status, placed):
-    retired = deployment("parse.deploy1", cpus=2, requested_status=Desired.REMOVED)
-    present = fleet([processor(cpus=2)], [agent("h1", status=status), agent("h2")], [retired])
+    retired = deployment("parse.deploy1", concurrency=2, requested_status=Desired.REMOVED)
+    present = fleet(
+        [processor(concurrency=2)], [agent("h1", status=status), agent("h2")], [retired]
+    )
     found = plan(replace(present, workers=(worker("parse.deploy1", busy=busy),)))
-    assert sum(step.cpus for step in found.steps) == placed
+    assert sum(step.concurrency for step in found.steps) == placed
     assert not found.unplaced

@@ -11,7 +11,7 @@ LOST = {"status": AgentStatus.LOST}
     ("spec", "agents", "reason"),
     [
         ({}, [], "there is no agent"),
-        ({"cpus": 4}, [agent("h1", 1), agent("h2", 0)], "needs 4 slots, 1 free on 2 agents"),
+        ({"concurrency": 4}, [agent("h1", 1), agent("h2", 0)], "needs 4 slots, 1 free on 2 agents"),
         ({"labels": {"gpu": "yes"}}, [agent()], "no agent has label gpu=yes"),
         (
             {"labels": {"b": "2", "a": "1"}},
@@ -34,5 +34,7 @@ def test_the_reason_names_what_is_missing(spec, agents, reason):
 
 
 def test_existing_deployments_are_not_counted_twice():
-    result = plan(fleet([processor(cpus=3)], [agent("h1", 2)], [deployment("parse.deploy1")]))
+    result = plan(
+        fleet([processor(concurrency=3)], [agent("h1", 2)], [deployment("parse.deploy1")])
+    )
     assert result.unplaced[0].reason == "needs 2 more slots, 1 free on 1 agent"

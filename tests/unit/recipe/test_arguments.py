@@ -5,8 +5,8 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from flowctl.model.networks.flow import Join, JoinMode, NetworkSpec, PlugSpec
-from flowctl.recipe.editing.connections import connected
-from flowctl.recipe.load.arguments import unfed
+from flowctl.recipe.editing.connections import add_plug
+from flowctl.recipe.load.arguments import unfed_arguments
 from flowctl.recipe.load.parse import parse
 
 ORDER = parse("""
@@ -40,33 +40,33 @@ def join_of(spec: NetworkSpec) -> Join:
 
 
 def test_a_new_join_combines_values_of_the_same_run() -> None:
-    spec = connected(ORDER, plug("order.price", "price"))
-    spec = connected(spec, plug("order.weight", "weight"))
+    spec = add_plug(ORDER, plug("order.price", "price"))
+    spec = add_plug(spec, plug("order.weight", "weight"))
     assert join_of(spec) == Join(by_run=True)
-    assert join_of(connected(ORDER, plug("order.take"))) == Join()
+    assert join_of(add_plug(ORDER, plug("order.take"))) == Join()
 
 
 def test_the_values_of_two_schedules_are_combined_in_their_order() -> None:
-    spec = connected(ORDER, plug("clock.one", "price"))
-    assert join_of(connected(spec, plug("clock.two", "weight"))) == Join()
-    assert join_of(connected(spec, plug("order.weight", "weight"))) == Join(by_run=True)
+    spec = add_plug(ORDER, plug("clock.one", "price"))
+    assert join_of(add_plug(spec, plug("clock.two", "weight"))) == Join()
+    assert join_of(add_plug(spec, plug("order.weight", "weight"))) == Join(by_run=True)
 
 
 def test_an_existing_join_keeps_its_meaning() -> None:
     present = replace(ORDER, plugs=(*ORDER.plugs, plug("order.price", "price")))
-    assert join_of(connected(present, plug("order.weight", "weight"))) == Join()
+    assert join_of(add_plug(present, plug("order.weight", "weight"))) == Join()
     latest = Join(mode=JoinMode.LATEST)
     clock, owner = ORDER.processors
     sockets = tuple(replace(own, join=latest) for own in owner.sockets)
     chosen = replace(ORDER, processors=(clock, replace(owner, sockets=sockets)))
-    assert join_of(connected(chosen, plug("order.price", "price"))) == latest
+    assert join_of(add_plug(chosen, plug("order.price", "price"))) == latest
 
 
 def test_required_arguments_without_a_plug_are_found() -> None:
-    assert unfed(ORDER) == {}
-    spec = connected(ORDER, plug("order.price", "price"))
-    assert unfed(spec) == {"order.label": ("weight",)}
-    assert unfed(connected(spec, plug("order.weight", "weight"))) == {}
-    assert unfed(connected(ORDER, plug("order.price"))) == {"order.label": ("weight",)}
+    assert unfed_arguments(ORDER) == {}
+    spec = add_plug(ORDER, plug("order.price", "price"))
+    assert unfed_arguments(spec) == {"order.label": ("weight",)}
+    assert unfed_arguments(add_plug(spec, plug("order.weight", "weight"))) == {}
+    assert unfed_arguments(add_plug(ORDER, plug("order.price"))) == {"order.label": ("weight",)}
     waits = PlugSpec(source="order.take", target="order.all")
-    assert unfed(replace(ORDER, plugs=(waits,))) == {}
+    assert unfed_arguments(replace(ORDER, plugs=(waits,))) == {}

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from flowctl.model.networks.limits import Scale
-from flowctl.recipe.load.build import build, default_cpus, default_module, default_task
+from flowctl.recipe.load.build import build, default_concurrency, default_module, default_task
 from flowctl.recipe.syntax.diagnostics import Notes
 
 
 @pytest.mark.parametrize(
-    ("scale", "pinned", "cpus"),
+    ("scale", "pinned", "concurrency"),
     [
         (None, 0, 1),
         (None, 3, 3),
@@ -20,9 +20,9 @@ from flowctl.recipe.syntax.diagnostics import Notes
     ],
 )
 def test_concurrency_follows_scale_and_placements(
-    scale: Scale | None, pinned: int, cpus: int
+    scale: Scale | None, pinned: int, concurrency: int
 ) -> None:
-    assert default_cpus(scale, pinned) == cpus
+    assert default_concurrency(scale, pinned) == concurrency
 
 
 def test_modules_and_tasks_default_to_the_name_of_their_parent() -> None:

@@ -18,7 +18,7 @@ def test_problems_come_in_the_order_of_the_text_and_once() -> None:
     notes = Notes()
     for line in (3, 1, 3):
         notes.add("x", "wrong", place=Position(line, 1))
-    assert [p.line for p in notes.sorted()] == [1, 3]
+    assert [p.line for p in notes.in_order()] == [1, 3]
 
 
 def test_nearest_name_is_suggested_or_else_all_names() -> None:
@@ -33,7 +33,7 @@ def test_very_invalid_recipe_gets_no_suggestions_and_limited_errors() -> None:
     for _ in range(1001):
         notes.add("x", "wrong", place=Position(1, 1))
     assert notes.near("cpu", ["cpus"]) == ""
-    assert notes.sorted()[-1].message == "and 1 more problems"
+    assert notes.in_order()[-1].message == "and 1 more problems"
 
 
 def test_errors_below_a_path_count_for_that_path() -> None:

@@ -57,7 +57,7 @@ def test_new_network_is_created_in_dependency_order() -> None:
 
 
 def test_dependent_objects_are_removed_first() -> None:
-    deployment = DeploymentSpec(name="d", processor="store", agent="a", cpus=1)
+    deployment = DeploymentSpec(name="d", processor="store", agent="a", concurrency=1)
     old = structs.replace(SHOP, deployments=(deployment,))
     assert lines(diff(old, NetworkSpec(name="shop", processors=(PARSE,)))) == [
         "remove deployment d",
@@ -68,7 +68,7 @@ def test_dependent_objects_are_removed_first() -> None:
 
 
 def test_scaling_up_restarts_nothing() -> None:
-    changes = diff(SHOP, with_parse(cpus=4, timeout=3.0, env={}))
+    changes = diff(SHOP, with_parse(concurrency=4, timeout=3.0, env={}))
     assert lines(changes) == ["update processor parse cpus,timeout"]
 
 

@@ -14,7 +14,7 @@ from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.editing import draft as drafted
 from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.editing.draft_edits import (
-    offered,
+    callable_functions,
     with_functions,
     with_new_name,
     with_processor,
@@ -22,9 +22,9 @@ from flowctl.recipe.editing.draft_edits import (
 from tests.stores import processor, shop
 
 
-def scaled(spec: NetworkSpec, name: str, cpus: int) -> NetworkSpec:
+def with_concurrency(spec: NetworkSpec, name: str, concurrency: int) -> NetworkSpec:
     found = next(processor for processor in spec.processors if processor.name == name)
-    return with_sorted(with_processor(spec, replace(found, cpus=cpus)))
+    return with_sorted(with_processor(spec, replace(found, concurrency=concurrency)))
 
 
 def with_sorted(spec: NetworkSpec) -> NetworkSpec:
@@ -34,35 +34,38 @@ def with_sorted(spec: NetworkSpec) -> NetworkSpec:
 def test_each_edit_can_be_undone_after_the_draft_was_saved() -> None:
     draft = drafted.begin(shop(), 3)
     seen = [draft]
-    draft = drafted.edited(draft, scaled(draft.spec, "parse", 4), "scale parse")
+    draft = drafted.record_edit(draft, with_concurrency(draft.spec, "parse", 4), "scale parse")
     seen.append(draft)
     without = replace(draft.spec, plugs=(), processors=draft.spec.processors[:1])
-    draft = drafted.edited(draft, without, "delete store")
-    assert drafted.counted(draft.changes) == "1 changed, 1 processor, 1 plug removed"
+    draft = drafted.record_edit(draft, without, "delete store")
+    assert drafted.summarize_counts(draft.changes) == "1 changed, 1 processor, 1 plug removed"
     saved = decoding.decode(msgspec.json.encode(draft), Draft)
     assert saved.spec == draft.spec
     for before in reversed(seen):
-        saved = drafted.stepped_back(saved)
+        saved = drafted.undo_edit(saved)
         assert saved.spec == before.spec
     assert not saved.steps
 
 
 def test_changes_of_other_users_are_merged() -> None:
     draft = drafted.begin(shop(), 3)
-    draft = drafted.edited(draft, scaled(draft.spec, "parse", 4), "scale parse")
-    present = scaled(shop(), "store", 7)
-    merged = drafted.rebased(draft, present, 4)
-    assert {item.name: item.cpus for item in merged.spec.processors} == {"parse": 4, "store": 7}
+    draft = drafted.record_edit(draft, with_concurrency(draft.spec, "parse", 4), "scale parse")
+    present = with_concurrency(shop(), "store", 7)
+    merged = drafted.rebase(draft, present, 4)
+    assert {item.name: item.concurrency for item in merged.spec.processors} == {
+        "parse": 4,
+        "store": 7,
+    }
     assert [change.name for change in merged.changes.changes] == ["parse"]
-    assert drafted.stepped_back(merged).spec == present
+    assert drafted.undo_edit(merged).spec == present
 
 
 def test_a_socket_added_by_another_user_to_a_changed_processor_is_kept() -> None:
     draft = drafted.begin(shop(), 3)
-    draft = drafted.edited(draft, scaled(draft.spec, "parse", 4), "scale parse")
+    draft = drafted.record_edit(draft, with_concurrency(draft.spec, "parse", 4), "scale parse")
     present = with_sorted(with_processor(shop(), processor("parse", "extra", "rows", "tick")))
-    merged = drafted.rebased(draft, present, 4).spec.processors[0]
-    assert (merged.cpus, [socket.name for socket in merged.sockets]) == (
+    merged = drafted.rebase(draft, present, 4).spec.processors[0]
+    assert (merged.concurrency, [socket.name for socket in merged.sockets]) == (
         4,
         ["extra", "rows", "tick"],
     )
@@ -70,61 +73,66 @@ def test_a_socket_added_by_another_user_to_a_changed_processor_is_kept() -> None
 
 def test_the_same_change_by_another_user_leaves_nothing_to_apply() -> None:
     draft = drafted.begin(shop(), 3)
-    draft = drafted.edited(draft, scaled(draft.spec, "parse", 4), "scale parse")
-    assert drafted.rebased(draft, scaled(shop(), "parse", 4), 4).changes.is_empty
+    draft = drafted.record_edit(draft, with_concurrency(draft.spec, "parse", 4), "scale parse")
+    assert drafted.rebase(draft, with_concurrency(shop(), "parse", 4), 4).changes.is_empty
 
 
 def test_a_different_change_of_the_same_object_is_refused_with_the_difference() -> None:
     draft = drafted.begin(shop(), 3)
-    draft = drafted.edited(draft, scaled(draft.spec, "parse", 4), "scale parse")
+    draft = drafted.record_edit(draft, with_concurrency(draft.spec, "parse", 4), "scale parse")
     with pytest.raises(Conflict, match="processor parse concurrency 1 > 9"):
-        drafted.rebased(draft, scaled(shop(), "parse", 9), 4)
+        drafted.rebase(draft, with_concurrency(shop(), "parse", 9), 4)
 
 
-def described(spec: NetworkSpec, name: str, text: str, **others: Any) -> NetworkSpec:
+def with_description(spec: NetworkSpec, name: str, text: str, **others: Any) -> NetworkSpec:
     found = next(processor for processor in spec.processors if processor.name == name)
     return with_sorted(with_processor(spec, replace(found, description=text, **others)))
 
 
 def test_different_settings_of_one_processor_are_merged_and_undone() -> None:
     draft = drafted.begin(shop(), 3)
-    draft = drafted.edited(draft, described(draft.spec, "parse", "Read."), "describe parse")
-    merged = drafted.rebased(draft, scaled(shop(), "parse", 9), 4)
-    assert (merged.spec.processors[0].description, merged.spec.processors[0].cpus) == ("Read.", 9)
-    assert drafted.stepped_back(merged).spec == scaled(shop(), "parse", 9)
+    draft = drafted.record_edit(
+        draft, with_description(draft.spec, "parse", "Read."), "describe parse"
+    )
+    merged = drafted.rebase(draft, with_concurrency(shop(), "parse", 9), 4)
+    assert (merged.spec.processors[0].description, merged.spec.processors[0].concurrency) == (
+        "Read.",
+        9,
+    )
+    assert drafted.undo_edit(merged).spec == with_concurrency(shop(), "parse", 9)
 
 
 def test_autoscaled_concurrency_is_not_a_conflict() -> None:
-    network = described(shop(), "parse", "", scale=Scale(min=1, max=10))
+    network = with_description(shop(), "parse", "", scale=Scale(min=1, max=10))
     draft = drafted.begin(network, 3)
-    higher = drafted.edited(draft, scaled(network, "parse", 3), "scale parse")
-    merged = drafted.rebased(higher, scaled(network, "parse", 9), 4)
-    assert merged.spec.processors[0].cpus == 3
+    higher = drafted.record_edit(draft, with_concurrency(network, "parse", 3), "scale parse")
+    merged = drafted.rebase(higher, with_concurrency(network, "parse", 9), 4)
+    assert merged.spec.processors[0].concurrency == 3
     without = replace(network, processors=network.processors[1:], plugs=())
-    removed = drafted.edited(draft, without, "delete parse")
-    merged = drafted.rebased(removed, scaled(network, "parse", 9), 4)
+    removed = drafted.record_edit(draft, without, "delete parse")
+    merged = drafted.rebase(removed, with_concurrency(network, "parse", 9), 4)
     assert [processor.name for processor in merged.spec.processors] == ["store"]
 
 
 def test_object_changed_by_another_user_is_not_deleted() -> None:
     draft = drafted.begin(shop(), 3)
     without = replace(shop(), processors=shop().processors[1:], plugs=())
-    draft = drafted.edited(draft, without, "delete parse")
+    draft = drafted.record_edit(draft, without, "delete parse")
     with pytest.raises(Conflict, match="processor parse concurrency 1 > 9"):
-        drafted.rebased(draft, scaled(shop(), "parse", 9), 4)
+        drafted.rebase(draft, with_concurrency(shop(), "parse", 9), 4)
 
 
 def test_a_new_socket_of_a_deleted_processor_is_refused() -> None:
     draft = drafted.begin(shop(), 3)
     grown = with_sorted(with_processor(shop(), processor("parse", "extra", "rows", "tick")))
-    draft = drafted.edited(draft, grown, "add parse.extra")
+    draft = drafted.record_edit(draft, grown, "add parse.extra")
     with pytest.raises(Conflict, match="processor parse removed"):
-        drafted.rebased(draft, replace(shop(), processors=shop().processors[1:], plugs=()), 4)
+        drafted.rebase(draft, replace(shop(), processors=shop().processors[1:], plugs=()), 4)
 
 
 def test_sockets_follow_the_functions_of_the_code() -> None:
     code = "def total(order): 'Sum.'\ndef _hidden(): pass\nasync def refund(order, why): pass\n"
-    found = offered(code)
+    found = callable_functions(code)
     assert [(function.name, function.names()) for function in found] == [
         ("total", ("order",)),
         ("refund", ("order", "why")),
@@ -138,8 +146,8 @@ def test_sockets_follow_the_functions_of_the_code() -> None:
 
 def test_imported_functions_are_offered_if_there_are_no_others() -> None:
     code = "import os\nfrom shop.price import total, refund as back\n"
-    assert [function.name for function in offered(code)] == ["total", "back"]
-    assert [function.name for function in offered(f"{code}def own(): pass\n")] == ["own"]
+    assert [function.name for function in callable_functions(code)] == ["total", "back"]
+    assert [function.name for function in callable_functions(f"{code}def own(): pass\n")] == ["own"]
 
 
 def test_functions_that_choose_routes_get_no_sockets() -> None:

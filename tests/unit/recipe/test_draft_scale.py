@@ -11,9 +11,11 @@ from flowctl.recipe.editing import draft as drafted
 from tests.stores import processor, shop
 
 
-def network(scale: Scale | None, cpus: int) -> NetworkSpec:
+def network(scale: Scale | None, concurrency: int) -> NetworkSpec:
     return replace(
-        shop(), processors=(processor("parse", "rows", scale=scale, cpus=cpus),), plugs=()
+        shop(),
+        processors=(processor("parse", "rows", scale=scale, concurrency=concurrency),),
+        plugs=(),
     )
 
 
@@ -21,8 +23,8 @@ def network(scale: Scale | None, cpus: int) -> NetworkSpec:
 def test_new_limits_come_with_the_concurrency_of_the_draft(scale: Scale | None) -> None:
     limits = Scale(min=1, max=10)
     draft = drafted.begin(network(limits, 2), 3)
-    draft = drafted.edited(draft, network(scale, 2), "change scale")
-    merged = drafted.rebased(draft, network(limits, 5), 4)
+    draft = drafted.record_edit(draft, network(scale, 2), "change scale")
+    merged = drafted.rebase(draft, network(limits, 5), 4)
     assert merged.spec == network(scale, 2)
-    assert drafted.rebased(merged, network(limits, 8), 5).spec == network(scale, 2)
-    assert drafted.stepped_back(merged).spec == network(limits, 5)
+    assert drafted.rebase(merged, network(limits, 8), 5).spec == network(scale, 2)
+    assert drafted.undo_edit(merged).spec == network(limits, 5)

@@ -27,10 +27,10 @@ plugs: [take.start -> log.do]
 def with_changed(name: str, **fields: object) -> NetworkSpec:
     """Return the network with other fields of a processor."""
 
-    def changed(own: ProcessorSpec) -> ProcessorSpec:
+    def change(own: ProcessorSpec) -> ProcessorSpec:
         return structs.replace(own, **fields) if own.name == name else own
 
-    return structs.replace(SHOP, processors=tuple(map(changed, SHOP.processors)))
+    return structs.replace(SHOP, processors=tuple(map(change, SHOP.processors)))
 
 
 def test_json_that_is_too_deep_for_a_recipe_is_refused() -> None:

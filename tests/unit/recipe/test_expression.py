@@ -69,7 +69,7 @@ def test_equivalent_spellings(text: str, same: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("a", "a is not a socket"),
         ("a.x |", "invalid syntax"),
@@ -92,8 +92,8 @@ def test_equivalent_spellings(text: str, same: str) -> None:
         ("a.x | " * 20_000 + "a.x", "too long"),
     ],
 )
-def test_invalid_canvas_expressions(text: str, said: str) -> None:
-    with pytest.raises(InvalidInput, match=re.escape(said)):
+def test_invalid_canvas_expressions(text: str, expected: str) -> None:
+    with pytest.raises(InvalidInput, match=re.escape(expected)):
         read(text)
 
 

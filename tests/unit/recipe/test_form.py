@@ -49,11 +49,13 @@ def fields(spec: NetworkSpec, kind: str, name: str) -> tuple[Field, ...]:
 
 
 def with_text(
-    spec: NetworkSpec, kind: str, name: str, field: str, text: str, *, auto_cpus: int = 1
+    spec: NetworkSpec, kind: str, name: str, field: str, text: str, *, auto_concurrency: int = 1
 ) -> NetworkSpec:
     path = path_of(kind, name)
     found = next(item for item in form.fields(spec, path) if item.name == field)
-    return with_settings(spec, [set_text(spec, path, found, text)], auto_cpus=auto_cpus)
+    return with_settings(
+        spec, [set_text(spec, path, found, text)], auto_concurrency=auto_concurrency
+    )
 
 
 def texts(spec: NetworkSpec, kind: str, name: str) -> dict[str, str]:
@@ -97,8 +99,8 @@ def test_a_description_may_be_any_text(text: str) -> None:
 
 
 def test_auto_is_the_number_of_cores() -> None:
-    changed = with_text(NETWORK, "processor", "till", "concurrency", "auto", auto_cpus=6)
-    assert changed.processors[-1].cpus == 6
+    changed = with_text(NETWORK, "processor", "till", "concurrency", "auto", auto_concurrency=6)
+    assert changed.processors[-1].concurrency == 6
 
 
 @pytest.mark.parametrize(

@@ -124,7 +124,7 @@ deployments:
 )
 
 
-def typed_again(settings: list[Setting], path: Path = ()) -> None:
+def retype(settings: list[Setting], path: Path = ()) -> None:
     """Add what the forms of `WHOLE` show to settings, by typing it into the forms of an empty network."""
     for field in fields(WHOLE, path):
         there = {item.name: item for item in fields(EMPTY, path, settings)}
@@ -139,14 +139,14 @@ def typed_again(settings: list[Setting], path: Path = ()) -> None:
                 text = field.name
             settings.append(set_text(EMPTY, path, there["+"], text, settings))
         if field.has_form:
-            typed_again(settings, (*path, field.name))
+            retype(settings, (*path, field.name))
         elif field.name in there:
             settings.append(set_text(EMPTY, path, there[field.name], field.text, settings))
 
 
 def test_a_network_is_typed_into_forms() -> None:
     settings: list[Setting] = []
-    typed_again(settings)
+    retype(settings)
     made = with_settings(EMPTY, settings)
     for kind in ("processors", "plugs", "agents", "deployments"):
         assert getattr(made, kind) == getattr(WHOLE, kind)
@@ -154,7 +154,7 @@ def test_a_network_is_typed_into_forms() -> None:
 
 
 def test_run_as_of_a_network_is_that_of_its_processors() -> None:
-    def shown(spec: NetworkSpec) -> tuple[str, str]:
+    def field_text(spec: NetworkSpec) -> tuple[str, str]:
         (field,) = (item for item in fields(spec, ()) if item.name == "run_as")
         return field.text, field.default
 
@@ -169,15 +169,15 @@ def test_run_as_of_a_network_is_that_of_its_processors() -> None:
     gate = {"type": "gate", "sockets": {"in": {}}}
     start = [Setting(("processors", "a"), code), Setting(("processors", "b"), code)]
     spec = with_settings(EMPTY, [*start, Setting(("processors", "gate"), gate)])
-    assert shown(spec) == ("", "")
+    assert field_text(spec) == ("", "")
     spec = with_user(spec, "ana")
     assert users(spec) == ["ana", "ana", ""]
-    assert shown(spec)[0] == "ana"
+    assert field_text(spec)[0] == "ana"
     spec = with_user(spec, "bo")
     assert users(spec) == ["bo", "bo", ""]
     own = structs.replace(spec.processors[0], run_as="eva")
     spec = structs.replace(spec, processors=(own, *spec.processors[1:]))
-    assert shown(spec) == ("", "bo, eva")
+    assert field_text(spec) == ("", "bo, eva")
     assert users(with_user(with_user(spec, "ana"), "")) == ["eva", "bo", ""]
 
 

@@ -6,7 +6,14 @@ import pytest
 
 from flowctl.errors import FlowError, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.editing.form import Setting, fields, followed, is_about, set_text, with_settings
+from flowctl.recipe.editing.form import (
+    Setting,
+    fields,
+    follow_path,
+    is_about,
+    set_text,
+    with_settings,
+)
 from flowctl.recipe.editing.form_document import Path
 from flowctl.recipe.load.parse import parse
 
@@ -18,17 +25,17 @@ processors:
 """)
 
 
-def added(path: Path, text: str) -> Setting:
+def add_entry(path: Path, text: str) -> Setting:
     """Type a text into the last line of a form."""
     return set_text(SHOP, path, fields(SHOP, path)[-1], text)
 
 
 def test_a_plug_is_added_as_recipes_write_it() -> None:
-    setting = added(("plugs",), "price.total !> till.receipt")
+    setting = add_entry(("plugs",), "price.total !> till.receipt")
     spec = with_settings(SHOP, [setting])
     (plug,) = spec.plugs
     assert (plug.source, plug.target, plug.kind) == ("price.total", "till.receipt", "error")
-    assert followed(setting.path, SHOP, spec) == ("plugs", "price.total-error-till.receipt")
+    assert follow_path(setting.path, SHOP, spec) == ("plugs", "price.total-error-till.receipt")
 
 
 @pytest.mark.parametrize(
@@ -45,7 +52,7 @@ def test_a_plug_is_added_as_recipes_write_it() -> None:
 )
 def test_an_invalid_entry_is_refused_with_the_reason(path: Path, text: str, message: str) -> None:
     with pytest.raises(FlowError) as caught:
-        added(path, text)
+        add_entry(path, text)
     problems = getattr(caught.value, "problems", ())
     assert message in " ".join([str(caught.value), *map(str, problems)])
 
@@ -56,7 +63,7 @@ def test_only_errors_of_the_value_itself_are_about_it() -> None:
             with_settings(spec, [setting])
         return is_about(caught.value, setting)
 
-    assert error(SHOP, added(("plugs",), "price.total -> till.nothing"))
+    assert error(SHOP, add_entry(("plugs",), "price.total -> till.nothing"))
     assert error(SHOP, Setting(("processors", "price", "timeout"), "soon"))
     assert not error(SHOP, Setting(("processors", "price", "type"), "funnel"))
     assert not error(SHOP, Setting(("processors", "price", "source", "git"), "https://a.org/b"))

@@ -8,7 +8,7 @@ from flowctl.errors import RecipeError
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.editing import form
 from flowctl.recipe.editing.form import Setting, with_settings
-from flowctl.recipe.editing.form_text import typed
+from flowctl.recipe.editing.form_text import parse_value
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax.kinds import Anything
 
@@ -30,20 +30,25 @@ deployments:
 """)
 
 
-def cpus(spec: NetworkSpec) -> dict[str, int]:
-    return {processor.name: processor.cpus for processor in spec.processors}
+def concurrencies(spec: NetworkSpec) -> dict[str, int]:
+    return {processor.name: processor.concurrency for processor in spec.processors}
 
 
 @pytest.mark.parametrize("word", ["01234", "+4930123"])
 def test_json_in_a_form_needs_quotes_around_texts_of_digits(word: str) -> None:
     with pytest.raises(RecipeError) as caught:
-        typed(Anything(), f"{{zip: [{word}]}}")
+        parse_value(Anything(), f"{{zip: [{word}]}}")
     assert [found.message for found in caught.value.problems] == [f"{word} is a number or a text"]
-    assert typed(Anything(), f'{{zip: ["{word}"], count: 12}}') == {"zip": [word], "count": 12}
+    assert parse_value(Anything(), f'{{zip: ["{word}"], count: 12}}') == {
+        "zip": [word],
+        "count": 12,
+    }
 
 
 def test_a_processor_keeps_its_concurrency_without_its_deployment() -> None:
-    assert cpus(with_settings(PINNED, [Setting(("deployments", "first"))])) == cpus(PINNED)
+    assert concurrencies(
+        with_settings(PINNED, [Setting(("deployments", "first"))])
+    ) == concurrencies(PINNED)
 
 
 @pytest.mark.parametrize(
@@ -55,11 +60,11 @@ def test_concurrency_changes_with_scale_only_as_far_as_needed(
 ) -> None:
     setting = Setting(("processors", "stock", "scale"), scale) if scale else None
     setting = setting or Setting(("processors", "stock", "scale"))
-    assert cpus(with_settings(PINNED, [setting])) == {"price": 4, "stock": expected}
+    assert concurrencies(with_settings(PINNED, [setting])) == {"price": 4, "stock": expected}
 
 
 def test_the_default_concurrency_is_restored_on_purpose() -> None:
     path = ("processors", "price", "concurrency")
     found = with_settings(PINNED, [Setting(("deployments", "first"))])
     assert "concurrency" in {field.name for field in form.fields(found, path[:2])}
-    assert cpus(with_settings(found, [Setting(path)]))["price"] == 1
+    assert concurrencies(with_settings(found, [Setting(path)]))["price"] == 1

@@ -2,7 +2,7 @@
 
 import pytest
 
-from flowctl.recipe.editing.draft_edits import offered
+from flowctl.recipe.editing.draft_edits import callable_functions
 
 PRICE = '''
 raise SystemExit("reading the functions must not run this module")
@@ -55,10 +55,10 @@ class Till:
     ],
 )
 def test_a_signature_is_as_written(cls: str, name: str, signature: str) -> None:
-    found = {function.name: function for function in offered(PRICE, cls)}
+    found = {function.name: function for function in callable_functions(PRICE, cls)}
     assert found[name].signature == signature
 
 
 def test_an_imported_function_has_no_signature() -> None:
-    (found,) = offered("from shop.price import total\n")
+    (found,) = callable_functions("from shop.price import total\n")
     assert found.signature == ""

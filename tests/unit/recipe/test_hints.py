@@ -37,5 +37,5 @@ def test_every_hint_target_is_a_key_and_no_hint_source_is(title: str) -> None:
         (keys(SocketSpec)[1].kind.long, "nonsense", ""),
     ],
 )
-def test_synonym_suggests_its_key(record: hints.Record, word: str, answer: str) -> None:
+def test_synonym_suggests_its_key(record: hints.RecordKind, word: str, answer: str) -> None:
     assert meaning_of(record, word) == answer

@@ -22,12 +22,12 @@ def test_every_violation_is_reported_with_its_location() -> None:
     contract = Contract(json.dumps(ROW))
     assert contract.violations({"id": 10**40, "a/b": [0]}) == []
     found = contract.violations({"id": "x", "a/b": [1, -1], "more": 1}, "row")
-    assert {each.path for each in found} == {"/row/id", "/row/a~1b/1", "/row"}
+    assert {violation.path for violation in found} == {"/row/id", "/row/a~1b/1", "/row"}
     assert str(Violation(path="", message="no")) == "the value: no"
 
 
 @pytest.mark.parametrize(
-    ("schema", "said"),
+    ("schema", "expected"),
     [
         ({"$ref": f"{CLOSED}/x"}, "parts of itself only"),
         ({"items": [{"not": {"$dynamicRef": "file:///etc/passwd"}}]}, "parts of itself only"),
@@ -37,8 +37,8 @@ def test_every_violation_is_reported_with_its_location() -> None:
         ([], "a schema is a mapping"),
     ],
 )
-def test_remote_or_invalid_schemas_are_rejected(schema: object, said: str) -> None:
-    assert said in schema_problem(json.dumps(schema))
+def test_remote_or_invalid_schemas_are_rejected(schema: object, expected: str) -> None:
+    assert expected in schema_problem(json.dumps(schema))
 
 
 def test_plain_schemas_can_be_used() -> None:

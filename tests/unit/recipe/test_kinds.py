@@ -9,12 +9,12 @@ from flowctl.recipe.syntax.kinds import (
     Key,
     ListOf,
     MapOf,
-    Record,
+    RecordKind,
     Variants,
     describe,
 )
 
-PAIR = Record(
+PAIR = RecordKind(
     "a pair", (Key("left", scalars.BOOLEAN, "One.", True), Key("right", Anything(), "Two."))
 )
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flowctl.recipe.editing.plug_ends import PlugEnds
-from flowctl.recipe.load.embedding import expanded
+from flowctl.recipe.load.embedding import expand_networks
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.services.monitoring.folded_graphs import shown_names
@@ -56,7 +56,7 @@ def test_entries_have_the_names_of_plugs_and_lead_to_copies() -> None:
 
 def test_the_graph_shows_a_processor_a_socket_or_a_plug_for_each_copy() -> None:
     notes = Notes()
-    whole = expanded(PLUGS, {"billing": BILLING}.get, notes)
+    whole = expand_networks(PLUGS, {"billing": BILLING}.get, notes)
     assert not notes.problems
     found = shown_names(PLUGS, whole)
     assert {name: card for name, card in found.items() if card == "pay"} == {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.load.new_names import named, renamed_network
+from flowctl.recipe.load.new_names import renamed_network, with_name
 from flowctl.recipe.load.parse import parse
 
 FLOW = """\
@@ -24,7 +24,7 @@ deployments:
 """
 
 
-def renamed(old: str, new: str) -> tuple[NetworkSpec, NetworkSpec]:
+def rename_both_ways(old: str, new: str) -> tuple[NetworkSpec, NetworkSpec]:
     """Return the network after a change of the name, and the one of a recipe with that name."""
     text = FLOW.replace(f"{old}.", f"{new}.").replace(f"  {old}:", f"  {new}:")
     return renamed_network(parse(FLOW), old, new), parse(text.replace(f"r: {old}", f"r: {new}"))
@@ -32,8 +32,8 @@ def renamed(old: str, new: str) -> tuple[NetworkSpec, NetworkSpec]:
 
 def test_all_references_follow() -> None:
     for old, new in (("price", "cost"), ("valve", "tap"), ("till", "desk"), ("all", "every")):
-        changed, wanted = renamed(old, new)
-        assert changed == wanted
+        changed, expected = rename_both_ways(old, new)
+        assert changed == expected
 
 
 def test_renaming_and_renaming_back_changes_nothing() -> None:
@@ -42,5 +42,5 @@ def test_renaming_and_renaming_back_changes_nothing() -> None:
 
 
 def test_a_module_with_its_own_name_is_kept() -> None:
-    modules = {spec.name: named(spec, "new").source.module for spec in parse(FLOW).processors}
+    modules = {spec.name: with_name(spec, "new").source.module for spec in parse(FLOW).processors}
     assert modules == {"price": "new", "valve": "new", "till": "other", "all": "new"}

@@ -74,7 +74,7 @@ def test_a_processor_is_read_with_its_limits(shop: NetworkSpec) -> None:
     assert found.source == Source(
         kind=SourceKind.GIT, url="https://example.org/shop.git", ref="1.10", module="shop.parse"
     )
-    assert (found.cpus, found.timeout, found.memory) == (2, 30.0, 512 * 2**20)
+    assert (found.concurrency, found.timeout, found.memory) == (2, 30.0, 512 * 2**20)
     assert found.retry == Retry(max=3, on=("ValueError",))
     assert found.rate == Rate(calls=100.0)
     assert found.env == {"DEBUG": "true", "PORT": "8080"}
@@ -93,14 +93,14 @@ def test_sockets_have_a_short_and_a_long_form(shop: NetworkSpec) -> None:
 
 def test_initial_concurrency_is_within_the_scale(shop: NetworkSpec) -> None:
     assert shop.processors[0].scale == Scale(min=2, max=8, queue=500)
-    assert shop.processors[0].cpus == 2
+    assert shop.processors[0].concurrency == 2
 
 
 def test_auto_uses_the_core_count_within_the_scale() -> None:
     text = "network: n\nprocessors: {a: {source: {command: cat}, cpus: auto, scale: {max: 3}}}"
-    assert parse(text, auto_cpus=2).processors[0].cpus == 2
-    assert parse(text, auto_cpus=64).processors[0].cpus == 3
-    assert parse(text.replace("{max: 3}", ""), auto_cpus=64).processors[0].cpus == 64
+    assert parse(text, auto_concurrency=2).processors[0].concurrency == 2
+    assert parse(text, auto_concurrency=64).processors[0].concurrency == 3
+    assert parse(text.replace("{max: 3}", ""), auto_concurrency=64).processors[0].concurrency == 64
 
 
 def test_relative_folders_resolve_against_the_recipe(shop: NetworkSpec) -> None:
@@ -151,14 +151,16 @@ def test_agents_may_be_called_nodes_and_deployments_may_name_hosts() -> None:
         AgentSpec(
             name="n1",
             hostname="h1",
-            cpus=4,
+            slots=4,
             labels={"gpu": "yes"},
             ssh_user="ops",
             ssh_key="/k",
         ),
     )
-    assert found.deployments[0] == DeploymentSpec(name="c.1", processor="c", agent="n1", cpus=3)
-    assert found.processors[0].cpus == 4
+    assert found.deployments[0] == DeploymentSpec(
+        name="c.1", processor="c", agent="n1", concurrency=3
+    )
+    assert found.processors[0].concurrency == 4
 
 
 def test_yaml_1_1_keywords_are_plain_strings() -> None:

@@ -8,11 +8,11 @@ import pytest
 from msgspec import structs
 
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, PlugSpec
-from flowctl.recipe.editing.connections import connected, possible_plugs
-from flowctl.recipe.editing.draft import begin, edited, rebased, stepped_back
+from flowctl.recipe.editing.connections import add_plug, possible_plugs
+from flowctl.recipe.editing.draft import begin, rebase, record_edit, undo_edit
 from flowctl.recipe.editing.draft_edits import with_processor
 from flowctl.recipe.editing.plug_ends import PlugEnds
-from flowctl.recipe.load.embedding import expanded
+from flowctl.recipe.load.embedding import expand_networks
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax.diagnostics import Notes
 
@@ -37,19 +37,19 @@ plugs: []
 OPEN = ["pay.charge", "pay.refund", "pay.in"]
 
 
-def offered(spec: NetworkSpec, source: str, used: NetworkSpec = BILLING) -> list[PlugSpec]:
+def offered_plugs(spec: NetworkSpec, source: str, used: NetworkSpec = BILLING) -> list[PlugSpec]:
     return possible_plugs(spec, source, ends=PlugEnds(spec, {used.name: used}.get))
 
 
 def is_valid(plug: PlugSpec) -> bool:
     notes = Notes()
-    expanded(structs.replace(SHOP, plugs=(plug,)), {"billing": BILLING}.get, notes)
+    expand_networks(structs.replace(SHOP, plugs=(plug,)), {"billing": BILLING}.get, notes)
     return not notes.problems
 
 
 @pytest.mark.parametrize("source", ["mail.send", *OPEN])
 def test_exactly_the_valid_plugs_are_offered(source: str) -> None:
-    found = offered(SHOP, source)
+    found = offered_plugs(SHOP, source)
     assert all(map(is_valid, found))
     known = {(plug.target, plug.kind) for plug in found}
     assert known
@@ -62,10 +62,13 @@ def test_exactly_the_valid_plugs_are_offered(source: str) -> None:
 
 
 def test_values_enter_by_entries_and_leave_by_all_open_sockets() -> None:
-    assert {plug.target for plug in offered(SHOP, "mail.send")} == {"pay.charge", "pay.refund"}
+    assert {plug.target for plug in offered_plugs(SHOP, "mail.send")} == {
+        "pay.charge",
+        "pay.refund",
+    }
     assert PlugEnds(SHOP, {"billing": BILLING}.get).of("pay") == OPEN
     (result, error, reject) = [
-        plug for plug in offered(SHOP, "pay.in") if plug.target == "mail.send"
+        plug for plug in offered_plugs(SHOP, "pay.in") if plug.target == "mail.send"
     ]
     assert (result.kind, error.kind, reject.kind) == (
         PlugKind.RESULT,
@@ -76,7 +79,7 @@ def test_values_enter_by_entries_and_leave_by_all_open_sockets() -> None:
 
 def test_a_cycle_through_the_other_network_is_found() -> None:
     spec = structs.replace(SHOP, plugs=(PlugSpec(source="pay.in", target="mail.send"),))
-    cycles = {plug.target: plug.allow_cycle for plug in offered(spec, "mail.send")}
+    cycles = {plug.target: plug.allow_cycle for plug in offered_plugs(spec, "mail.send")}
     assert cycles == {"pay.charge": True, "pay.refund": False}
 
 
@@ -88,13 +91,13 @@ plugs: [till.do -> book.do]
 """)
     ends = PlugEnds(SHOP, {"billing": twice}.get)
     assert ends.of("pay") == ["pay.till-do", "pay.book-do"]
-    plug = next(iter(offered(SHOP, "mail.send", twice)))
+    plug = next(iter(offered_plugs(SHOP, "mail.send", twice)))
     assert plug.target == "pay.till-do"
-    found = connected(ends.with_names(SHOP, plug), plug)
+    found = add_plug(ends.with_names(SHOP, plug), plug)
     (pay,) = (item for item in found.processors if item.network)
     assert pay.open_sockets == {"till-do": "till.do"}
     notes = Notes()
-    whole = expanded(found, {"billing": twice}.get, notes)
+    whole = expand_networks(found, {"billing": twice}.get, notes)
     assert not notes.problems
     assert "pay-till.do" in {wire.target for wire in whole.plugs if wire.source == "mail.send"}
 
@@ -107,14 +110,14 @@ def test_an_unknown_network_offers_nothing() -> None:
 
 def test_drafts_keep_these_plugs() -> None:
     plugs = (PlugSpec(source="mail.send", target="pay.charge"),)
-    draft = edited(begin(SHOP), structs.replace(SHOP, plugs=plugs), "connect")
+    draft = record_edit(begin(SHOP), structs.replace(SHOP, plugs=plugs), "connect")
     present = structs.replace(SHOP, description="changed by another user")
-    assert rebased(draft, present, 2).spec == structs.replace(present, plugs=plugs)
+    assert rebase(draft, present, 2).spec == structs.replace(present, plugs=plugs)
     (pay,) = (item for item in SHOP.processors if item.network)
     described = with_processor(draft.spec, structs.replace(pay, description="Pays."))
     assert described.plugs == plugs
-    both = edited(draft, structs.replace(described, plugs=()), "disconnect")
-    assert stepped_back(both).spec.plugs == plugs
+    both = record_edit(draft, structs.replace(described, plugs=()), "disconnect")
+    assert undo_edit(both).spec.plugs == plugs
 
 
 def test_a_chosen_socket_that_no_longer_exists_is_not_offered() -> None:
@@ -125,4 +128,7 @@ def test_a_chosen_socket_that_no_longer_exists_is_not_offered() -> None:
         for item in SHOP.processors
     )
     spec = structs.replace(SHOP, processors=processors)
-    assert {plug.target for plug in offered(spec, "mail.send")} == {"pay.charge", "pay.refund"}
+    assert {plug.target for plug in offered_plugs(spec, "mail.send")} == {
+        "pay.charge",
+        "pay.refund",
+    }

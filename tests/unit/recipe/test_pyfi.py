@@ -92,7 +92,12 @@ def line_of(text: str, part: str) -> int:
 def test_processors_sockets_and_queues_keep_their_settings() -> None:
     spec, text, remarks = recipe(BAKERY)
     (oven,) = spec.processors
-    assert (spec.name, spec.strategy, oven.name, oven.cpus) == ("bakery", "EFFICIENT", "oven", 3)
+    assert (spec.name, spec.strategy, oven.name, oven.concurrency) == (
+        "bakery",
+        "EFFICIENT",
+        "oven",
+        3,
+    )
     source = oven.source
     assert source.kind is SourceKind.GIT
     assert source.url == "https://example.org/bakery.git"
@@ -155,8 +160,8 @@ def test_unsupported_setting_is_reported_with_its_line() -> None:
 def test_processors_of_nodes_run_where_they_ran() -> None:
     spec, text, remarks = recipe(MILL)
     grind, sift = spec.processors
-    assert (grind.cpus, grind.host, sift.cpus, sift.host) == (4, "", 5, "")
-    places = {(item.processor, item.agent): item.cpus for item in spec.deployments}
+    assert (grind.concurrency, grind.host, sift.concurrency, sift.host) == (4, "", 5, "")
+    places = {(item.processor, item.agent): item.concurrency for item in spec.deployments}
     assert places == {
         ("grind", "mill1"): 2, ("grind", "mill2"): 2, ("sift", "mill1"): 1, ("sift", "mill2"): 4,
     }  # fmt: skip
@@ -173,7 +178,10 @@ def test_processors_of_nodes_run_where_they_ran() -> None:
 def test_a_processor_of_one_node_gets_its_host() -> None:
     text = MILL.partition("  deployments:")[0].replace("grind: *grind", "")
     spec, _, _ = recipe(text)
-    assert [(item.host, item.cpus) for item in spec.processors] == [("mill1", 2), ("mill1", 1)]
+    assert [(item.host, item.concurrency) for item in spec.processors] == [
+        ("mill1", 2),
+        ("mill1", 1),
+    ]
     assert spec.deployments == ()
 
 
@@ -185,7 +193,7 @@ def test_plugs_may_close_a_cycle() -> None:
 
 def test_of_duplicate_keys_the_last_is_used_as_by_pyfi() -> None:
     spec, _, remarks = recipe(BAKERY.replace("workers: 3", "workers: 3\n      workers: 5"))
-    assert spec.processors[0].cpus == 5
+    assert spec.processors[0].concurrency == 5
     (remark,) = [remark for remark in remarks if "duplicate" in remark]
     assert remark.startswith("15:7: ")
     assert remark.endswith('duplicate key "workers" (the first is in line 14; the last is used)')

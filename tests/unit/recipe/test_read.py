@@ -8,16 +8,25 @@ from flowctl.recipe.load.parse import compose
 from flowctl.recipe.load.read import read
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.diagnostics import Notes
-from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Record, Variants
+from flowctl.recipe.syntax.kinds import (
+    Anything,
+    Forms,
+    Key,
+    Kind,
+    ListOf,
+    MapOf,
+    RecordKind,
+    Variants,
+)
 
-PAIR = Record(
+PAIR = RecordKind(
     "a pair", (Key("left", scalars.whole(0), "One.", True), Key("right", scalars.TEXT, "Two."))
 )
 
 
 def outcome(kind: Kind, text: str) -> tuple[Any, list[str]]:
     notes = Notes()
-    found = read(Record("", (Key("k", kind, "It."),)), compose(f"k: {text}", notes), "", notes)
+    found = read(RecordKind("", (Key("k", kind, "It."),)), compose(f"k: {text}", notes), "", notes)
     return found.get("k"), [f"{p.path}: {p.message}" for p in notes.problems]
 
 
@@ -44,13 +53,13 @@ def test_list_keeps_the_positions_of_invalid_items() -> None:
 
 
 def test_a_map_knows_names_whose_values_are_wrong() -> None:
-    found, told = outcome(MapOf(scalars.NAMED, PAIR), "{a: 1, b: {left: 2}}")
+    found, reported = outcome(MapOf(scalars.NAMED, PAIR), "{a: 1, b: {left: 2}}")
     assert found == {"a": {}, "b": {"left": 2}}
-    assert told == ['k.a: expected a mapping, found "1"']
+    assert reported == ['k.a: expected a mapping, found "1"']
 
 
 def test_a_variant_is_chosen_by_its_key() -> None:
-    other = Record("other", (Key("up", scalars.TEXT, "Up.", True),))
+    other = RecordKind("other", (Key("up", scalars.TEXT, "Up.", True),))
     kind = Variants("which way", (("up", other), ("left", PAIR)))
     assert outcome(kind, "{left: 1}") == ({"left": 1}, [])
     assert outcome(kind, "{up: a, left: 1}")[1] == ['k.left: unknown key "left"']

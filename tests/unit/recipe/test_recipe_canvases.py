@@ -61,7 +61,7 @@ def test_a_start_may_have_a_schedule_and_a_queue() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("{type: pipeline, steps: [a.z]}", 'there is no socket "a.z"'),
         ("{type: pipeline, steps: [tidy.start]}", "tidy would call itself"),
@@ -79,32 +79,34 @@ def test_a_start_may_have_a_schedule_and_a_queue() -> None:
         ("{type: gate, steps: [a.x]}", '"steps" is not allowed for the type gate'),
     ],
 )
-def test_invalid_canvases(text: str, said: str) -> None:
-    with pytest.raises(RecipeError) as told:
+def test_invalid_canvases(text: str, expected: str) -> None:
+    with pytest.raises(RecipeError) as process:
         read(f"  tidy: {text}\n")
-    assert any(said in problem.message for problem in told.value.problems)
+    assert any(expected in problem.message for problem in process.value.problems)
 
 
 def test_nothing_leads_into_the_end() -> None:
-    with pytest.raises(RecipeError) as told:
+    with pytest.raises(RecipeError) as process:
         read("  tidy: {type: pipeline, steps: [a.x]}\n", "plugs: [a.y -> tidy.complete]\n")
-    assert any("receives the result of tidy" in problem.message for problem in told.value.problems)
+    assert any(
+        "receives the result of tidy" in problem.message for problem in process.value.problems
+    )
 
 
 def test_many_canvases_are_each_scanned_only_a_few_times(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     looks: list[Node] = []
-    called = canvases._called
+    called = canvases._step_sockets
 
-    def counting(tree: Node) -> set[str]:
+    def record_call(tree: Node) -> set[str]:
         looks.append(tree)
         return called(tree)
 
-    monkeypatch.setattr(canvases, "_called", counting)
+    monkeypatch.setattr(canvases, "_step_sockets", record_call)
     steps = ["a.x", *(f"c{number}.start" for number in range(39))]
     chain = [
-        f"  c{number}: {{type: pipeline, steps: [{each}]}}" for number, each in enumerate(steps)
+        f"  c{number}: {{type: pipeline, steps: [{item}]}}" for number, item in enumerate(steps)
     ]
     head = (
         "version: 1\nnetwork: n\nprocessors:\n  a: {source: {path: /x, module: m}, sockets: {x: x}}"

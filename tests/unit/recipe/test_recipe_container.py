@@ -82,7 +82,7 @@ def test_another_container_needs_new_executors() -> None:
 
 
 @pytest.mark.parametrize(
-    ("container", "column", "said"),
+    ("container", "column", "expected"),
     [
         ("Shop/Price", 16, "an image is [REGISTRY/]NAME[:TAG], with a lower-case name"),
         ("https://example.org/price", 16, 'an image is named without "https://"'),
@@ -97,10 +97,10 @@ def test_another_container_needs_new_executors() -> None:
         ("{image: a, entrypoint: 'a \"b'}", 39, "cannot be split into words"),
     ],
 )
-def test_errors_have_a_place(container: str, column: int, said: str) -> None:
+def test_errors_have_a_place(container: str, column: int, expected: str) -> None:
     line, found, text = problem(container)
     assert line == 8
-    assert said in text
+    assert expected in text
     assert found == column, (found, text)
 
 

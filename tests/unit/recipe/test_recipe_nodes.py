@@ -22,7 +22,7 @@ def recipe(**processors: Any) -> str:
     return json.dumps({"network": "n", "processors": known, "plugs": plugs})
 
 
-def typed(type_: str, **sockets: Any) -> dict[str, Any]:
+def processor_of_type(type_: str, **sockets: Any) -> dict[str, Any]:
     return {"type": type_, "source": {"code": CODE}, "sockets": sockets}
 
 
@@ -76,15 +76,15 @@ plugs:
 
 
 @pytest.mark.parametrize(
-    ("text", "path", "said"),
+    ("text", "path", "expected"),
     [
         (recipe(x={"type": "router"}), "processors.x", '"source" is missing'),
         (recipe(x={"type": "roter"}), "processors.x.type", "expected one of task, router"),
-        (recipe(x=typed("gate", i={"routes": {"a": "f"}})), "i.routes", '"routes" requires the type router'),
-        (recipe(x=typed("router", i={"routes": {"a": "h"}})), "routes.a", 'no function "h"'),
-        (recipe(x=typed("router", i={"routes": {"unmatched": "f"}})), "unmatched", "is reserved for values"),
-        (recipe(x=typed("task", i={"task": "f", "json": 1})), "i.json", '"json" requires the type data'),
-        (recipe(x=typed("data", i="NONE")), "i.task", 'there is no object "NONE"'),
+        (recipe(x=processor_of_type("gate", i={"routes": {"a": "f"}})), "i.routes", '"routes" requires the type router'),
+        (recipe(x=processor_of_type("router", i={"routes": {"a": "h"}})), "routes.a", 'no function "h"'),
+        (recipe(x=processor_of_type("router", i={"routes": {"unmatched": "f"}})), "unmatched", "is reserved for values"),
+        (recipe(x=processor_of_type("task", i={"task": "f", "json": 1})), "i.json", '"json" requires the type data'),
+        (recipe(x=processor_of_type("data", i="NONE")), "i.task", 'there is no object "NONE"'),
         (recipe(x={"type": "data", "sockets": {"i": "A"}}), "sockets.i", "has neither an object nor a source"),
         (recipe(x={"type": "data", "sockets": {"i": {"url": "file:///x"}}}), "i.url", "expected an"),
         (recipe(x={"type": "schema", "sockets": {"i": {}}}), "sockets.i", '"schema" is missing'),
@@ -92,16 +92,16 @@ plugs:
          "not a JSON Schema"),
         (recipe(x={"type": "schema", "sockets": {"i": {"schema": {"$ref": "http://x/y"}}}}),
          "i.schema", "refers to parts of itself only"),
-        (recipe(x=typed("task", i={"task": "f", "arguments": {"x": {"schema": 3}}})),
+        (recipe(x=processor_of_type("task", i={"task": "f", "arguments": {"x": {"schema": 3}}})),
          "arguments.x.schema", "a schema is a mapping"),
         (recipe(plugs=[{"from": "t.f", "to": "t.g", "on": "reject"}]), "plugs[0].on",
          "only gates reject values"),
-        (recipe(x=typed("router", i="f"), plugs=["x.i -> t.f"]), "plugs[0]", "the route of the router is missing"),
-        (recipe(x=typed("router", i={"routes": {"big": "f"}}), plugs=["x.i:bg -> t.f"]),
+        (recipe(x=processor_of_type("router", i="f"), plugs=["x.i -> t.f"]), "plugs[0]", "the route of the router is missing"),
+        (recipe(x=processor_of_type("router", i={"routes": {"big": "f"}}), plugs=["x.i:bg -> t.f"]),
          "plugs[0].route", 'has no route "bg"'),
         (recipe(plugs=["t.f:a !> t.g"]), "plugs[0].route", "a plug with `on: error` cannot have a route"),
-        (recipe(x=typed("data", i="ROWS"), plugs=["t.f -> x.i"]), "plugs[0].to", "has no input"),
-        (recipe(x=typed("task", i={"task": "f", "wait": "all"}),
+        (recipe(x=processor_of_type("data", i="ROWS"), plugs=["t.f -> x.i"]), "plugs[0].to", "has no input"),
+        (recipe(x=processor_of_type("task", i={"task": "f", "wait": "all"}),
                 plugs=[{"from": "t.f", "to": "x.i", "argument": "x"}]), "plugs[0].argument",
          "gets their values by position"),
         (recipe(x={"type": "router", "source": {"command": "cat"}, "sockets": {"i": {}}}),
@@ -109,11 +109,11 @@ plugs:
     ],
     ids=lambda it: it if " " in it and len(it) < 60 else "",
 )  # fmt: skip
-def test_keys_invalid_for_a_type_are_reported(text: str, path: str, said: str) -> None:
+def test_keys_invalid_for_a_type_are_reported(text: str, path: str, expected: str) -> None:
     with pytest.raises(RecipeError) as caught:
         parse(text)
     found = [(problem.path, str(problem)) for problem in caught.value.problems]
-    assert any(where.endswith(path) and said in what for where, what in found), found
+    assert any(where.endswith(path) and expected in what for where, what in found), found
 
 
 def test_unparsable_time_is_not_reported_as_missing() -> None:

@@ -71,11 +71,11 @@ def test_invalid_resources(given: str, message: str) -> None:
 def test_options_change_single_reservations() -> None:
     spec = ProcessorSpec(name="train", source=SOURCE, resources=Reservation(gpu=1))
 
-    def reserved(**given: Any) -> Reservation:
+    def reservation(**given: Any) -> Reservation:
         return with_given(spec, given).resources
 
-    assert reserved() == Reservation(gpu=1)
-    assert reserved(resources_memory="2GB") == Reservation(memory=2 * GIB, gpu=1)
-    assert reserved(resources_memory="0", resources_gpu=0) == Reservation()
+    assert reservation() == Reservation(gpu=1)
+    assert reservation(resources_memory="2GB") == Reservation(memory=2 * GIB, gpu=1)
+    assert reservation(resources_memory="0", resources_gpu=0) == Reservation()
     with pytest.raises(InvalidInput, match='--reserve-memory: invalid size "much"'):
-        reserved(resources_memory="much")
+        reservation(resources_memory="much")

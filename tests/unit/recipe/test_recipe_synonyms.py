@@ -28,7 +28,11 @@ NEW = RECIPE.format(concurrency="concurrency", slots="slots")
 
 def test_both_spellings_are_the_same_network() -> None:
     old, new = parse(OLD), parse(NEW)
-    assert (old.processors[0].cpus, old.agents[0].cpus, old.deployments[0].cpus) == (8, 16, 3)
+    assert (old.processors[0].concurrency, old.agents[0].slots, old.deployments[0].concurrency) == (
+        8,
+        16,
+        3,
+    )
     assert diff(old, new).is_empty
 
 
@@ -39,11 +43,11 @@ def test_a_network_of_an_old_recipe_is_exported_with_the_current_names() -> None
 @pytest.mark.parametrize("name", ["nodes", "agents"])
 def test_agents_and_nodes_have_slots(name: str) -> None:
     text = f"network: n\n{name}: {{big: {{slots: 4}}}}"
-    assert parse(text).agents[0].cpus == 4
+    assert parse(text).agents[0].slots == 4
 
 
 def test_the_same_value_under_both_names_is_accepted() -> None:
-    assert parse(NEW.replace(": 8\n", ": 8\n    cpus: 8\n")).processors[0].cpus == 8
+    assert parse(NEW.replace(": 8\n", ": 8\n    cpus: 8\n")).processors[0].concurrency == 8
 
 
 @pytest.mark.parametrize(
@@ -71,7 +75,7 @@ def test_a_key_of_the_processor_overrides_what_it_merges_under_the_older_name() 
         "network: n\nprocessors:\n  a: &base {source: {command: cat}, cpus: 2}\n"
         "  b: {<<: *base, concurrency: 5}\n  c: {<<: *base}\n"
     )
-    assert [processor.cpus for processor in parse(text).processors] == [2, 5, 2]
+    assert [processor.concurrency for processor in parse(text).processors] == [2, 5, 2]
 
 
 def test_an_invalid_value_is_reported_once_beside_a_valid_one() -> None:

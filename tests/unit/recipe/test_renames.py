@@ -23,14 +23,14 @@ def flow(*plugs: str, wait: str = "") -> NetworkSpec:
     return parse(FLOW % (wait, "\n".join(plugs)))
 
 
-def found(before: NetworkSpec, after: NetworkSpec) -> dict[str, str]:
+def find_renames(before: NetworkSpec, after: NetworkSpec) -> dict[str, str]:
     return renames(diff(before, after), after)
 
 
 def test_another_name_alone_is_a_rename() -> None:
-    assert found(flow(PLAIN), flow(NAMED)) == {"a.x-a.y": "fast"}
-    assert found(flow(NAMED), flow(PLAIN)) == {"fast": "a.x-a.y"}
-    assert found(flow(PLAIN), flow(PLAIN)) == {}
+    assert find_renames(flow(PLAIN), flow(NAMED)) == {"a.x-a.y": "fast"}
+    assert find_renames(flow(NAMED), flow(PLAIN)) == {"fast": "a.x-a.y"}
+    assert find_renames(flow(PLAIN), flow(PLAIN)) == {}
 
 
 @pytest.mark.parametrize(
@@ -42,17 +42,17 @@ def test_another_name_alone_is_a_rename() -> None:
     ],
 )
 def test_any_other_difference_makes_a_different_plug(after: str) -> None:
-    assert found(flow(PLAIN), flow(after)) == {}
+    assert find_renames(flow(PLAIN), flow(after)) == {}
 
 
 def test_plug_whose_name_is_a_join_key_is_not_renamed() -> None:
     wait = ", wait: all"
     plugs = ["  - {from: a.x, to: a.all}", "  - {from: a.x, to: a.all, name: fast}"]
-    assert found(flow(plugs[0], wait=wait), flow(plugs[1], wait=wait)) == {}
+    assert find_renames(flow(plugs[0], wait=wait), flow(plugs[1], wait=wait)) == {}
 
 
 def test_a_gather_is_another_plug() -> None:
     before = PlugSpec(source="a.x", target="a.y", gather="a.all")
     after = PlugSpec(source="a.x", target="a.y", gather="a.all", name="fast")
     old, new = (NetworkSpec(name="shop", plugs=(plug,)) for plug in (before, after))
-    assert found(old, new) == {}
+    assert find_renames(old, new) == {}

@@ -13,8 +13,10 @@ from flowctl.recipe.changes.diff import diff, differences, revert
 from tests.stores import processor, shop
 
 
-def standing(count: int, cpus: int) -> DesiredState:
-    made = (processor(f"p{number:04}", "a", "b", cpus=cpus) for number in range(count))
+def desired_state(count: int, concurrency: int) -> DesiredState:
+    made = (
+        processor(f"p{number:04}", "a", "b", concurrency=concurrency) for number in range(count)
+    )
     return DesiredState(spec=shop(processors=tuple(made), plugs=()), requested={})
 
 
@@ -23,17 +25,17 @@ def test_a_large_network_is_not_sorted_for_each_of_its_processors(
 ) -> None:
     sorts = []
 
-    def counting(values: Iterable[object], **options: Any) -> list[object]:
+    def record_sort(values: Iterable[object], **options: Any) -> list[object]:
         sorts.append(1)
         return sorted(values, **options)
 
     needed = []
     for count in (2, 200):
-        before, after = standing(count, 1), standing(count, 2)
+        before, after = desired_state(count, 1), desired_state(count, 2)
         changed = differences(diff(before.spec, after.spec))
         sorts.clear()
         with monkeypatch.context() as patched:
-            patched.setattr(module, "sorted", counting, raising=False)
+            patched.setattr(module, "sorted", record_sort, raising=False)
             assert revert(after, changed) == before
         needed.append(len(sorts))
     assert needed[0] == needed[1]

@@ -17,7 +17,7 @@ from flowctl.model.networks.flow import (
     Source,
     SourceKind,
 )
-from flowctl.recipe.editing.rewrite import rewritten
+from flowctl.recipe.editing.rewrite import rewrite_recipe
 from flowctl.recipe.load.new_names import renamed_network
 from flowctl.recipe.load.parse import parse
 
@@ -76,7 +76,7 @@ def with_processor(name: str, **fields: Any) -> Callable[[NetworkSpec], NetworkS
 def changed_lines(change: Callable[[NetworkSpec], NetworkSpec], text: str = RECIPE) -> list[str]:
     """Return the lines that a change removes and adds, once the text describes the changed network."""
     target = change(spec(text))
-    found = rewritten(text, target, folder=FOLDER)
+    found = rewrite_recipe(text, target, folder=FOLDER)
     assert found is not None
     assert spec(found) == target
     lines = difflib.ndiff(text.splitlines(), found.splitlines())
@@ -84,7 +84,7 @@ def changed_lines(change: Callable[[NetworkSpec], NetworkSpec], text: str = RECI
 
 
 def test_a_value_is_changed_and_its_comment_is_kept() -> None:
-    assert changed_lines(with_processor("price", cpus=5)) == [
+    assert changed_lines(with_processor("price", concurrency=5)) == [
         '-     cpus: 2  # as many as licences: "#2"',
         '+     cpus: 5  # as many as licences: "#2"',
     ]
@@ -95,7 +95,7 @@ def test_a_value_is_changed_and_its_comment_is_kept() -> None:
 
 
 def test_settings_are_added_and_removed() -> None:
-    assert changed_lines(with_processor("till", cpus=3, description="")) == [
+    assert changed_lines(with_processor("till", concurrency=3, description="")) == [
         '-     description: "prints # receipts"   # for the customer',
         "+     concurrency: 3",
     ]
@@ -168,13 +168,13 @@ def test_a_renamed_processor_keeps_the_others_as_they_are() -> None:
     ids=["crlf", "no-newline", "flat-list", "in-brackets"],
 )  # fmt: skip
 def test_other_layouts(text: str) -> None:
-    target = with_processor("price", cpus=5)(spec(text))
+    target = with_processor("price", concurrency=5)(spec(text))
     plug = PlugSpec(source="price.total", target="price.again")
     socket = SocketSpec(name="again", task="total")
     price = next(item for item in target.processors if item.name == "price")
     target = with_processor("price", sockets=(socket, *price.sockets))(target)
     target = replace(target, plugs=(*target.plugs, plug))
-    found = rewritten(text, target, folder=FOLDER)
+    found = rewrite_recipe(text, target, folder=FOLDER)
     assert found is not None
     assert spec(found).processors == target.processors
     assert set(spec(found).plugs) == set(target.plugs)
@@ -191,9 +191,12 @@ processors:
   two:
     <<: *one
 """
-    assert rewritten(text, with_processor("one", cpus=2)(spec(text)), folder=FOLDER) is None
-    target = with_processor("two", cpus=2)(spec(text))
-    changed = rewritten(text, target, folder=FOLDER)
+    assert (
+        rewrite_recipe(text, with_processor("one", concurrency=2)(spec(text)), folder=FOLDER)
+        is None
+    )
+    target = with_processor("two", concurrency=2)(spec(text))
+    changed = rewrite_recipe(text, target, folder=FOLDER)
     assert changed is not None
     assert "&one" in changed
     assert spec(changed) == target

@@ -14,8 +14,8 @@ from flowctl.recipe.load.parse import compose
 from flowctl.recipe.load.read import read
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import Node
-from flowctl.recipe.syntax.kinds import Record, describe
-from flowctl.recipe.syntax.struct_keys import construct, keys, written
+from flowctl.recipe.syntax.kinds import RecordKind, describe
+from flowctl.recipe.syntax.struct_keys import construct, keys, to_recipe_keys
 
 
 class Colour(StrEnum):
@@ -42,7 +42,7 @@ class Lamp(Struct, frozen=True, kw_only=True):
     rate: Annotated[Rate | None, RecipeKey("Rate limit.")] = None
 
 
-RECORD = Record("a lamp", keys(Lamp))
+RECORD = RecordKind("a lamp", keys(Lamp))
 FULL = """\
 called: desk
 watts: 7
@@ -89,11 +89,11 @@ def test_every_declared_field_is_read() -> None:
 def test_omitted_field_keeps_its_default() -> None:
     found = construct(Lamp, values_of("called: desk", Notes()), place="here")
     assert found == Lamp(place="here", name="desk")
-    assert written(found) == {"called": "desk"}
+    assert to_recipe_keys(found) == {"called": "desk"}
 
 
 def test_values_are_written_as_recipes_have_them() -> None:
-    assert written(LAMP, watts=7) == {
+    assert to_recipe_keys(LAMP, watts=7) == {
         "called": "desk", "delay": "1m", "limit": "2s", "colour": "blue", "dimmed": True, "switch": "all",
         "data": {"a": [1]}, "tags": ("x", "y"), "env": {"A": "b"}, "routes": {"big": "is_big"}, "retry": LAMP.retry, "rate": LAMP.rate,
     }  # fmt: skip

@@ -19,7 +19,7 @@ ROOT = Path(__file__).parents[3]
 FILES = sorted((ROOT / "recipes").rglob("*.yaml"))
 
 
-def edited(spec: NetworkSpec) -> Iterator[NetworkSpec]:
+def edited_networks(spec: NetworkSpec) -> Iterator[NetworkSpec]:
     """Yield the network after valid and invalid edits of each kind."""
     yield structs.replace(spec, description="edited", plugs=())
     for number, processor in enumerate(spec.processors):
@@ -27,8 +27,8 @@ def edited(spec: NetworkSpec) -> Iterator[NetworkSpec]:
         yield structs.replace(spec, processors=others)
         more = SocketSpec(name="more", task="no_such_function")
         for changed in (
-            structs.replace(processor, cpus=processor.cpus + 1),
-            structs.replace(processor, cpus=-1),
+            structs.replace(processor, concurrency=processor.concurrency + 1),
+            structs.replace(processor, concurrency=-1),
             structs.replace(processor, sockets=(*processor.sockets, more)),
         ):
             yield structs.replace(spec, processors=(*others, changed))
@@ -52,7 +52,7 @@ def outcome(act: object) -> NetworkSpec | tuple[Problem, ...]:
 def test_edit_validation_matches_full_validation(file: Path) -> None:
     spec = parse(file.read_text(), folder=str(file.parent))
     kinds = set()
-    for target in edited(spec):
+    for target in edited_networks(spec):
         whole = outcome(lambda target=target: validate(target, source="x"))
         assert outcome(lambda target=target: edits.validate_edit(spec, target, source="x")) == whole
         kinds.add(type(whole))

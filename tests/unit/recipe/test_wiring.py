@@ -17,7 +17,7 @@ from flowctl.recipe.syntax.diagnostics import Notes
 
 def network(*plugs: PlugSpec, names: str = "abcd", sockets: str = "x") -> NetworkSpec:
     source = Source(kind=SourceKind.COMMAND, command=("cat",))
-    entries = tuple(SocketSpec(name=each, task="") for each in sockets.split())
+    entries = tuple(SocketSpec(name=item, task="") for item in sockets.split())
     made = tuple(ProcessorSpec(name=name, source=source, sockets=entries) for name in names)
     return NetworkSpec(name="n", processors=made, plugs=plugs)
 
@@ -25,7 +25,7 @@ def network(*plugs: PlugSpec, names: str = "abcd", sockets: str = "x") -> Networ
 def complaints(spec: NetworkSpec) -> list[str]:
     notes = Notes()
     check(spec, notes)
-    return [str(problem) for problem in notes.sorted()]
+    return [str(problem) for problem in notes.in_order()]
 
 
 def edge(pair: str, **more: object) -> PlugSpec:

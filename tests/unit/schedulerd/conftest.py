@@ -63,8 +63,8 @@ def declare(control: Control) -> Callable[..., None]:
         known = [network.name for network in control.store.flows.networks()]
         old = control.store.flows.spec("shop") if "shop" in known else None
         revision = control.store.flows.network("shop").revision if old else None
-        wanted = NetworkSpec(name="shop", processors=tuple(specs))
-        control.store.flows.apply(diff(old, wanted), expect=revision)
+        desired = NetworkSpec(name="shop", processors=tuple(specs))
+        control.store.flows.apply(diff(old, desired), expect=revision)
 
     return apply
 
@@ -73,7 +73,7 @@ def declare(control: Control) -> Callable[..., None]:
 def beat(control: Control) -> Callable[..., Agent]:
     """Let an agent beat."""
 
-    def send(name: str = "h1", cpus: int = 4, status: AgentStatus = AgentStatus.RUNNING) -> Agent:
+    def send(name: str = "h1", slots: int = 4, status: AgentStatus = AgentStatus.RUNNING) -> Agent:
         return control.store.fleet.beat(
             AgentBeat(
                 name=name,
@@ -81,11 +81,11 @@ def beat(control: Control) -> Callable[..., Agent]:
                 boot_id="b",
                 pid=1,
                 version="0",
-                cpus=cpus,
+                slots=slots,
                 labels={},
                 port=0,
                 sentence="",
-                resources=Resources(cpus=cpus),
+                resources=Resources(cores=slots),
                 status=status,
             )
         )

@@ -30,7 +30,7 @@ def alarms_of(control: Control, term: int) -> AlertMonitor:
     return AlertMonitor(control, survey, Adaptors(control, term), term)
 
 
-def told(control: Control) -> list[tuple[str, str]]:
+def alert_events(control: Control) -> list[tuple[str, str]]:
     found = events.newest(control, events.EventQuery(kind="alert"))
     return [(event.action, event.object) for event in found]
 
@@ -38,24 +38,24 @@ def told(control: Control) -> list[tuple[str, str]]:
 def test_no_worker_alert_is_raised_once_after_its_delay_and_then_cleared(
     control: Control, clock, declare: Callable[..., None], alarms: AlertMonitor
 ) -> None:
-    declare(parse={"cpus": 2})
+    declare(parse={"concurrency": 2})
     assert alarms.run(clock.now()) == 0
     clock.pass_(31)
     assert alarms.run(clock.now()) == 1
     clock.pass_(31)
     assert alarms.run(clock.now()) == 0
-    (found,) = alerts.listed(control)
+    (found,) = alerts.list_alerts(control)
     assert found.sentence == "shop/parse is ready, concurrency 0 of 2"
-    declare(parse={"cpus": 0})
+    declare(parse={"concurrency": 0})
     assert alarms.run(clock.now()) == 1
-    assert alerts.listed(control) == []
-    assert told(control) == [("raised", "parse"), ("cleared", "parse")]
+    assert alerts.list_alerts(control) == []
+    assert alert_events(control) == [("raised", "parse"), ("cleared", "parse")]
 
 
 def test_a_new_leader_raises_nothing_again_and_a_deposed_one_nothing_at_all(
     control: Control, clock, declare: Callable[..., None], alarms: AlertMonitor
 ) -> None:
-    declare(parse={"cpus": 2})
+    declare(parse={"concurrency": 2})
     alarms.run(clock.now())
     clock.pass_(31)
     alarms.run(clock.now())
@@ -65,22 +65,22 @@ def test_a_new_leader_raises_nothing_again_and_a_deposed_one_nothing_at_all(
     second.run(clock.now())
     clock.pass_(31)
     assert second.run(clock.now()) == 0
-    declare(parse={"cpus": 0})
+    declare(parse={"concurrency": 0})
     with pytest.raises(Conflict):
         alarms.run(clock.now())
-    assert len(told(control)) == 1
+    assert len(alert_events(control)) == 1
 
 
 def test_custom_rules_for_dead_letters_and_deep_queues(
     control: Control, clock, declare: Callable[..., None], alarms: AlertMonitor
 ) -> None:
     alerts.write(control, '[queue-deep]\nabove = 1\nhold = 0\nobjects = "shop/*.rows"\n')
-    declare(parse={"cpus": 0})
+    declare(parse={"concurrency": 0})
     assert alarms.run(clock.now()) == 0
     calls.send(control, sockets.find(control, "shop/parse.rows"), [calls.json_payload("1")] * 3)
     assert alarms.run(clock.now()) == 1
-    assert [alert.rule for alert in alerts.listed(control)] == ["queue-deep"]
-    assert [alert.object for alert in alerts.listed(control)] == ["shop.parse.rows"]
+    assert [alert.rule for alert in alerts.list_alerts(control)] == ["queue-deep"]
+    assert [alert.object for alert in alerts.list_alerts(control)] == ["shop.parse.rows"]
 
 
 def test_silent_host_alert_is_raised_and_cleared(
@@ -95,7 +95,7 @@ def test_silent_host_alert_is_raised_and_cleared(
     alarms.run(clock.now())
     clock.pass_(31)
     assert alarms.run(clock.now()) == 1
-    assert told(control) == [("raised", "h1"), ("cleared", "h1")]
+    assert alert_events(control) == [("raised", "h1"), ("cleared", "h1")]
 
 
 def test_a_schedule_that_did_not_fire_is_late(control: Control, clock, declare) -> None:

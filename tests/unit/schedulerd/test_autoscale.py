@@ -29,54 +29,54 @@ def fill(control):
     return send
 
 
-def cpus(control):
-    return control.store.flows.processor("parse", "shop").spec.cpus
+def concurrency(control):
+    return control.store.flows.processor("parse", "shop").spec.concurrency
 
 
 def test_up_from_zero_with_the_queue_and_down_after_the_cool_down(control, clock, declare, fill):
-    declare(parse={"cpus": 0, "scale": SCALE})
+    declare(parse={"concurrency": 0, "scale": SCALE})
     scaler = Autoscaler(control, FlowCache(control))
     assert scaler.run() == 0
     fill(25)
     assert scaler.run() == 1
-    assert cpus(control) == 3
+    assert concurrency(control) == 3
     assert scaler.run() == 0
     control.broker.purge(QUEUE)
     clock.pass_(59)
     assert scaler.run() == 0
     clock.pass_(62)
     assert scaler.run() == 1
-    assert cpus(control) == 0
+    assert concurrency(control) == 0
 
 
 def test_only_processors_that_run_and_have_bounds_are_scaled(control, declare, fill):
     fill(25)
-    declare(parse={"cpus": 1})
+    declare(parse={"concurrency": 1})
     scaler = Autoscaler(control, FlowCache(control))
     assert scaler.run() == 0
-    declare(parse={"cpus": 1, "scale": SCALE})
+    declare(parse={"concurrency": 1, "scale": SCALE})
     control.store.flows.request("shop", "parse", Desired.PAUSED)
     assert scaler.run() == 0
     control.store.flows.request("shop", "parse", Desired.RUNNING)
     assert scaler.run() == 1
-    assert cpus(control) == 3
+    assert concurrency(control) == 3
 
 
 def test_backlog_at_a_closed_gate_causes_no_scale_up(control, declare, fill):
-    declare(parse={"cpus": 0, "scale": SCALE, "type": ProcessorType.GATE})
+    declare(parse={"concurrency": 0, "scale": SCALE, "type": ProcessorType.GATE})
     control.store.flows.set_gate("shop", "parse", closed=True)
     scaler = Autoscaler(control, FlowCache(control))
     fill(25)
     assert scaler.run() == 0
     control.store.flows.set_gate("shop", "parse", closed=False)
     assert scaler.run() == 1
-    assert cpus(control) == 3
+    assert concurrency(control) == 3
 
 
 def test_rate_limited_backlog_needs_a_concurrency_of_one(control, declare, fill):
-    declare(parse={"cpus": 0, "scale": SCALE, "rate": Rate(calls=1)})
+    declare(parse={"concurrency": 0, "scale": SCALE, "rate": Rate(calls=1)})
     scaler = Autoscaler(control, FlowCache(control))
     fill(25)
     scaler.run()
     scaler.run()
-    assert cpus(control) == 1
+    assert concurrency(control) == 1

@@ -20,7 +20,7 @@ from flowctl.state.records.events import Events
 from schedulerd.monitoring import call_counter
 from schedulerd.monitoring.call_counter import CallCounter
 from schedulerd.monitoring.rates import EVERY
-from tests.stores import call, finished
+from tests.stores import call, finished_commit
 
 PLACE = ("shop", "parse")
 
@@ -69,18 +69,22 @@ def test_a_new_leader_continues_the_totals(
 ) -> None:
     monkeypatch.setattr(call_counter, "PAGE", 2)
     declare(parse={}, store={})
-    control.store.traffic.recorder.commit([finished("before the first leader")])
+    control.store.traffic.recorder.commit([finished_commit("before the first leader")])
     first = lead("first")
     first.run(clock.now())
     assert control.store.call_totals.read() == {}
     for number in range(5):
-        control.store.traffic.recorder.commit([finished(f"a{number}")])
+        control.store.traffic.recorder.commit([finished_commit(f"a{number}")])
     first.run(clock.now())
     control.store.traffic.recorder.begin([call("b1", status=CallStatus.RUNNING, finished_at=None)])
     second = lead("second")
     second.run(clock.now())
     control.store.traffic.recorder.commit(
-        [finished("b1"), finished("b2", status=CallStatus.FAILED), finished("s", socket="store.x")]
+        [
+            finished_commit("b1"),
+            finished_commit("b2", status=CallStatus.FAILED),
+            finished_commit("s", socket="store.x"),
+        ]
     )
     with pytest.raises(Conflict):
         first.run(clock.now())
@@ -120,7 +124,7 @@ def test_other_events_are_searched_once(
             counter.run(clock.now())
     assert len(searched) == 2
     assert searched[1].id == searched[0].id + 3
-    control.store.traffic.recorder.commit([finished("c1")])
+    control.store.traffic.recorder.commit([finished_commit("c1")])
     counter.run(clock.now())
     assert control.store.call_totals.read()[PLACE]["finished"] == 1
 
@@ -131,7 +135,9 @@ def test_totals_of_removed_processors_are_deleted_while_one_scheduler_leads(
     declare(parse={}, store={})
     counter = lead("first")
     counter.run(clock.now())
-    control.store.traffic.recorder.commit([finished("c1"), finished("c2", socket="store.x")])
+    control.store.traffic.recorder.commit(
+        [finished_commit("c1"), finished_commit("c2", socket="store.x")]
+    )
     counter.run(clock.now())
     declare(parse={})
     clock.pass_(EVERY)
@@ -145,11 +151,11 @@ def test_charts_of_a_new_leader_begin_with_its_own_time(
     declare(parse={})
     first = lead("first")
     first.run(clock.now())
-    control.store.traffic.recorder.commit([finished(f"c{number}") for number in range(60)])
+    control.store.traffic.recorder.commit([finished_commit(f"c{number}") for number in range(60)])
     clock.pass_(EVERY)
     first.run(clock.now())
     control.store.traffic.recorder.commit(
-        [finished(f"nobody leads {number}") for number in range(600)]
+        [finished_commit(f"nobody leads {number}") for number in range(600)]
     )
     second = lead("second")
     for _ in range(2):
@@ -169,9 +175,10 @@ def test_rates_and_durations_become_charts(
     declare(parse={})
     counter = lead("first")
     counter.run(clock.now())
-    calls = [finished(f"c{number}", duration=0.5) for number in range(30)]
+    calls = [finished_commit(f"c{number}", duration=0.5) for number in range(30)]
     calls += [
-        finished(f"f{number}", duration=2.0, status=CallStatus.FAILED) for number in range(30)
+        finished_commit(f"f{number}", duration=2.0, status=CallStatus.FAILED)
+        for number in range(30)
     ]
     control.store.traffic.recorder.commit(calls)
     for _ in range(3):

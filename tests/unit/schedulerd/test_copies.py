@@ -15,7 +15,7 @@ from schedulerd.fleet.copies import CopyUpdater
 from tests.stores import apply, processor, shop
 
 BILLING = NetworkSpec(name="billing", processors=(processor("till", "charge"),))
-PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", cpus=0)
+PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", concurrency=0)
 
 
 def test_a_change_of_a_user_who_cannot_see_the_copies(
@@ -64,7 +64,7 @@ def test_only_changes_of_these_networks_compare_the_copies(
     flows.request("shop", "pay", Desired.STOPPED)
     assert compares() == ["shop"]
     till = flows.processor("till", "billing")
-    flows.replace_spec(till, structs.replace(till.spec, cpus=2))
+    flows.replace_spec(till, structs.replace(till.spec, concurrency=2))
     assert compares() == ["bazaar", "shop"]
 
 

@@ -22,7 +22,7 @@ def cron(control, term):
     return Cron(control, FlowCache(control), term)
 
 
-def waiting(control):
+def count_waiting(control):
     depth = control.broker.depth([QUEUE])
     return depth[QUEUE].ready if QUEUE in depth else 0
 
@@ -44,7 +44,7 @@ def test_a_due_time_fires_once_with_its_payload(control, clock, declare, cron):
     (message,) = control.broker.peek(QUEUE)
     assert message.body == b'{"a": 1}'
     assert message.run_id == message.id
-    assert control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10) == []
+    assert control.store.traffic.outbox.list_unsent(clock.now() + timedelta(days=1), 10) == []
 
 
 @pytest.mark.usefixtures("queue")
@@ -57,7 +57,7 @@ def test_new_leader_continues_from_the_previous_position(control, clock, declare
     successor = Cron(control, FlowCache(control), term)
     assert successor.fire(clock.now()) == 3
     assert cron.fire(clock.now()) == 3
-    assert waiting(control) == 4
+    assert count_waiting(control) == 4
 
 
 @pytest.mark.usefixtures("queue")
@@ -161,7 +161,7 @@ def test_long_outage_is_caught_up_in_batches(control, clock, declare, cron):
     cron.fire(clock.now())
     clock.pass_(1500)
     assert [cron.fire(clock.now()) for _ in range(3)] == [1000, 500, 0]
-    assert waiting(control) == 1500
+    assert count_waiting(control) == 1500
 
 
 @pytest.mark.usefixtures("queue")
@@ -172,7 +172,7 @@ def test_clock_steps_cause_no_duplicate_firing(control, clock, declare, cron):
     for seconds in (3600, -3600, 3600, 1800, -1800, 1800, 1800):
         clock.pass_(seconds)
         fired += cron.fire(clock.now())
-    assert fired == waiting(control) == 2
+    assert fired == count_waiting(control) == 2
 
 
 def test_a_fire_whose_queue_is_missing_stays_in_the_outbox(control, clock, declare, cron):
@@ -180,20 +180,20 @@ def test_a_fire_whose_queue_is_missing_stays_in_the_outbox(control, clock, decla
     cron.fire(clock.now())
     clock.pass_(10)
     assert cron.fire(clock.now()) == 1
-    assert len(control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10)) == 1
+    assert len(control.store.traffic.outbox.list_unsent(clock.now() + timedelta(days=1), 10)) == 1
 
 
 def test_outage_of_the_broker_loses_no_firing(control, clock, declare, cron):
     declare(parse={"sockets": tick(every=10)})
     cron.fire(clock.now())
     clock.pass_(10)
-    control.door.close()
-    control.door._opener = _nobody
+    control.lazy_broker.close()
+    control.lazy_broker._opener = _nobody
     with pytest.raises(BrokerUnavailable):
         cron.fire(clock.now())
-    assert len(control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10)) == 1
+    assert len(control.store.traffic.outbox.list_unsent(clock.now() + timedelta(days=1), 10)) == 1
     assert cron.fire(clock.now()) == 1
-    assert len(control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 10)) == 1
+    assert len(control.store.traffic.outbox.list_unsent(clock.now() + timedelta(days=1), 10)) == 1
 
 
 def _nobody():

@@ -28,7 +28,7 @@ def tick(**schedule):
 
 
 def notes(control):
-    return [each.note for each in control.store.events.list(kind="schedule", action="missed")]
+    return [item.note for item in control.store.events.list(kind="schedule", action="missed")]
 
 
 @pytest.mark.parametrize("days", [1, 30, 500])
@@ -64,10 +64,10 @@ def test_times_skipped_by_catchup_skip_make_one_event_across_leaders(control, cl
     assert leader.fire(clock.now()) == 1
     ran = clock.now()
     clock.pass_(3600 + 60)
-    assert [each.fire(clock.now()) for each in (leader, leader, lead(), lead())] == [0] * 4
+    assert [item.fire(clock.now()) for item in (leader, leader, lead(), lead())] == [0] * 4
     assert len(notes(control)) == 1
     control.store.scheduling.expire(clock.now() + timedelta(days=1))
-    (row,) = schedules.listed(control)
+    (row,) = schedules.list_schedules(control)
     assert row.last == ran, "what was left out did not run"
     clock.pass_(3600 - 60)
     assert lead().fire(clock.now()) == 1, "it keeps step"

@@ -58,7 +58,7 @@ class Floor:
             call = stores.call(call_id, run_id=run_id, status=status, finished_at=None, **fields)
             self.control.store.traffic.recorder.begin([call])
         else:
-            outcome = stores.finished(call_id, run_id=run_id, status=status)
+            outcome = stores.finished_commit(call_id, run_id=run_id, status=status)
             self.control.store.traffic.recorder.commit([outcome])
 
     def dues(self):
@@ -68,7 +68,7 @@ class Floor:
         return [event.note for event in self.control.store.events.list(kind="schedule")]
 
     def backfill(self, start, end=""):
-        return backfills.request(self.control.acting("cli"), SOCKET, start, end)
+        return backfills.request(self.control.for_user("cli"), SOCKET, start, end)
 
 
 @pytest.fixture(params=["one leader", "a new leader each time"])
@@ -97,7 +97,7 @@ def test_skip_omits_due_times_while_a_run_is_queued_runs_or_is_retried(floor, st
     )
     floor.control.broker.purge(QUEUE)
     floor.control.store.traffic.recorder.commit(
-        [stores.finished(first.id, run_id=first.id, attempt=2)]
+        [stores.finished_commit(first.id, run_id=first.id, attempt=2)]
     )
     assert [floor.after(5), floor.after(5)] == [0, 1]
     assert floor.dues() == ["2026-03-10T12:00:40+00:00"]
@@ -279,7 +279,7 @@ def test_a_backfill_respects_rights_and_locks(plain):
         lock = Lock(network="shop", kind="processor", name="parse", reason="", locked_by="ann", locked_at=now)  # fmt: skip
         control.store.journal.lock(lock)
         with pytest.raises(Denied if token is viewer else Refused):
-            backfills.request(control.limited(token).acting("api"), SOCKET, "3d")
+            backfills.request(control.limit_to(token).for_user("api"), SOCKET, "3d")
     assert control.store.scheduling.waiting_fires() == []
 
 

@@ -9,7 +9,7 @@ from flowctl.process.systemd import READY, WATCHDOG
 from flowctl.services.control import open_control
 from schedulerd.daemon import Daemon
 from schedulerd.policy import Policy
-from tests.cluster import PATIENCE, until
+from tests.cluster import TIMEOUT, until
 
 POLICY = Policy()
 
@@ -30,9 +30,9 @@ def test_leader_cycle_places_deployments(control, daemon, beat, declare):
     daemon.leadership.step()
     assert daemon.cycle() == "leading: 0 agents, 0 of 0 slots in use"
     beat()
-    declare(parse={"cpus": 2})
+    declare(parse={"concurrency": 2})
     assert daemon.cycle() == "leading: 1 agent, 0 of 4 slots in use, changed 1 deployment"
-    assert [deployment.cpus for deployment in control.store.fleet.deployments()] == [2]
+    assert [deployment.concurrency for deployment in control.store.fleet.deployments()] == [2]
 
 
 def test_scheduler_plans_after_a_change_or_an_interval(
@@ -49,10 +49,10 @@ def test_scheduler_plans_after_a_change_or_an_interval(
     clock.pass_(POLICY.look)
     daemon.cycle()
     assert len(looks) == 2
-    declare(parse={"cpus": 0})
+    declare(parse={"concurrency": 0})
     daemon.cycle()
     assert len(looks) == 3
-    declare(parse={"cpus": 1})
+    declare(parse={"concurrency": 1})
     beat()
     daemon.cycle()
     clock.pass_(0.3)
@@ -64,7 +64,7 @@ def test_a_leader_that_lost_its_term_waits_again(control, clock, daemon, beat, d
     daemon.leadership.step()
     daemon.cycle()
     beat()
-    declare(parse={"cpus": 1})
+    declare(parse={"concurrency": 1})
     _depose(control)
     assert daemon.cycle().startswith("waiting")
     assert daemon.leadership.term() is None
@@ -124,14 +124,14 @@ def test_duty_that_detects_another_leader_steps_down(daemon):
 
 def test_scheduler_runs_until_stopped(control, daemon, beat, declare):
     beat()
-    declare(parse={"cpus": 1})
+    declare(parse={"concurrency": 1})
     thread = threading.Thread(target=daemon.run)
     thread.start()
     until(lambda: control.store.fleet.deployments(), "it places")
     until(lambda: "shop.parse.rows" in control.broker.queues(), "it declares")
     until(lambda: control.store.scheduling.samples("", "", "", control.clock.now()), "it measures")
     daemon.stop()
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     assert not thread.is_alive()
     successor = Daemon(control, POLICY, "s2")
     successor.leadership.step()
@@ -139,26 +139,26 @@ def test_scheduler_runs_until_stopped(control, daemon, beat, declare):
 
 
 def test_scheduler_rejects_an_incompatible_schema(control, daemon, monkeypatch):
-    _, wanted = control.store.schema()
-    monkeypatch.setattr("flowctl.state.schema.wanted", lambda: wanted - 1)
-    monkeypatch.setattr("flowctl.state.schema.needs", lambda _name: wanted)
+    _, required = control.store.schema()
+    monkeypatch.setattr("flowctl.state.schema.required_version", lambda: required - 1)
+    monkeypatch.setattr("flowctl.state.schema.needs", lambda _name: required)
     with pytest.raises(SchemaMismatch):
         daemon.run()
 
 
 def test_scheduler_is_ready_while_waiting_for_the_schema(control, daemon, monkeypatch):
-    said = []
+    parts = []
 
     def older():
         raise SchemaMismatch(1, 9)
 
     monkeypatch.setattr(control.store, "check_schema", older)
-    monkeypatch.setattr("schedulerd.daemon.notify", lambda *words: said.extend(words))
+    monkeypatch.setattr("schedulerd.daemon.notify", lambda *words: parts.extend(words))
     thread = threading.Thread(target=daemon.run)
     thread.start()
-    until(lambda: {READY, WATCHDOG} <= set(said), "systemd hears of it")
+    until(lambda: {READY, WATCHDOG} <= set(parts), "systemd hears of it")
     daemon.stop()
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     assert not thread.is_alive()
 
 
@@ -171,5 +171,5 @@ def test_scheduler_creates_a_missing_local_database(tmp_path):
         thread.start()
         until(lambda: daemon.sentence.startswith("leading"), "it leads")
         daemon.stop()
-        thread.join(PATIENCE)
+        thread.join(TIMEOUT)
         assert not thread.is_alive()

@@ -25,7 +25,7 @@ from schedulerd.monitoring.alerts import AlertMonitor
 from schedulerd.monitoring.event_adaptors import Adaptor, Adaptors, adaptor_for
 from schedulerd.snapshot import SnapshotReader
 from tests.servers.ports import free_port
-from tests.stores import NOON, finished
+from tests.stores import NOON, finished_commit
 
 
 class Hook(HTTPServer):
@@ -34,7 +34,7 @@ class Hook(HTTPServer):
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.refuses = 0
-        self.heard: list[dict[str, Any]] = []
+        self.received: list[dict[str, Any]] = []
 
     @property
     def url(self) -> str:
@@ -48,7 +48,7 @@ class _Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"]))
         refused, self.server.refuses = self.server.refuses > 0, self.server.refuses - 1
         if not refused:
-            self.server.heard += [json.loads(line) for line in body.splitlines()]
+            self.server.received += [json.loads(line) for line in body.splitlines()]
         self.send_response(503 if refused else 204)
         self.end_headers()
 
@@ -89,7 +89,7 @@ def happen(control: Control, *names: str) -> None:
     )
 
 
-def settled(made: Adaptors, *only: Adaptor) -> None:
+def run_turns(made: Adaptors, *only: Adaptor) -> None:
     """Give every adaptor a turn, and wait for the end of all turns or of those of `only`."""
     # Whether a turn reports its own failure or only an earlier one depends on the threads.
     with contextlib.suppress(Misconfigured):
@@ -104,14 +104,14 @@ def test_file_gets_each_event_once_across_leader_terms(
 ) -> None:
     file = tmp_path / "flow.jsonl"
     first = leading(f"file://{file}")
-    settled(first)
+    run_turns(first)
     happen(control, "one", "two")
-    control.store.traffic.recorder.commit([finished("c1")])
-    settled(first)
+    control.store.traffic.recorder.commit([finished_commit("c1")])
+    run_turns(first)
     happen(control, "three")
-    settled(leading(f"file://{file}"))
-    told = [json.loads(line) for line in file.read_text().splitlines()]
-    assert [each["name"] for each in told] == ["one", "two", "c1", "c1", "c1", "three"]
+    run_turns(leading(f"file://{file}"))
+    reported = [json.loads(line) for line in file.read_text().splitlines()]
+    assert [item["name"] for item in reported] == ["one", "two", "c1", "c1", "c1", "three"]
     assert file.stat().st_mode & 0o777 == 0o600
 
 
@@ -126,20 +126,20 @@ def test_a_disk_that_fills_up_leaves_no_half_line(tmp_path: Path) -> None:
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     deliver([{"number": 2}])
-    told = [json.loads(line)["number"] for line in file.read_text().splitlines()]
-    assert told == [1, 2]
+    reported = [json.loads(line)["number"] for line in file.read_text().splitlines()]
+    assert reported == [1, 2]
 
 
 def test_rejected_webhook_delivery_is_retried(
     control: Control, leading: Callable[..., Adaptors], hook: Hook
 ) -> None:
     made = leading(f"{hook.url}#task")
-    settled(made)
-    control.store.traffic.recorder.commit([finished("c1")])
+    run_turns(made)
+    control.store.traffic.recorder.commit([finished_commit("c1")])
     happen(control, "one")
     hook.refuses = 2
-    settled(made)
-    assert [each["action"] for each in hook.heard] == ["received", "prerun", "postrun"]
+    run_turns(made)
+    assert [item["action"] for item in hook.received] == ["received", "prerun", "postrun"]
 
 
 @pytest.mark.parametrize(
@@ -150,13 +150,13 @@ def test_webhook_url_is_never_shown(
     control: Control, leading: Callable[..., Adaptors], rest: str, caplog: pytest.LogCaptureFixture
 ) -> None:
     made = leading("webhook+http://" + rest.format(port=free_port()))
-    settled(made)
+    run_turns(made)
     happen(control, "one")
-    settled(made)
+    run_turns(made)
     (adaptor,) = made._all
-    assert "refused the events" in adaptor.trouble
+    assert "refused the events" in adaptor.error
     assert "webhook+http://127.0.0.1:" in caplog.text
-    assert "hunter2" not in adaptor.trouble + caplog.text
+    assert "hunter2" not in adaptor.error + caplog.text
 
 
 def test_broken_adaptor_affects_no_other(
@@ -166,13 +166,13 @@ def test_broken_adaptor_affects_no_other(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    hanging, told = threading.Event(), []
+    hanging, results = threading.Event(), []
 
     def hangs(_url: str, _documents: object) -> None:
         hanging.wait(60)
 
     def fails(_url: str, documents: list[dict[str, Any]]) -> None:
-        told.append(len(documents))
+        results.append(len(documents))
         raise RuntimeError("no adaptor is perfect")
 
     monkeypatch.setitem(event_adaptors.BUILT_IN, "hangs", hangs)
@@ -180,17 +180,17 @@ def test_broken_adaptor_affects_no_other(
     file = tmp_path / "flow.jsonl"
     made = leading("hangs:", "fails:", f"file://{file}", "nobody:")
     _, failing, filing, _ = made._all
-    settled(made)
+    run_turns(made)
     happen(control, "one")
-    settled(made, failing, filing)
+    run_turns(made, failing, filing)
     assert json.loads(file.read_text())["name"] == "one"
     with pytest.raises(Misconfigured, match=r'no adaptor is perfect; .*no adaptor "nobody"'):
         made.run()
-    settled(made, failing, filing)
-    assert told == [1], "not again at once"
+    run_turns(made, failing, filing)
+    assert results == [1], "not again at once"
     clock.pass_(10)
-    settled(made, failing, filing)
-    assert told == [1, 1], "again after a while, from where it was"
+    run_turns(made, failing, filing)
+    assert results == [1, 1], "again after a while, from where it was"
     hanging.set()
 
 
@@ -198,21 +198,23 @@ def test_failing_adaptor_is_reported_visibly(
     control: Control, leading: Callable[..., Adaptors], clock: Any, hook: Hook
 ) -> None:
     made = leading(hook.url)
-    settled(made)
+    run_turns(made)
     survey = SnapshotReader(control, FlowCache(control), good_for=0)
     alarms = AlertMonitor(control, survey, made, made._all[0]._term)
     hook.refuses = 1_000
     happen(control, "one")
-    settled(made)
+    run_turns(made)
     assert alarms.run(clock.now()) == 0
     clock.pass_(31)
     assert alarms.run(clock.now()) == 1
-    said = f"{made._all[0].place} has accepted no events for 31s: the webhook refused the events"
-    assert any(problem.startswith(said) for problem in status.read(control).problems)
+    expected = (
+        f"{made._all[0].place} has accepted no events for 31s: the webhook refused the events"
+    )
+    assert any(problem.startswith(expected) for problem in status.read(control).problems)
     hook.refuses = 0
-    settled(made)
-    assert [each["name"] for each in hook.heard if each["kind"] == "plug"] == ["one"]
-    assert not made._all[0].trouble
+    run_turns(made)
+    assert [item["name"] for item in hook.received if item["kind"] == "plug"] == ["one"]
+    assert not made._all[0].error
     alarms.run(clock.now())
     clock.pass_(31)
     assert alarms.run(clock.now()) == 1
@@ -228,13 +230,13 @@ def test_events_dropped_by_a_lagging_adaptor_are_counted(
     monkeypatch.setattr(event_adaptors, "MAX_BACKLOG", 5)
     file = tmp_path / "flow.jsonl"
     made = leading(f"file://{file}")
-    settled(made)
+    run_turns(made)
     happen(control, *"abcdefgh")
-    settled(made)
-    settled(made)
-    (told,) = [json.loads(line) for line in file.read_text().splitlines()]
-    assert (told["kind"], told["action"]) == ("adaptor", "dropped")
-    assert told["note"].startswith("8 events")
+    run_turns(made)
+    run_turns(made)
+    (notice,) = [json.loads(line) for line in file.read_text().splitlines()]
+    assert (notice["kind"], notice["action"]) == ("adaptor", "dropped")
+    assert notice["note"].startswith("8 events")
 
 
 def test_a_cursor_belongs_to_the_leader(control: Control) -> None:

@@ -45,7 +45,7 @@ def test_heartbeat_timeout_starts_at_the_first_check(control, clock, beat, term)
 
 
 def test_deployments_of_a_lost_host_are_moved_and_cleared(control, clock, beat, declare, planner):
-    declare(parse={"cpus": 2})
+    declare(parse={"concurrency": 2})
     beat("h1")
     planner.look()
     assert [deployment.agent for deployment in control.store.fleet.deployments()] == ["h1"]
@@ -57,11 +57,11 @@ def test_deployments_of_a_lost_host_are_moved_and_cleared(control, clock, beat, 
         planner.look()
     planner.look()
     (moved,) = control.store.fleet.deployments()
-    assert (moved.agent, moved.cpus, moved.name) == ("h2", 2, "parse.deploy2")
+    assert (moved.agent, moved.concurrency, moved.name) == ("h2", 2, "parse.deploy2")
 
 
 def test_processor_status_is_updated_on_change(control, beat, declare, planner):
-    declare(parse={"cpus": 2})
+    declare(parse={"concurrency": 2})
     planner.look()
     found = control.store.flows.processor("parse", "shop")
     assert (found.status, found.error) == (ProcessorStatus.PENDING, "there is no agent")
@@ -69,7 +69,11 @@ def test_processor_status_is_updated_on_change(control, beat, declare, planner):
     assert planner.look().restless
     planner.look()
     found = control.store.flows.processor("parse", "shop")
-    assert (found.status, found.error, found.deployed_cpus) == (ProcessorStatus.STARTING, "", 2)
+    assert (found.status, found.error, found.deployed_concurrency) == (
+        ProcessorStatus.STARTING,
+        "",
+        2,
+    )
     control.store.fleet.report("parse.deploy1", "shop", DeploymentStatus.ERROR, "no module x")
     assert not planner.look().restless
     found = control.store.flows.processor("parse", "shop")
@@ -78,7 +82,7 @@ def test_processor_status_is_updated_on_change(control, beat, declare, planner):
 
 
 def test_repeated_status_update_writes_nothing(control, beat, declare, planner):
-    declare(parse={"cpus": 1})
+    declare(parse={"concurrency": 1})
     beat()
     for _ in range(3):
         planner.look()
@@ -90,7 +94,7 @@ def test_repeated_status_update_writes_nothing(control, beat, declare, planner):
 
 
 def test_an_observer_changes_no_deployment(control, beat, declare, term):
-    declare(parse={"cpus": 1})
+    declare(parse={"concurrency": 1})
     beat()
     look = Planner(control, POLICY, term, observe=True).look()
     assert look.sentence == "observing: 1 agent, 0 of 4 slots in use, would change 1 deployment"
@@ -98,26 +102,26 @@ def test_an_observer_changes_no_deployment(control, beat, declare, term):
 
 
 def test_stale_plan_never_overcommits(control, beat, declare, term):
-    declare(a={"cpus": 3}, b={"cpus": 3})
-    beat(cpus=4)
+    declare(a={"concurrency": 3}, b={"concurrency": 3})
+    beat(slots=4)
     stale = plan(control.store.fleet.snapshot())
     control.store.fleet.place(stale.steps, term=term)
     rejected = control.store.fleet.place(stale.steps, term=term)
     assert len(rejected) == len(stale.steps)
-    assert sum(deployment.cpus for deployment in control.store.fleet.deployments()) == 4
+    assert sum(deployment.concurrency for deployment in control.store.fleet.deployments()) == 4
 
 
 def test_work_leaves_an_agent_without_the_broker_unless_it_is_down_for_all(control, clock):
     stuck = fleets.fleet(
-        [fleets.processor(cpus=1)],
+        [fleets.processor(concurrency=1)],
         [fleets.agent("h1"), fleets.agent("h2")],
         [fleets.deployment("parse.deploy1")],
         [fleets.worker("parse.deploy1", status=WorkerStatus.UNREACHABLE)],
     )
-    down = LazyBroker(lambda: open_broker(f"amqp://127.0.0.1:{free_port()}", patience=0.01))
+    down = LazyBroker(lambda: open_broker(f"amqp://127.0.0.1:{free_port()}", connect_timeout=0.01))
     with closing(down):
-        for door, expected in ((control.door, ["h1", "h2"]), (down, [])):
-            cut_off = fleet_health.CutOffAgents(replace(control, door=door), POLICY)
+        for lazy_broker, expected in ((control.lazy_broker, ["h1", "h2"]), (down, [])):
+            cut_off = fleet_health.CutOffAgents(replace(control, lazy_broker=lazy_broker), POLICY)
             assert not cut_off.plan(stuck).steps
             clock.pass_(15)
             assert [step.agent for step in cut_off.plan(stuck).steps] == expected

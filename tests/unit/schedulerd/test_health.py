@@ -7,7 +7,7 @@ import pytest
 from schedulerd.daemon import Daemon
 from schedulerd.health import STALE, serve
 from schedulerd.policy import Policy
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 @pytest.fixture
@@ -27,9 +27,9 @@ def address(request, daemon, clock):
 def test_a_scheduler_is_healthy_while_its_main_thread_works(address, daemon, clock):
     clock.pass_(STALE + 1)
     with pytest.raises(urllib.error.HTTPError) as caught:
-        urllib.request.urlopen(address, timeout=PATIENCE)
+        urllib.request.urlopen(address, timeout=TIMEOUT)
     assert (caught.value.code, json.load(caught.value)["status"]) == (503, "red")
     caught.value.close()
     daemon._publish_status(daemon.cycle())
-    with urllib.request.urlopen(address, timeout=PATIENCE) as answer:
+    with urllib.request.urlopen(address, timeout=TIMEOUT) as answer:
         assert json.load(answer) == {"status": "green", "sentence": "waiting: no leader yet"}

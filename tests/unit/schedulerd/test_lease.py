@@ -20,7 +20,7 @@ LEASE = Lease(holder="other", term=3, expires_at=START + timedelta(seconds=10))
 @pytest.mark.parametrize(
     ("held", "now", "move"),
     [
-        (None, 0, LeaseStep.ASK),
+        (None, 0, LeaseStep.ACQUIRE),
         (HELD, 100, LeaseStep.REST),
         (HELD, 102.9, LeaseStep.REST),
         (HELD, 103, LeaseStep.RENEW),

@@ -23,7 +23,7 @@ from flowctl.services.monitoring import stream
 from flowctl.services.monitoring.stream import EventFilter
 from schedulerd.monitoring import otlp
 from schedulerd.monitoring.event_adaptors import Adaptors
-from tests.stores import NOON, finished
+from tests.stores import NOON, finished_commit
 
 RUN, ROOT, CHILD = "a" * 32, "1" * 32, "2" * 32
 TRACE, CALLER = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
@@ -58,7 +58,7 @@ class Collector(HTTPServer):
 
 
 def _values(owner: dict[str, Any]) -> dict[str, str]:
-    return {each["key"]: next(iter(each["value"].values())) for each in owner["attributes"]}
+    return {item["key"]: next(iter(item["value"].values())) for item in owner["attributes"]}
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -100,14 +100,14 @@ def deliver(control: Control, collector: Collector, term: int) -> Callable[[], s
         adaptor.turn()
         assert adaptor._thread is not None
         adaptor._thread.join(60)
-        return adaptor.trouble
+        return adaptor.error
 
     assert act() == ""
     return act
 
 
-def ended(id_: str, traceparent: str = "", **fields: Any) -> Finished:
-    made = finished(id_, run_id=RUN, **fields)
+def traced_commit(id_: str, traceparent: str = "", **fields: Any) -> Finished:
+    made = finished_commit(id_, run_id=RUN, **fields)
     made.traceparent = traceparent
     return made
 
@@ -117,8 +117,8 @@ def test_a_run_is_a_trace_with_a_span_for_each_call(
 ) -> None:
     control.store.traffic.recorder.commit(
         [
-            ended(ROOT, duration=0.5),
-            ended(CHILD, parent=ROOT, socket="store.save", status=CallStatus.FAILED),
+            traced_commit(ROOT, duration=0.5),
+            traced_commit(CHILD, parent=ROOT, socket="store.save", status=CallStatus.FAILED),
         ]
     )
     assert deliver() == ""
@@ -143,10 +143,10 @@ def test_a_run_continues_the_trace_of_its_sender(
     sampled, unsampled = (f"00-{TRACE}-{CALLER}-{flags}" for flags in ("01", "00"))
     control.store.traffic.recorder.commit(
         [
-            ended(ROOT, sampled),
-            ended(CHILD, sampled, parent=ROOT, socket="store.save"),
-            ended("3" * 32, unsampled, socket="parse.unsampled"),
-            ended("4" * 32, "00-nonsense", socket="parse.invalid"),
+            traced_commit(ROOT, sampled),
+            traced_commit(CHILD, sampled, parent=ROOT, socket="store.save"),
+            traced_commit("3" * 32, unsampled, socket="parse.unsampled"),
+            traced_commit("4" * 32, "00-nonsense", socket="parse.invalid"),
         ]
     )
     assert deliver() == ""
@@ -165,13 +165,13 @@ def test_an_outage_of_the_collector_delays_spans_and_a_rejection_is_logged(
     clock: Any,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    control.store.traffic.recorder.commit([ended(ROOT)])
+    control.store.traffic.recorder.commit([traced_commit(ROOT)])
     collector.refusals = [503]
     assert "the collector answers 503" in deliver()
     clock.pass_(10)
     assert deliver() == ""
     assert collector.spans().keys() == {"parse.rows"}
-    control.store.traffic.recorder.commit([ended(CHILD, socket="store.save")])
+    control.store.traffic.recorder.commit([traced_commit(CHILD, socket="store.save")])
     collector.refusals = [400]
     assert deliver() == ""
     assert "the collector rejected 1 spans with status 400" in caplog.text
@@ -180,7 +180,7 @@ def test_an_outage_of_the_collector_delays_spans_and_a_rejection_is_logged(
 def test_an_error_names_its_cause_without_the_address(
     control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    control.store.traffic.recorder.commit([ended(ROOT)])
+    control.store.traffic.recorder.commit([traced_commit(ROOT)])
     found, _ = stream.read(control, Mark(), EventFilter(channels=("task",)))
     documents = [document for _, document in found]
     with socket.socket() as closed:

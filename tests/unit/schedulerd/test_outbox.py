@@ -11,7 +11,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.services.queues import queues
 from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox
-from schedulerd.queues.outbox import SETTLE, LeasedCalls, sweep
+from schedulerd.queues.outbox import RESEND_AFTER, LeasedCalls, sweep
 
 QUEUE = "shop.parse.rows"
 
@@ -29,21 +29,23 @@ def forget(control, clock, term):
             (Fire(socket=message.queue, due_at=clock.now(), call_id=message.message.id), message)
             for message in messages
         ]
-        for number, (fire, each) in enumerate(fires):
+        for number, (fire, item) in enumerate(fires):
             moved = Fire(
                 socket=fire.socket,
                 due_at=fire.due_at + timedelta(microseconds=number),
                 call_id=fire.call_id,
             )
-            assert control.store.scheduling.fire([(moved, each)], term=term) == 1
+            assert control.store.scheduling.fire([(moved, item)], term=term) == 1
 
     return leave
 
 
-def left(control, clock):
+def unsent_ids(control, clock):
     return [
-        each.message.id
-        for each in control.store.traffic.outbox.unsent(clock.now() + timedelta(days=1), 99)
+        outgoing.message.id
+        for outgoing in control.store.traffic.outbox.list_unsent(
+            clock.now() + timedelta(days=1), 99
+        )
     ]
 
 
@@ -54,8 +56,8 @@ def test_stale_outbox_entry_is_sent_and_flagged(control, clock, forget):
     assert sweep(control, shelf, clock.now(), 5) == 0
     clock.pass_(6)
     assert sweep(control, shelf, clock.now(), 5) == 1
-    assert [(each.id, each.again) for each in control.broker.peek(QUEUE)] == [("c1", True)]
-    assert left(control, clock) == []
+    assert [(message.id, message.again) for message in control.broker.peek(QUEUE)] == [("c1", True)]
+    assert unsent_ids(control, clock) == []
 
 
 def test_entry_for_a_full_queue_stays(control, clock, forget, declare):
@@ -65,7 +67,7 @@ def test_entry_for_a_full_queue_stays(control, clock, forget, declare):
     clock.pass_(6)
     with pytest.raises(PublishFailed, match="full"):
         sweep(control, FlowCache(control), clock.now(), 5)
-    assert left(control, clock) == ["c2"]
+    assert unsent_ids(control, clock) == ["c2"]
 
 
 def test_entry_for_a_full_queue_blocks_no_other(control, clock, forget, declare, monkeypatch):
@@ -76,8 +78,8 @@ def test_entry_for_a_full_queue_blocks_no_other(control, clock, forget, declare,
     clock.pass_(6)
     with pytest.raises(PublishFailed, match="full"):
         sweep(control, FlowCache(control), clock.now(), 5)
-    assert [each.id for each in control.broker.peek("shop.store.rows")] == ["d"]
-    assert left(control, clock) == ["c1", "c2", "c3", "c4", "c5"]
+    assert [message.id for message in control.broker.peek("shop.store.rows")] == ["d"]
+    assert unsent_ids(control, clock) == ["c1", "c2", "c3", "c4", "c5"]
 
 
 def test_entry_without_a_queue_yet_stays(control, clock, forget, declare):
@@ -86,7 +88,7 @@ def test_entry_without_a_queue_yet_stays(control, clock, forget, declare):
     clock.pass_(6)
     with pytest.raises(PublishFailed, match="unroutable"):
         sweep(control, FlowCache(control), clock.now(), 5)
-    assert left(control, clock) == ["c1"]
+    assert unsent_ids(control, clock) == ["c1"]
 
 
 def test_entry_for_a_deleted_queue_is_parked(control, clock, forget):
@@ -95,7 +97,7 @@ def test_entry_for_a_deleted_queue_is_parked(control, clock, forget):
     sweep(control, FlowCache(control), clock.now(), 5)
     (message,) = control.broker.peek("shop.unroutable")
     assert (message.id, message.origin, message.reason) == ("c1", QUEUE, "unroutable")
-    assert left(control, clock) == []
+    assert unsent_ids(control, clock) == []
 
 
 def test_parked_entries_can_be_listed_and_redirected(control, clock, forget, declare):
@@ -103,11 +105,11 @@ def test_parked_entries_can_be_listed_and_redirected(control, clock, forget, dec
     clock.pass_(6)
     sweep(control, FlowCache(control), clock.now(), 5)
     declare(parse={}, store={})
-    held = {row.name: row.ready for row in queues.listed(control) if row.ready}
+    held = {row.name: row.ready for row in queues.list_queues(control) if row.ready}
     assert held == {"shop.unroutable": 1}
     name = queues.find(control, "shop.unroutable")
     assert queues.move(control, name, queues.find(control, "store.rows"), ()) == 1
-    held = {row.name: row.ready for row in queues.listed(control) if row.ready}
+    held = {row.name: row.ready for row in queues.list_queues(control) if row.ready}
     assert held == {"shop.store.rows": 1}
 
 
@@ -125,9 +127,9 @@ def test_unrenewed_claims_are_reissued(control, clock):
     assert claims.reissue(clock.now()) == 0
     clock.pass_(61)
     assert claims.reissue(clock.now()) == 0
-    clock.pass_(SETTLE)
+    clock.pass_(RESEND_AFTER)
     assert claims.reissue(clock.now()) == 1
-    (again,) = traffic.outbox.unsent(clock.now() + timedelta(days=1), 9)
+    (again,) = traffic.outbox.list_unsent(clock.now() + timedelta(days=1), 9)
     assert (again.queue, again.message.attempt, again.message.again) == (QUEUE, 2, True)
 
 

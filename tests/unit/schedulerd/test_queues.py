@@ -44,7 +44,7 @@ def test_changed_limits_replace_the_queue_and_keep_its_messages(control, declare
     control.broker.publish([Outgoing(queue=QUEUE, message=message)])
     declare(parse=rows(max_length=5))
     sync.run()
-    assert [each.id for each in control.broker.peek(QUEUE)] == ["c1"]
+    assert [message.id for message in control.broker.peek(QUEUE)] == ["c1"]
     assert control.broker.queues() == [QUEUE, QUEUE + ".dead"]
 
 
@@ -65,7 +65,7 @@ def test_a_queue_in_use_is_replaced_later(control, clock, declare, sync):
         sync.run()
     clock.pass_(RETRY_DELAY)
     sync.run()
-    assert [each.id for each in control.broker.peek(QUEUE)] == ["c1"]
+    assert [message.id for message in control.broker.peek(QUEUE)] == ["c1"]
     assert sync.run() == 0
 
 
@@ -83,9 +83,9 @@ def test_on_rabbitmq_a_queue_waits_until_its_workers_are_gone(control, declare, 
     control.store.fleet.forget_worker("w1")
     foreign.run()
     assert control.broker.queues() == [QUEUE, QUEUE + ".dead"]
-    told = control.store.events.list(kind="queue", object=QUEUE)
-    assert [each.action for each in told] == ["outdated", "replaced"]
-    assert "max_length is 0, expected 5" in told[0].note
+    recorded = control.store.events.list(kind="queue", object=QUEUE)
+    assert [event.action for event in recorded] == ["outdated", "replaced"]
+    assert "max_length is 0, expected 5" in recorded[0].note
 
 
 def worker_beat(deployment):

@@ -33,7 +33,7 @@ class Stand:
         self.control, self.clock = control, clock
         self.reader = SnapshotReader(control, FlowCache(control))
         self.depths: dict[str, Depth] = {}
-        self.asked: set[str] = set()
+        self.queried: set[str] = set()
         self.is_away = False
         for name in NAMES:
             self.depths |= {f"shop.{name}.rows": Depth(consumers=1)}
@@ -48,12 +48,12 @@ class Stand:
         if self.is_away:
             raise BrokerUnavailable("the broker does not answer")
         names = set(queues)
-        self.asked |= names
+        self.queried |= names
         return {name: self.depths[name] for name in names if name in self.depths}
 
     def check(self) -> dict[str, Depth]:
         self.clock.pass_(5)
-        self.asked = set()
+        self.queried = set()
         return dict(self.reader.current().depths)
 
 
@@ -67,7 +67,7 @@ def stand(
 ) -> Stand:
     scale = Scale(min=1, max=3, queue=10, cooldown=60)
     declare(**{name: {"idle_after": 60.0, "scale": scale} for name in NAMES})
-    beat(cpus=100)
+    beat(slots=100)
     control.store.fleet.place(plan(control.store.fleet.snapshot()).steps, term=None)
     made = Stand(control, clock)
     monkeypatch.setattr(control.broker, "depth", made.depth)
@@ -77,12 +77,12 @@ def stand(
 
 
 def test_quiet_queues_are_checked_in_rotation_and_all_are_reported(stand: Stand) -> None:
-    asked: set[str] = set()
+    queried: set[str] = set()
     for _ in range(ROUNDS):
         assert stand.check() == stand.depths
-        assert len(stand.asked) == 2
-        asked |= stand.asked
-    assert asked == set(stand.depths)
+        assert len(stand.queried) == 2
+        queried |= stand.queried
+    assert queried == set(stand.depths)
 
 
 def test_queues_of_a_running_processor_are_checked_every_time(stand: Stand) -> None:
@@ -104,14 +104,14 @@ def test_a_dead_letter_of_a_worker_between_two_checks_is_seen_and_followed(stand
 def test_no_queue_is_quiet_while_its_agent_is_silent(stand: Stand) -> None:
     stand.control.store.fleet.mark_agents(["h1"], AgentStatus.SUSPECT, term=None)
     stand.check()
-    assert stand.asked == set(stand.depths)
+    assert stand.queried == set(stand.depths)
 
 
 def test_queue_without_its_consumer_triggers_a_check_of_all(stand: Stand) -> None:
     stand.depths = {name: Depth() for name in stand.depths} | {QUEUE: Depth(ready=4)}
     assert stand.check()[QUEUE].ready == 4
     stand.check()
-    assert stand.asked >= {f"shop.{name}.rows" for name in NAMES}
+    assert stand.queried >= {f"shop.{name}.rows" for name in NAMES}
 
 
 def test_all_queues_are_checked_after_an_outage(stand: Stand) -> None:
@@ -119,7 +119,7 @@ def test_all_queues_are_checked_after_an_outage(stand: Stand) -> None:
     assert stand.check() == {}
     stand.is_away = False
     stand.check()
-    assert stand.asked == set(stand.depths)
+    assert stand.queried == set(stand.depths)
 
 
 def test_queues_are_declared_in_rotation_unless_one_is_missing(stand: Stand) -> None:
@@ -138,8 +138,8 @@ def test_queues_are_declared_in_rotation_unless_one_is_missing(stand: Stand) -> 
 
 def test_autoscaling_measures_a_processor_as_soon_as_it_has_a_process(stand: Stand) -> None:
     scaler = Autoscaler(stand.control, FlowCache(stand.control), stand.reader.quiet)
-    stand.asked = set()
-    assert (scaler.run(), stand.asked) == (0, set())
+    stand.queried = set()
+    assert (scaler.run(), stand.queried) == (0, set())
     stand.report("p20", pid=7)
     stand.depths[QUEUE] = Depth(ready=25, consumers=1)
-    assert (scaler.run(), stand.asked) == (1, {QUEUE})
+    assert (scaler.run(), stand.queried) == (1, {QUEUE})

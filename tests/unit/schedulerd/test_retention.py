@@ -7,7 +7,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.records import retention
 from schedulerd.monitoring.retention import CautiousClock, retire
 from schedulerd.policy import Policy
-from tests.stores import finished
+from tests.stores import finished_commit
 
 
 def test_records_older_than_the_policy_are_deleted(control, clock):
@@ -30,20 +30,22 @@ def test_a_cancellation_is_deleted_with_the_record_of_its_call(control, clock):
     traffic = control.store.traffic
     for name in ("ended", "queued"):
         traffic.cancels.cancel(CallId(name))
-    traffic.recorder.commit([finished("ended", status=CallStatus.CANCELLED)])
+    traffic.recorder.commit([finished_commit("ended", status=CallStatus.CANCELLED)])
     clock.pass_(30 * 86400)
     retire(control, Policy())
-    assert traffic.cancels.dropped(0)[1] == ["call/queued"]
+    assert traffic.cancels.cancelled_after(0)[1] == ["call/queued"]
 
 
 def test_a_jump_of_the_clock_deletes_nothing_for_a_day(control, clock):
     cautious = replace(control, clock=CautiousClock(clock))
-    control.store.traffic.recorder.commit([finished("kept", finished_at=cautious.clock.now())])
+    control.store.traffic.recorder.commit(
+        [finished_commit("kept", finished_at=cautious.clock.now())]
+    )
     clock.moment += timedelta(days=30)
     retire(cautious, Policy())
     clock.pass_(86_000)
     retire(cautious, Policy())
-    assert list(control.store.traffic.recorder.known(["kept"])) == ["kept"]
+    assert list(control.store.traffic.recorder.known_calls(["kept"])) == ["kept"]
     clock.pass_(400)
     retire(cautious, Policy())
-    assert not control.store.traffic.recorder.known(["kept"])
+    assert not control.store.traffic.recorder.known_calls(["kept"])

@@ -13,7 +13,7 @@ from schedulerd.snapshot import SnapshotReader
 def test_snapshot_is_cached_briefly(
     control: Control, clock: Any, declare: Callable[..., None], beat: Callable[..., Any]
 ) -> None:
-    declare(parse={"cpus": 2})
+    declare(parse={"concurrency": 2})
     queues.declare(control, queues.specs_of(control.store.flows.sockets(), []))
     survey = SnapshotReader(control, FlowCache(control))
     first = survey.current()

@@ -23,9 +23,12 @@ def test_fleet_metrics_are_sampled():
     resources = Resources(cpu_percent=41.6, load=0.123, memory_total=100, memory_available=25)
     values = fleet_values(
         fleet(
-            [processor(cpus=2, status=ProcessorStatus.RUNNING), processor("b", cpus=0)],
+            [
+                processor(concurrency=2, status=ProcessorStatus.RUNNING),
+                processor("b", concurrency=0),
+            ],
             [agent("h1", resources=resources), agent("h2", status=AgentStatus.LOST)],
-            [deployment("parse.deploy1", cpus=2)],
+            [deployment("parse.deploy1", concurrency=2)],
             [worker("parse.deploy1", busy=1, memory=12_345_678, cpu_percent=3.4)],
         )
     )
@@ -52,7 +55,7 @@ def test_only_changed_samples_are_stored(control, clock, declare, beat):
     assert sampler.run(clock.now()) == first
     control.store.fleet.request_agent("h1", Desired.PAUSED)
     assert sampler.run(clock.now()) == 2, "agents that run, and their cpus"
-    declare(parse={"cpus": 3})
+    declare(parse={"concurrency": 3})
     assert sampler.run(clock.now()) == 1
 
 
@@ -63,14 +66,14 @@ def test_queue_rates_derive_from_completions_and_growth(control, clock, declare)
     other = next(socket.queue for socket in model.sockets if socket.processor == "store")
     rates = Rates(control)
 
-    def measured(ready: int) -> dict[tuple[str, str], float]:
+    def measure(ready: int) -> dict[tuple[str, str], float]:
         depths = {entry.queue: Depth(ready=ready), other: Depth()}
         return dict(rates.measure(clock.now(), model, depths))
 
-    assert measured(30) == {}, "nothing moved yet"
+    assert measure(30) == {}, "nothing moved yet"
     for number in range(120):
         at = clock.now() + timedelta(seconds=number / 4)
-        finished = stores.finished(
+        finished = stores.finished_commit(
             f"{number:032x}",
             socket=entry.name,
             sent_at=at,
@@ -80,10 +83,10 @@ def test_queue_rates_derive_from_completions_and_growth(control, clock, declare)
         )
         control.store.traffic.recorder.commit([finished])
     clock.pass_(EVERY / 2)
-    assert measured(90) == {}, "a minute is not over"
+    assert measure(90) == {}, "a minute is not over"
     clock.pass_(EVERY / 2)
-    assert measured(90) == {(entry.queue, "in"): 3.0, (entry.queue, "out"): 2.0}
+    assert measure(90) == {(entry.queue, "in"): 3.0, (entry.queue, "out"): 2.0}
     clock.pass_(EVERY)
-    assert measured(60) == {(entry.queue, "in"): 0.0, (entry.queue, "out"): 0.0}
+    assert measure(60) == {(entry.queue, "in"): 0.0, (entry.queue, "out"): 0.0}
     clock.pass_(EVERY)
-    assert measured(60) == {(entry.queue, "in"): 0.0, (entry.queue, "out"): 0.0}
+    assert measure(60) == {(entry.queue, "in"): 0.0, (entry.queue, "out"): 0.0}

@@ -10,25 +10,25 @@ from apscheduler.schedulers import base
 from apscheduler.schedulers.background import BackgroundScheduler
 from apscheduler.triggers.base import BaseTrigger
 
-from schedulerd.timer import Timer
+from schedulerd.timer import PeriodicJobs
 from tests.cluster import until
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 def test_jobs_repeat_in_their_threads_until_stopped():
-    timer = Timer(("a", "b"))
+    timer = PeriodicJobs(("a", "b"))
     seen: dict[str, set[int]] = {"a": set(), "b": set()}
     twice = threading.Barrier(3)
 
     def act(name: str) -> None:
         seen[name].add(threading.get_ident())
-        twice.wait(PATIENCE)
+        twice.wait(TIMEOUT)
 
     timer.every(0.01, lambda: act("a"), thread="a")
     timer.every(0.01, lambda: act("b"), thread="b")
     timer.start()
-    twice.wait(PATIENCE)
-    twice.wait(PATIENCE)
+    twice.wait(TIMEOUT)
+    twice.wait(TIMEOUT)
     twice.abort()
     timer.stop()
     assert len(seen["a"]) == len(seen["b"]) == 1
@@ -36,7 +36,7 @@ def test_jobs_repeat_in_their_threads_until_stopped():
 
 
 def test_jobs_due_together_share_one_due_time() -> None:
-    timer = Timer(("a",))
+    timer = PeriodicJobs(("a",))
     for seconds in (0.5, 1.0, 2.0, 5.0, 60.0):
         timer.every(seconds, lambda: None, thread="a")
     timer.start()
@@ -59,7 +59,7 @@ def test_changing_the_system_clock_does_not_stop_timers(
 
     monkeypatch.setattr(base, "datetime", Calendar)
     monkeypatch.setattr("flowctl.clock.datetime", Calendar)
-    timer = Timer(("a",))
+    timer = PeriodicJobs(("a",))
     calls: SimpleQueue[None] = SimpleQueue()
     timer.every(0.05, lambda: calls.put(None), thread="a")
     timer.start()
@@ -71,11 +71,11 @@ def test_changing_the_system_clock_does_not_stop_timers(
 
 
 def test_skipped_run_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
-    timer, going, left_out = Timer(("a",)), threading.Event(), threading.Event()
+    timer, going, left_out = PeriodicJobs(("a",)), threading.Event(), threading.Event()
     timer._scheduler.add_listener(lambda _event: left_out.set(), EVENT_JOB_MAX_INSTANCES)
-    timer.every(0.01, lambda: going.wait(PATIENCE), thread="a")
+    timer.every(0.01, lambda: going.wait(TIMEOUT), thread="a")
     timer.start()
-    assert left_out.wait(PATIENCE)
+    assert left_out.wait(TIMEOUT)
     going.set()
     timer.stop()
     assert caplog.records == []
@@ -92,12 +92,12 @@ def test_alarm_fires_on_schedule_or_wakeup_despite_errors(
         calls.put(threading.get_ident())
         return next(rests)  # nothing is left for the third call, which fails
 
-    timer = Timer(())
+    timer = PeriodicJobs(())
     alarm = timer.alarm(act, thread="a")
     timer.start()
-    seen = [calls.get(timeout=PATIENCE), calls.get(timeout=PATIENCE)]
+    seen = [calls.get(timeout=TIMEOUT), calls.get(timeout=TIMEOUT)]
     alarm.wake()
-    seen += [calls.get(timeout=PATIENCE), calls.get(timeout=PATIENCE)]
+    seen += [calls.get(timeout=TIMEOUT), calls.get(timeout=TIMEOUT)]
     timer.stop()
     assert len(set(seen)) == 1
     assert "a failed" in caplog.text
@@ -105,7 +105,7 @@ def test_alarm_fires_on_schedule_or_wakeup_despite_errors(
 
 def test_alarm_woken_during_its_callback_fires_once_more() -> None:
     calls: SimpleQueue[None] = SimpleQueue()
-    timer = Timer(())
+    timer = PeriodicJobs(())
 
     def act() -> float:
         if calls.empty():
@@ -123,4 +123,7 @@ def test_alarm_woken_during_its_callback_fires_once_more() -> None:
 def test_no_private_part_of_apscheduler_is_used_or_overridden() -> None:
     names = {*dir(BackgroundScheduler), *dir(BaseTrigger)}
     private = {name for name in names if name.startswith("_") and not name.endswith("__")}
-    assert private & set(re.findall(r"\w+", inspect.getsource(inspect.getmodule(Timer)))) == set()
+    assert (
+        private & set(re.findall(r"\w+", inspect.getsource(inspect.getmodule(PeriodicJobs))))
+        == set()
+    )

@@ -64,7 +64,7 @@ def cockpit_command(home: Home, file: Path) -> str:
 
     async def play(shown: Screen) -> None:
         shown.main_screen.command_line.run(f"apply -y {file}")
-        await shown.until_says("network shop applied")
+        await shown.until_shows("network shop applied")
         texts.append(shown.text)
 
     home.play(play, size=(240, 30), wishes=CockpitOptions(shell={"apply": ""}))
@@ -80,10 +80,10 @@ def cockpit_edit(home: Home, file: Path) -> str:
         await shown.until(lambda: shown.main_screen.view.word == "flows", "the networks")
         await shown.until(shown.main_screen.view.target, "a network")
         await shown.press("e")
-        await shown.until_says("Apply this plan?")
+        await shown.until_shows("Apply this plan?")
         texts.append(shown.text)
         await shown.press("y")
-        await shown.until_says("network shop edited")
+        await shown.until_shows("network shop edited")
         texts.append(shown.text)
 
     home.play(play, size=(240, 40))
@@ -91,7 +91,7 @@ def cockpit_edit(home: Home, file: Path) -> str:
 
 
 def cockpit_draft(home: Home, file: Path) -> str:
-    control, (recipe,) = home.control.acting("cockpit"), recipes.read(str(file))
+    control, (recipe,) = home.control.for_user("cockpit"), recipes.read(str(file))
     draft = drafted.begin(*recipes.present(control, "shop"))
     planned = drafts.plan(control, drafts.edit(draft, "edit", lambda _spec: recipe.spec))
     return "\n".join((*planned.warnings, drafts.apply(control, planned)))

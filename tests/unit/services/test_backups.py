@@ -52,8 +52,8 @@ def control(tmp_path: Path) -> Iterator[Control]:
     settings.paths.make()
     with open_control(settings, name="test") as opened:
         opened.store.migrate()
-        door = LazyBroker(lambda: cast("Broker", BusyWorker()))
-        yield replace(opened, settings=replace(settings, broker="amqp:"), door=door)
+        lazy_broker = LazyBroker(lambda: cast("Broker", BusyWorker()))
+        yield replace(opened, settings=replace(settings, broker="amqp:"), lazy_broker=lazy_broker)
 
 
 def run_call(control: Control, name: str) -> None:
@@ -61,7 +61,7 @@ def run_call(control: Control, name: str) -> None:
     store = control.store
     stores.apply(store, stores.shop())
     stores.beat(store, "host")
-    step = Create(network="shop", processor="parse", agent="host", deployment="d1", cpus=1)
+    step = Create(network="shop", processor="parse", agent="host", deployment="d1", concurrency=1)
     assert store.fleet.place([step], term=None) == []
     store.fleet.beat_worker(
         WorkerBeat(
@@ -76,7 +76,7 @@ def run_call(control: Control, name: str) -> None:
 def test_messages_of_workers_without_consumers_are_in_the_backup(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(backups, "SETTLED", 0.0)
+    monkeypatch.setattr(backups, "QUIET_PERIOD", 0.0)
     run_call(control, "long")
     steps: list[str] = []
 

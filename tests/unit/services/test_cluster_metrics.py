@@ -32,7 +32,7 @@ Series = dict[tuple[str, ...], float]
 ODD = 'file:///a "b"\\c\nd'
 
 
-def scraped(control: Control) -> Series:
+def scrape(control: Control) -> Series:
     text = generate_latest(ClusterMetrics(control)).decode()
     return {
         (sample.name, *(value for _, value in sorted(sample.labels.items()))): sample.value
@@ -47,7 +47,7 @@ def cluster(control: Control) -> Control:
     quiet = stores.processor("quiet", "rows", track=Track.ERRORS)
     stores.apply(control.store, stores.shop())
     stores.apply(control.store, stores.shop(name="mail", processors=(quiet,), plugs=()))
-    stores.beat(control.store, "h1", cpus=6)
+    stores.beat(control.store, "h1", slots=6)
     lease = control.store.scheduling.acquire("main#a1b2c3", 60)
     assert lease is not None
     totals = Counter({"finished": 4, "failed": 1, "0.025": 3, "+Inf": 2, "microseconds": 2_500_000})
@@ -69,7 +69,7 @@ def cluster(control: Control) -> Control:
 def test_a_scrape_contains_calls_queues_processors_agents_alerts_and_the_leader(
     cluster: Control,
 ) -> None:
-    found = scraped(cluster)
+    found = scrape(cluster)
     expected = {
         ("flowctl_calls_total", "shop", "finished", "parse"): 4,
         ("flowctl_calls_total", "shop", "failed", "parse"): 1,
@@ -103,7 +103,7 @@ def test_a_token_for_one_network_sees_the_hosts_but_no_other_network(cluster: Co
         name="mail", role=Role.VIEWER, networks=("mail",), created_by="me",
         created_at=stores.NOON, expires_at=None,
     )  # fmt: skip
-    found = scraped(cluster.limited(token))
+    found = scrape(cluster.limit_to(token))
     assert ("flowctl_calls_total", "mail", "failed", "quiet") in found
     words = {word for key in found for word in key}
     assert words.isdisjoint({"shop", "parse", ODD})
@@ -117,7 +117,7 @@ def test_unresponsive_broker_is_reported_as_a_metric(
         raise BrokerUnavailable("no answer")
 
     monkeypatch.setattr(cluster.broker, "depth", refuse)
-    found = scraped(cluster)
+    found = scrape(cluster)
     assert found[("flowctl_broker_up",)] == 0
     assert found["flowctl_calls_total", "shop", "finished", "parse"] == 4
     assert not [key for key in found if key[0].startswith("flowctl_queue")]

@@ -9,8 +9,8 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from flowctl.services.queues.cancelled_runs import left_out
-from tests.stores import apply, finished, outgoing, shop
+from flowctl.services.queues.cancelled_runs import describe_left_out
+from tests.stores import apply, finished_commit, outgoing, shop
 
 QUEUE = "shop.store.save"
 DEAD = f"{QUEUE}.dead"
@@ -22,7 +22,7 @@ def dead(control: Control) -> str:
     apply(control.store, shop())
     queues.ensure(control, [QUEUE, DEAD])
     control.broker.publish([outgoing(name, DEAD, run_id=RunId(name)) for name in "abcd"])
-    control.store.traffic.recorder.commit([finished("a", run_id=RunId("a"))])
+    control.store.traffic.recorder.commit([finished_commit("a", run_id=RunId("a"))])
     cancellations.cancel_run(control, "a")
     control.store.traffic.cancels.cancel(CallId("b"))
     return DEAD
@@ -33,7 +33,7 @@ def test_only_dead_letters_of_uncancelled_runs_are_requeued(control: Control, de
     for ids in ([], ["a"]):
         with pytest.raises(Refused, match="a or its run was cancelled"):
             queues.retry(control, dead, ids)
-    assert queues.waiting(control, [QUEUE, dead]) == {QUEUE: 2, dead: 2}
+    assert queues.count_waiting(control, [QUEUE, dead]) == {QUEUE: 2, dead: 2}
 
 
 def test_only_dead_letters_of_uncancelled_runs_are_moved(control: Control, dead: str) -> None:
@@ -41,7 +41,7 @@ def test_only_dead_letters_of_uncancelled_runs_are_moved(control: Control, dead:
     with pytest.raises(Refused, match="b or its run was cancelled"):
         queues.move(control, dead, target, ["b"])
     assert queues.move(control, dead, target, []) == 2
-    assert queues.waiting(control, [target, dead]) == {target: 2, dead: 2}
+    assert queues.count_waiting(control, [target, dead]) == {target: 2, dead: 2}
 
 
 def test_limit_counts_only_requeued_dead_letters(control: Control, dead: str) -> None:
@@ -51,8 +51,8 @@ def test_limit_counts_only_requeued_dead_letters(control: Control, dead: str) ->
 
 def test_skipped_dead_letters_are_reported(control: Control, dead: str) -> None:
     queues.retry(control, dead, [])
-    assert left_out(control, dead) == (
+    assert describe_left_out(control, dead) == (
         "2 dead letters left out: cancelled, or of a cancelled run; `flowctl replay a` runs such a call again"
     )
-    assert left_out(control, dead, ids=["b"]).startswith("1 dead letter left out")
-    assert left_out(control, dead, ids=["c"]) == left_out(control, QUEUE) == ""
+    assert describe_left_out(control, dead, ids=["b"]).startswith("1 dead letter left out")
+    assert describe_left_out(control, dead, ids=["c"]) == describe_left_out(control, QUEUE) == ""

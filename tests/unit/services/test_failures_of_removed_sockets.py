@@ -11,7 +11,7 @@ from flowctl.model.states import CallStatus
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from tests.stores import apply, finished, ids, outgoing, shop
+from tests.stores import apply, finished_commit, ids, outgoing, shop
 
 
 def test_only_calls_of_removed_sockets_are_left_out(control: Control) -> None:
@@ -23,7 +23,7 @@ def test_only_calls_of_removed_sockets_are_left_out(control: Control) -> None:
     for name, socket in (("gone", "store.save"), ("kept", "parse.rows")):
         values = {"run_id": RunId(name), "status": CallStatus.FAILED, "failure": failure}
         control.store.traffic.recorder.commit(
-            [finished(name, result=None, socket=socket, **values)]
+            [finished_commit(name, result=None, socket=socket, **values)]
         )
     apply(control.store, shop(processors=shop().processors[:1], plugs=()))
 

@@ -37,14 +37,14 @@ def home(tmp_path: Path) -> Iterator[Home]:
         control, store = home.control, home.control.store
         home.clock.at = SystemClock().now() - timedelta(minutes=1)
         gate = stores.processor("valve", "in", type=ProcessorType.GATE)
-        parse = stores.processor("parse", "rows", cpus=1)
+        parse = stores.processor("parse", "rows", concurrency=1)
         stores.apply(store, stores.shop(processors=(parse, gate), plugs=()))
         store.flows.set_gate("shop", "valve", closed=True)
         alerts.write(control, "[queue-deep]\nabove = 0\nhold = 0\n[no-worker]\nhold = 0\n")
         stores.beat(store, "h1", hostname="vm")
         stores.beat(store, "h2", hostname="vm", status=AgentStatus.SUSPECT)
         step = Create(
-            network="shop", processor="parse", agent="h1", deployment="parse.deploy1", cpus=1
+            network="shop", processor="parse", agent="h1", deployment="parse.deploy1", concurrency=1
         )
         assert store.fleet.place([step], term=None) == []
         queues.declare(control, queues.specs_of(store.flows.sockets(), []))
@@ -56,8 +56,8 @@ def home(tmp_path: Path) -> Iterator[Home]:
 
         store.fleet.mark_agents(["h2"], AgentStatus.LOST, term=term)
         store.fleet.report("parse.deploy1", "shop", DeploymentStatus.ERROR, "ImportError: no smtp")
-        live = health.as_they_are(control, "")
-        store.flows.settle({(item.network, item.name): Health.of(item) for item in live})
+        live = health.with_live_status(control, "")
+        store.flows.record_health({(item.network, item.name): Health.of(item) for item in live})
         control.broker.publish([stores.outgoing("c", "shop.parse.rows.dead")])
         home.clock.pass_by(10)
         assert not monitor.run(home.clock.now())
@@ -65,18 +65,18 @@ def home(tmp_path: Path) -> Iterator[Home]:
         yield home
 
 
-def missing(texts: tuple[str, ...], output: str) -> list[str]:
+def missing_texts(texts: tuple[str, ...], output: str) -> list[str]:
     return [text for text in texts if text not in output]
 
 
 def test_commands_and_alerts_use_the_same_words(home: Home) -> None:
     flowctl, every = Command(home.folder), (*OF_SCHEDULER, NO_SCHEDULER)
     status = flowctl("status")
-    assert (status.code, missing(every, status.out)) == (8, [])
-    assert not missing(every, flowctl.ok("doctor").out)
-    assert missing(every, flowctl.ok("why", "parse").out) == [CLOSED]
-    assert missing(every, flowctl.ok("why", "valve").out) == [BROKEN, DEAD]
-    assert not missing(OF_SCHEDULER, flowctl.ok("alerts").out)
+    assert (status.code, missing_texts(every, status.out)) == (8, [])
+    assert not missing_texts(every, flowctl.ok("doctor").out)
+    assert missing_texts(every, flowctl.ok("why", "parse").out) == [CLOSED]
+    assert missing_texts(every, flowctl.ok("why", "valve").out) == [BROKEN, DEAD]
+    assert not missing_texts(OF_SCHEDULER, flowctl.ok("alerts").out)
 
 
 def test_the_cockpit_uses_the_same_words(home: Home) -> None:
@@ -96,6 +96,6 @@ def test_the_cockpit_uses_the_same_words(home: Home) -> None:
                 await shown.until(lambda old=before: shown.main_screen.view is not old, command)
             await shown.ready()
             for text in texts:
-                await shown.until_says(text)
+                await shown.until_shows(text)
 
     home.play(play, size=(220, 40))

@@ -10,7 +10,7 @@ import pytest
 from flowctl.errors import Misconfigured, NotFound
 from flowctl.services.control import Control
 from flowctl.services.hosts import addresses
-from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_groups import members
 from tests import stores
 from tests.screen import home
@@ -23,7 +23,7 @@ def control(tmp_path: Path) -> Iterator[Control]:
         stores.beat(made.control.store, "h2", labels={"zone": "b"})
         addresses.note(
             made.settings,
-            [Address(address="root@10.0.0.1:2222", agent="h1"), Address(address="h2")],
+            [HostAddress(address="root@10.0.0.1:2222", agent="h1"), HostAddress(address="h2")],
         )
         yield made.control
 
@@ -49,7 +49,7 @@ def test_hosts_of_several_groups_are_named_once(control: Control) -> None:
     declare(control, 'web = ["10.0.0.1", "me@h2"]\n')
     found = members(control, ["@web", "@all", "h2", "root@10.0.0.1:2222"])
     assert found == ["10.0.0.1", "me@h2"]
-    assert len(addresses.meant(control.settings, found)) == 2
+    assert len(addresses.resolve_addresses(control.settings, found)) == 2
 
 
 def test_unknown_group_error_shows_where_to_declare_it(control: Control) -> None:

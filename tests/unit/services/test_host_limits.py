@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.services.hosts.host_limits import memory_limit, usable_cpus
+from flowctl.services.hosts.host_limits import memory_limit, usable_cores
 
 GIB = 2**30
 UNLIMITED = "9223372036854771712"
@@ -44,20 +44,20 @@ def proc(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Proc:
 
 
 def test_without_limits_all_cpus_of_the_cpuset_count(proc: Proc) -> None:
-    assert (usable_cpus(proc.proc), memory_limit(proc.proc)) == (16, None)
+    assert (usable_cores(proc.proc), memory_limit(proc.proc)) == (16, None)
     proc.join("0::/")
-    assert (usable_cpus(proc.proc), memory_limit(proc.proc)) == (16, None)
-    assert usable_cpus(proc.root / "missing") == 16
+    assert (usable_cores(proc.proc), memory_limit(proc.proc)) == (16, None)
+    assert usable_cores(proc.root / "missing") == 16
 
 
 @pytest.mark.parametrize(
-    ("quota", "cpus"), [("max", 16), ("150000", 2), ("20000", 1), ("9900000", 16)]
+    ("quota", "concurrency"), [("max", 16), ("150000", 2), ("20000", 1), ("9900000", 16)]
 )
-def test_container_with_cgroup_v2(proc: Proc, quota: str, cpus: int) -> None:
+def test_container_with_cgroup_v2(proc: Proc, quota: str, concurrency: int) -> None:
     proc.join("0::/")
     proc.put("cgroup2/cpu.max", f"{quota} 100000\n")
     proc.put("cgroup2/memory.max", f"{GIB}\n")
-    assert (usable_cpus(proc.proc), memory_limit(proc.proc)) == (cpus, GIB)
+    assert (usable_cores(proc.proc), memory_limit(proc.proc)) == (concurrency, GIB)
 
 
 def test_the_least_limit_of_all_groups_above_counts(proc: Proc) -> None:
@@ -67,7 +67,7 @@ def test_the_least_limit_of_all_groups_above_counts(proc: Proc) -> None:
     proc.put("cgroup2/system.slice/flowctl.service/memory.max", "max\n")
     proc.put("cgroup2/system.slice/flowctl.service/agent/memory.max", f"{4 * GIB}\n")
     proc.put("cgroup2/other.slice/memory.max", "1\n")
-    assert (usable_cpus(proc.proc), memory_limit(proc.proc)) == (3, 2 * GIB)
+    assert (usable_cores(proc.proc), memory_limit(proc.proc)) == (3, 2 * GIB)
 
 
 def test_container_with_cgroup_v1_mounts_only_its_own_group(proc: Proc) -> None:
@@ -78,7 +78,7 @@ def test_container_with_cgroup_v1_mounts_only_its_own_group(proc: Proc) -> None:
     proc.put("memory/memory.limit_in_bytes", f"{GIB}\n")
     proc.put("cpu/cpu.cfs_quota_us", "400000\n")
     proc.put("cpu/cpu.cfs_period_us", "100000\n")
-    assert (usable_cpus(proc.proc), memory_limit(proc.proc)) == (4, GIB)
+    assert (usable_cores(proc.proc), memory_limit(proc.proc)) == (4, GIB)
 
 
 def test_cgroup_v1_without_limits(proc: Proc) -> None:
@@ -87,4 +87,4 @@ def test_cgroup_v1_without_limits(proc: Proc) -> None:
     proc.put("memory/user/memory.limit_in_bytes", f"{UNLIMITED}\n")
     proc.put("cpu/cpu.cfs_quota_us", "-1\n")
     proc.put("cpu/cpu.cfs_period_us", "100000\n")
-    assert (usable_cpus(proc.proc), memory_limit(proc.proc)) == (16, int(UNLIMITED))
+    assert (usable_cores(proc.proc), memory_limit(proc.proc)) == (16, int(UNLIMITED))

@@ -46,24 +46,24 @@ def test_a_credential_file_is_replaced_once_the_server_accepts_the_password(
     with pytest.raises(Unavailable, match="refused the user or the password"):
         step(files, "finish", old, "wrong")
     assert own.read_text() == f"{old}\n"
-    assert passwords.listed(files.passwords, old) == ("old", "wrong")
+    assert passwords.read_passwords(files.passwords, old) == ("old", "wrong")
 
     step(files, "finish", old, PASSWORD)
     assert (own.read_text(), own.stat().st_mode & 0o777) == (f"{rabbit_url}\n", 0o640)
-    assert passwords.listed(files.passwords, old) == (PASSWORD,)
+    assert passwords.read_passwords(files.passwords, old) == (PASSWORD,)
     assert (files.place / "credstore/flowctl.broker").read_text() == BROKER
 
 
 @pytest.mark.parametrize(
-    ("url", "said"),
+    ("url", "expected"),
     [
         (STATE.replace("127.0.0.1", "localhost"), "another address"),
         (STATE.replace("old", "older"), "different passwords"),
     ],
 )
-def test_a_host_with_a_doubtful_url_is_refused(files: HostFiles, url: str, said: str) -> None:
+def test_a_host_with_a_doubtful_url_is_refused(files: HostFiles, url: str, expected: str) -> None:
     (files.place / "credstore/flowctl-api.state").write_text(url)
-    with pytest.raises(Refused, match=said):
+    with pytest.raises(Refused, match=expected):
         step(files, "check", STATE)
 
 
@@ -83,12 +83,12 @@ def test_root_writes_for_the_user_of_the_daemons_and_follows_no_link(files: Host
 def test_only_passwords_that_were_replaced_are_overridden(files: HostFiles) -> None:
     file = files.passwords
     passwords.replace(file, STATE, "second")
-    passwords.replace(file, passwords.renewed(file, STATE), "third")
-    assert passwords.listed(file, STATE) == ("third",)
+    passwords.replace(file, passwords.renew_url(file, STATE), "third")
+    assert passwords.read_passwords(file, STATE) == ("third",)
     for other in (BROKER, STATE.replace("old", "manual"), STATE.replace(":1/", ":2/")):
-        assert passwords.renewed(file, other) == other
+        assert passwords.renew_url(file, other) == other
     file.write_text("[damaged")
-    assert passwords.renewed(file, STATE) == STATE
+    assert passwords.renew_url(file, STATE) == STATE
 
 
 def test_the_urls_of_the_user_are_updated_where_they_are_written(tmp_path: Path) -> None:

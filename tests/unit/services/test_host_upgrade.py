@@ -13,7 +13,7 @@ from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.planning.host_install import HostFacts, InstalledConfig, cluster
 from flowctl.services.control import Control
 from flowctl.services.hosts import earlier_release, host_install, host_upgrade
-from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_daemons import Resident
 from flowctl.services.hosts.host_install import HostOutcome, WheelSet
 from flowctl.services.hosts.wheels import Wheel
@@ -44,7 +44,7 @@ class Hosts:
         monkeypatch.setattr(earlier_release, "clear_worker_versions", lambda *_: None)
         for name in ("examine", "prepare", "activate"):
             monkeypatch.setattr(host_install, name, getattr(self, name))
-        monkeypatch.setattr(host_upgrade, "serving", lambda *_: frozenset())
+        monkeypatch.setattr(host_upgrade, "served_deployments", lambda *_: frozenset())
         monkeypatch.setattr(host_upgrade, "await_health", lambda _control, found, _before: found)
 
     @contextmanager
@@ -53,7 +53,7 @@ class Hosts:
             raise Unavailable(f"cannot reach {address}")
         yield address
 
-    def examine(self, shell: str, _host: Address) -> HostFacts:
+    def examine(self, shell: str, _host: HostAddress) -> HostFacts:
         return HostFacts(
             python=(3, 11, 2), path="/opt", hostname=shell, pip=True,
             release=self.runs.setdefault(shell, OLD),
@@ -78,7 +78,7 @@ class Hosts:
         if (shell, release) == (self.broken, NEW):
             raise TimedOut("agent ended: no luck")
         return Resident(
-            agent=shell, keeper="systemd", release=release, pid=7, sentence="", anew=True
+            agent=shell, keeper="systemd", release=release, pid=7, sentence="", is_restarted=True
         ), agent(shell)
 
     def upgrade(self, *names: str) -> list[HostOutcome]:
@@ -87,7 +87,7 @@ class Hosts:
         control = cast("Control", type("C", (), {"settings": settings, "store": store}))
         ended: list[str] = []
         upgrade = host_upgrade.Upgrade(control, SENT, lambda name, line: print(name, line))
-        found = upgrade.run([Address(address=name) for name in names], ended.append)
+        found = upgrade.run([HostAddress(address=name) for name in names], ended.append)
         assert sorted(ended) == sorted(names)
         assert [outcome.host for outcome in found] == list(names)
         return found
@@ -95,7 +95,7 @@ class Hosts:
 
 def test_hosts_are_upgraded_one_after_the_other(monkeypatch: pytest.MonkeyPatch) -> None:
     hosts = Hosts(monkeypatch)
-    assert [each.done for each in hosts.upgrade("a", "b", "c")] == ["upgraded"] * 3
+    assert [outcome.done for outcome in hosts.upgrade("a", "b", "c")] == ["upgraded"] * 3
     assert sorted(hosts.steps[:3]) == ["prepare a", "prepare b", "prepare c"]
     assert hosts.steps[3:] == ["a 0.2", "b 0.2", "c 0.2"]
 
@@ -106,9 +106,9 @@ def test_the_first_failure_is_undone_and_ends_the_upgrade(monkeypatch: pytest.Mo
     assert hosts.runs == {"a": NEW, "b": OLD, "c": OLD}
     assert (first.done, second.done, third.done) == ("upgraded", "failed", "skipped")
     assert second.release == third.release == OLD
-    assert second.said == "returned to the earlier version: agent ended: no luck"
+    assert second.message == "returned to the earlier version: agent ended: no luck"
     assert isinstance(second.error, TimedOut)
-    assert third.said == "not upgraded, because b failed"
+    assert third.message == "not upgraded, because b failed"
     assert hosts.startable == {"a", "b", "c"}
 
 
@@ -118,7 +118,7 @@ def test_a_host_does_not_return_to_a_version_that_cannot_start(
     hosts = Hosts(monkeypatch, broken="a")
     hosts.obstacle = "it is excluded"
     first, _ = hosts.upgrade("a", "b")
-    assert first.said == f"agent ended: no luck; cannot return to {OLD}: it is excluded"
+    assert first.message == f"agent ended: no luck; cannot return to {OLD}: it is excluded"
     assert hosts.runs == {"a": NEW, "b": OLD}
     warning = f"warning: {OLD} cannot start again, so the host cannot return to it: it is excluded"
     assert sorted(capsys.readouterr().out.splitlines()[:2]) == [f"a {warning}", f"b {warning}"]
@@ -126,7 +126,7 @@ def test_a_host_does_not_return_to_a_version_that_cannot_start(
 
 def test_schedulers_are_upgraded_when_the_other_hosts_work(monkeypatch: pytest.MonkeyPatch) -> None:
     hosts = Hosts(monkeypatch, broken="b", scheduler="a")
-    assert [each.done for each in hosts.upgrade("a", "b")] == ["skipped", "failed"]
+    assert [outcome.done for outcome in hosts.upgrade("a", "b")] == ["skipped", "failed"]
     assert hosts.runs == {"a": OLD, "b": OLD}
 
 
@@ -139,12 +139,12 @@ def test_host_that_cannot_roll_back_reports_the_reason(monkeypatch: pytest.Monke
 
     monkeypatch.setattr(host_install, "activate", lose)
     (outcome,) = hosts.upgrade("a")
-    assert outcome.said == f"the connection was lost; returning to {OLD} failed: cannot reach a"
+    assert outcome.message == f"the connection was lost; returning to {OLD} failed: cannot reach a"
 
 
 def test_unreachable_host_does_not_end_the_upgrade(monkeypatch: pytest.MonkeyPatch) -> None:
     hosts = Hosts(monkeypatch, away="b")
-    assert [each.done for each in hosts.upgrade("a", "b", "c")] == [
+    assert [outcome.done for outcome in hosts.upgrade("a", "b", "c")] == [
         "upgraded",
         "failed",
         "upgraded",
@@ -192,7 +192,7 @@ def test_an_agent_is_healthy_when_it_reports_and_serves_again() -> None:
 
 
 @pytest.mark.parametrize(
-    ("state", "said"),
+    ("state", "expected"),
     [
         ((0, 7, DeploymentStatus.RUNNING), "agent h1 sends no heartbeats"),
         ((2, 8, DeploymentStatus.RUNNING), "agent h1 ended and was started again"),
@@ -200,7 +200,7 @@ def test_an_agent_is_healthy_when_it_reports_and_serves_again() -> None:
     ],
 )
 def test_an_agent_that_does_not_recover_is_reported(
-    state: tuple[int, int, DeploymentStatus], said: str
+    state: tuple[int, int, DeploymentStatus], expected: str
 ) -> None:
-    with pytest.raises(TimedOut, match=said):
+    with pytest.raises(TimedOut, match=expected):
         healthy(Fleet(state))

@@ -69,11 +69,11 @@ def fail(made: Home) -> None:
         type="ValueError", message=f"bad card {failed}", input={"card": failed},
         traceback=f"Traceback\n  File 'shop.py', line 7, in refund\nValueError: bad card {failed}",
     )  # fmt: skip
-    good = stores.finished(
+    good = stores.finished_commit(
         "c1", result=SECRETS["result"].encode(), socket="mail.do", output=SECRETS["printed"]
     )
     good.given = StoredInput(json.dumps(SECRETS["input"]), "application/json")
-    bad = stores.finished(
+    bad = stores.finished_commit(
         "c2", result=None, socket="mail.do", status=CallStatus.FAILED, failure=failure
     )
     bad.given = given
@@ -84,7 +84,9 @@ def fail(made: Home) -> None:
 def cluster(tmp_path: Path) -> Iterator[Home]:
     """A cluster with secrets in all places."""
     with home(tmp_path / "home") as made:
-        control = made.control.acting("cli", f"flowctl update mail --env PIN={SECRETS['earlier']}")
+        control = made.control.for_user(
+            "cli", f"flowctl update mail --env PIN={SECRETS['earlier']}"
+        )
         user = Home(made.folder, control, made.clock)
         user.apply(recipe(SECRETS["earlier"]))
         user.apply(recipe(SECRETS["variable"]))
@@ -104,7 +106,7 @@ def cluster(tmp_path: Path) -> Iterator[Home]:
         yield Home(made.folder, replace(control, settings=settings), made.clock)
 
 
-def written(
+def write_report(
     control: Control, file: Path, *, payloads: bool = False
 ) -> tuple[dict[str, str], list[str]]:
     """Write a report; return its members, and what is missing."""
@@ -117,15 +119,15 @@ def written(
         return {name: archive.read(name).decode() for name in archive.namelist()}, missing
 
 
-def found(members: dict[str, str]) -> set[str]:
+def leaked_places(members: dict[str, str]) -> set[str]:
     """Return the places whose secret is in a report, in any case."""
     text = "\n".join([*members, *members.values()]).lower()
     return {place for place, secret in SECRETS.items() if secret in text}
 
 
 def test_a_report_contains_no_secret_and_no_payload(cluster: Home, tmp_path: Path) -> None:
-    members, missing = written(cluster.control, tmp_path / "report.zip")
-    assert found(members) == set()
+    members, missing = write_report(cluster.control, tmp_path / "report.zip")
+    assert leaked_places(members) == set()
     assert missing == []
     assert "ValueError" in members["state.dump"]
     assert "line 7, in refund" in members["state.dump"]
@@ -140,19 +142,19 @@ def test_a_report_contains_no_secret_and_no_payload(cluster: Home, tmp_path: Pat
 
 
 def test_payloads_are_included_on_request(cluster: Home, tmp_path: Path) -> None:
-    members, _ = written(cluster.control, tmp_path / "report.zip", payloads=True)
-    assert found(members) == PAYLOADS
+    members, _ = write_report(cluster.control, tmp_path / "report.zip", payloads=True)
+    assert leaked_places(members) == PAYLOADS
 
 
 def test_a_report_opens_as_the_cluster_was(cluster: Home, tmp_path: Path) -> None:
-    written(cluster.control, tmp_path / "report.zip")
-    with opened_reports.opened(
+    write_report(cluster.control, tmp_path / "report.zip")
+    with opened_reports.open_report(
         load({"FLOWCTL_HOME": str(tmp_path)}), tmp_path / "report.zip"
     ) as report:
         with report.control() as control:
             assert control.clock.now() == cluster.clock.now()
             assert [agent.name for agent in control.store.fleet.agents()] == ["h1"]
-            rows = queues.counted(control)
+            rows = queues.list_with_orphans(control)
             assert {row.name for row in rows} >= {"shop.mail.do", "shop.parse.do"}
             with pytest.raises(Denied, match=r"read-only .set by the report"):
                 control.may_write()
@@ -166,8 +168,8 @@ def test_without_the_broker_the_rest_is_reported(cluster: Home, tmp_path: Path) 
     def away() -> None:
         raise BrokerUnavailable("mq does not respond")
 
-    control = replace(cluster.control, door=LazyBroker(away))  # type: ignore[arg-type]
-    members, missing = written(control, tmp_path / "report.zip")
+    control = replace(cluster.control, lazy_broker=LazyBroker(away))  # type: ignore[arg-type]
+    members, missing = write_report(control, tmp_path / "report.zip")
     assert missing == ["depths of the queues: mq does not respond"]
     assert json.loads(members["about.json"])["missing"] == missing
     assert "mq does not respond" in members["doctor.json"]
@@ -180,12 +182,19 @@ def test_without_the_database_the_rest_is_reported(tmp_path: Path) -> None:
     with open_control(settings) as control:  # its tables do not exist
         at = control.clock.now().isoformat()
         (settings.paths.logs / "agentd-h1.log").write_text(LOG.format(at=at, **SECRETS))
-        members, (missing,) = written(control, tmp_path / "report.zip")
+        members, (missing,) = write_report(control, tmp_path / "report.zip")
     assert missing.startswith("state of the cluster: schema 0, this flowctl needs")
     assert members.keys() == {"doctor.json", "logs/agentd-h1.log", "about.json"}
-    assert not found(members) & {"environment", "url", "adaptor", "git", "bearer", "printed"}
+    assert not leaked_places(members) & {
+        "environment",
+        "url",
+        "adaptor",
+        "git",
+        "bearer",
+        "printed",
+    }
     with (
-        opened_reports.opened(settings, tmp_path / "report.zip") as report,
+        opened_reports.open_report(settings, tmp_path / "report.zip") as report,
         report.control() as control,
     ):
         assert control.store.flows.networks() == []
@@ -197,6 +206,6 @@ def test_another_archive_is_refused(tmp_path: Path) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     with (
         pytest.raises(InvalidInput, match=r"is not a report of flowctl: no about.json"),
-        opened_reports.opened(settings, tmp_path / "report.zip"),
+        opened_reports.open_report(settings, tmp_path / "report.zip"),
     ):
         pass

@@ -17,7 +17,7 @@ from flowctl.services.control import Control
 from flowctl.services.requested_queues import RequestedQueues
 from schedulerd.queues.queue_requests import QueueRequests
 from tests import stores
-from tests.cluster import PATIENCE, until
+from tests.cluster import TIMEOUT, until
 
 SOURCE, TARGET = "shop.a.b", "shop.c.d"
 BIN = f"{SOURCE}{TRASH}0123abcd"
@@ -32,7 +32,7 @@ def control(control: Control) -> Control:
     return control
 
 
-def requested(control: Control, act: Act) -> Future[Any]:
+def start_request(control: Control, act: Act) -> Future[Any]:
     """Return the result of a request, which waits for a scheduler."""
     threads = ThreadPoolExecutor(1)
     account = RequestedQueues(control.broker, control.store, control.clock)
@@ -41,15 +41,15 @@ def requested(control: Control, act: Act) -> Future[Any]:
     return result
 
 
-def interrupted(control: Control, act: Act) -> Future[Any]:
+def interrupt_request(control: Control, act: Act) -> Future[Any]:
     """Return the result of a request whose scheduler has accepted it and died."""
-    result = requested(control, act)
+    result = start_request(control, act)
     accept = control.store.requests.accept
     until(lambda: accept(control.clock.now()), "the request")
     return result
 
 
-def waiting(control: Control) -> dict[str, int]:
+def count_waiting(control: Control) -> dict[str, int]:
     """Return the number of messages in each queue."""
     return {
         name: depth.ready for name, depth in control.broker.depth([SOURCE, TARGET, BIN]).items()
@@ -57,7 +57,7 @@ def waiting(control: Control) -> dict[str, int]:
 
 
 @pytest.mark.parametrize(
-    ("act", "said", "remedy"),
+    ("act", "expected", "remedy"),
     [
         (lambda queues: queues.purge(SOURCE), "of shop.a.b may have been deleted", "queue peek"),
         (lambda queues: queues.remove(SOURCE, "1"), "may have been deleted", "queue peek"),
@@ -67,15 +67,15 @@ def waiting(control: Control) -> dict[str, int]:
     ids=["purge", "remove", "move", "trash"],
 )
 def test_the_next_leader_repeats_no_change(
-    control: Control, act: Act, said: str, remedy: str
+    control: Control, act: Act, expected: str, remedy: str
 ) -> None:
-    result = interrupted(control, act)
+    result = interrupt_request(control, act)
     assert QueueRequests(control).run() == 0
-    with pytest.raises(Refused, match=said) as refused:
-        result.result(PATIENCE)
+    with pytest.raises(Refused, match=expected) as refused:
+        result.result(TIMEOUT)
     assert refused.value.message.startswith("the scheduler stopped during this request")
     assert remedy in refused.value.remedy
-    assert waiting(control) == {SOURCE: 2, TARGET: 0, BIN: 0}
+    assert count_waiting(control) == {SOURCE: 2, TARGET: 0, BIN: 0}
 
 
 def test_next_leader_finishes_repeatable_requests(control: Control) -> None:
@@ -84,9 +84,9 @@ def test_next_leader_finishes_repeatable_requests(control: Control) -> None:
         (lambda queues: queues.locate("2", [SOURCE]).ahead, 1),
         (lambda queues: queues.delete_all([BIN]), 1),
     ):
-        result = interrupted(control, act)
+        result = interrupt_request(control, act)
         QueueRequests(control).run()
-        assert result.result(PATIENCE) == expected
+        assert result.result(TIMEOUT) == expected
 
 
 def test_a_former_leader_accepts_nothing(control: Control) -> None:
@@ -105,31 +105,34 @@ def test_an_answer_waits_for_the_database(
     repository = control.store.requests
     answer, outages = repository.respond, [StateUnavailable("the database is away")]
 
-    def answered(request_id: str, bodies: list[str]) -> None:
+    def answer_after_outage(request_id: str, bodies: list[str]) -> None:
         if outages:
             raise outages.pop()
         answer(request_id, bodies)
 
-    monkeypatch.setattr(repository, "respond", answered)
-    result, leader = requested(control, lambda queues: queues.purge(SOURCE)), QueueRequests(control)
+    monkeypatch.setattr(repository, "respond", answer_after_outage)
+    result, leader = (
+        start_request(control, lambda queues: queues.purge(SOURCE)),
+        QueueRequests(control),
+    )
     until(leader.run, "the request")
-    leader.finish(PATIENCE)
+    leader.finish(TIMEOUT)
     assert not result.done()
     leader.run()
-    assert result.result(PATIENCE) == 2
+    assert result.result(TIMEOUT) == 2
 
 
 def test_a_lost_connection_may_have_interrupted_a_change(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def lost(_queue: str) -> int:
+    def lose_connection(_queue: str) -> int:
         raise BrokerUnavailable("the connection was lost")
 
-    result = requested(control, lambda queues: queues.purge(SOURCE))
-    monkeypatch.setattr(control.broker, "purge", lost)
+    result = start_request(control, lambda queues: queues.purge(SOURCE))
+    monkeypatch.setattr(control.broker, "purge", lose_connection)
     until(QueueRequests(control).run, "the request")
     with pytest.raises(Refused, match=r"the connection was lost: .* may have been deleted"):
-        result.result(PATIENCE)
+        result.result(TIMEOUT)
 
 
 def test_a_request_does_not_outlive_the_last_scheduler_for_long(
@@ -137,5 +140,5 @@ def test_a_request_does_not_outlive_the_last_scheduler_for_long(
 ) -> None:
     monkeypatch.setattr(requested_queues, "SILENT", 0.0)
     with pytest.raises(BrokerUnavailable, match="the scheduler stopped"):
-        interrupted(control, lambda queues: queues.purge(SOURCE)).result(PATIENCE)
+        interrupt_request(control, lambda queues: queues.purge(SOURCE)).result(TIMEOUT)
     assert not control.store.dump()["daemon_request"]

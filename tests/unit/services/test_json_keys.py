@@ -6,7 +6,7 @@ import pytest
 
 from flowctl.errors import InvalidInput
 from flowctl.services.calls.calls import json_payload, line_payloads
-from flowctl.services.calls.json_text import normalized
+from flowctl.services.calls.json_text import normalize
 
 
 @pytest.mark.parametrize(
@@ -23,14 +23,14 @@ from flowctl.services.calls.json_text import normalized
 )
 def test_a_repeated_key_is_refused(text: str, reason: str) -> None:
     with pytest.raises(InvalidInput) as caught:
-        normalized(text)
+        normalize(text)
     assert reason in caught.value.message
     assert "rename" in caught.value.remedy
 
 
 def test_equal_keys_of_different_objects_are_fine() -> None:
     text = '{"a": {"a": ["a", "a"]}, "b": [{"a": 1}, {"a": 1}]}'
-    assert normalized(text) == text.encode()
+    assert normalize(text) == text.encode()
 
 
 def test_a_line_with_a_repeated_key_is_named() -> None:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from flowctl.errors import InvalidInput
-from flowctl.services.calls.json_text import normalized
+from flowctl.services.calls.json_text import normalize
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])
 def test_the_encoding_is_that_of_the_bytes(encoding: str) -> None:
     text = '{"id": 12345678901234567890, "zip": "01234", "city": "Zürich"}'
-    assert normalized(text.encode(encoding)) == text.encode()
+    assert normalize(text.encode(encoding)) == text.encode()
 
 
 @pytest.mark.parametrize(
@@ -36,7 +36,7 @@ def test_invalid_json_is_rejected_with_its_cause(
     text: str | bytes, reason: str, remedy: str
 ) -> None:
     with pytest.raises(InvalidInput) as caught:
-        normalized(text)
+        normalize(text)
     assert caught.value.message.startswith("the data is not JSON: ")
     assert reason in caught.value.message
     assert remedy in caught.value.remedy

@@ -19,7 +19,7 @@ from tests.screen import home as home_in
 def home(tmp_path: Path) -> Iterator[Home]:
     """A network with a copy of its first processor, inserted from the library."""
     with home_in(tmp_path / "home") as made:
-        made.control = made.control.acting("test")
+        made.control = made.control.for_user("test")
         made.apply(shop(("parse", "store")))
         library.add(made.control, "parser", ["parse"])
         recipes.apply(made.control, library.plan_insert(made.control, "parser", "shop", "mine"))
@@ -39,7 +39,7 @@ def test_a_newer_version_is_announced_until_the_update(home: Home) -> None:
     )  # fmt: skip
 
     async def play(screen: Screen) -> None:
-        await screen.until_says("shop/mine was made from parser@1, version 2 exists")
+        await screen.until_shows("shop/mine was made from parser@1, version 2 exists")
 
     home.play(play, size=(120, 40))
     recipes.apply(control, library.plan_update(control, "shop/mine"))

@@ -14,7 +14,7 @@ from tests import stores
 NOW = datetime(2026, 11, 5, 12, tzinfo=UTC)
 
 
-def printed(text: str, at: datetime = NOW, socket: str = "parse.rows") -> str:
+def output_line(text: str, at: datetime = NOW, socket: str = "parse.rows") -> str:
     head = {"at": at.isoformat(timespec="milliseconds"), "level": "info", "logger": "call"}
     about = {"call": "c1", "run": "c1", "socket": socket, "stream": "stdout"}
     return json.dumps(head | {"message": text} | about) + "\n"
@@ -34,8 +34,8 @@ def texts(control: Control, *names: str, grep: str = "", limit: int = 0) -> list
 def test_lines_of_one_moment_stay_as_they_were_printed(control: Control) -> None:
     steps = [f"step {n}" for n in range(30)]
     later = NOW + timedelta(milliseconds=1)
-    write(control, "".join(map(printed, steps)) + printed("after", later))
-    others = printed("a", socket="other.f") + printed("z", later, "other.f")
+    write(control, "".join(map(output_line, steps)) + output_line("after", later))
+    others = output_line("a", socket="other.f") + output_line("z", later, "other.f")
     write(control, others, "h1.shop.other.worker.1")
     assert [text for text in texts(control) if text[0] == "s"] == steps
     assert texts(control, "parse.rows", limit=3) == ["step 28", "step 29", "after"]
@@ -46,32 +46,34 @@ def test_lines_of_one_moment_stay_as_they_were_printed(control: Control) -> None
 def test_the_record_of_a_call_keeps_its_order_too(control: Control) -> None:
     steps = [f"step {n}" for n in range(30)]
     output = "\r1%\r99%\n" + "\n".join(steps)
-    control.store.traffic.recorder.commit([stores.finished("c2", output=output)])
+    control.store.traffic.recorder.commit([stores.finished_commit("c2", output=output)])
     assert texts(control) == ["99%", *steps]
 
 
 @pytest.mark.parametrize("grep", ["error: disk full", "^error"])
 def test_colours_do_not_hide_words(control: Control, grep: str) -> None:
-    write(control, printed("\x1b[1;31merror\x1b[0m: disk \x1b[33mfull\x1b[0m") + "\x1b[2Jstray\n")
+    write(
+        control, output_line("\x1b[1;31merror\x1b[0m: disk \x1b[33mfull\x1b[0m") + "\x1b[2Jstray\n"
+    )
     assert texts(control, grep=grep) == ["error: disk full"]
     assert texts(control) == ["error: disk full", "stray"]
 
 
 def test_socket_name_finds_its_output_immediately(control: Control) -> None:
-    write(control, printed("mine") + printed("other", socket="parse.tick"))
+    write(control, output_line("mine") + output_line("other", socket="parse.tick"))
     assert texts(control, "parse.rows") == ["mine"]
     assert texts(control, "parse") == ["mine", "other"]
 
 
 def test_time_range_contains_the_lines_printed_in_it(control: Control) -> None:
     at = [NOW + timedelta(seconds=second) for second in range(4)]
-    write(control, "".join(printed(f"at {n}", moment) for n, moment in enumerate(at)))
+    write(control, "".join(output_line(f"at {n}", moment) for n, moment in enumerate(at)))
     found = logs.read(control, logs.Filter(since=at[1], until=at[2]))
     assert [line.text for line in found] == ["at 1", "at 2"]
 
 
 def test_a_long_call_is_found_by_the_time_of_its_end(control: Control) -> None:
     times = {"received_at": NOW - timedelta(hours=3), "finished_at": NOW}
-    control.store.traffic.recorder.commit([stores.finished("c3", output="saved", **times)])
+    control.store.traffic.recorder.commit([stores.finished_commit("c3", output="saved", **times)])
     assert [line.text for line in logs.read(control, logs.Filter(since=NOW))] == ["saved"]
     assert logs.read(control, logs.Filter(since=NOW + timedelta(milliseconds=1))) == []

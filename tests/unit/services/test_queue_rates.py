@@ -28,6 +28,6 @@ def test_a_queue_that_stays_as_it_is_has_no_input(tmp_path: Path) -> None:
                 for metric, value, ago in taken
             ]
         )  # fmt: skip
-        found = queue_rates.listed(control)
-        (level,) = [each for each in found if each.name == QUEUE]
+        found = queue_rates.list_rates(control)
+        (level,) = [rates for rates in found if rates.name == QUEUE]
     assert (level.ready, level.in_rate, level.trend) == (10, 0.0, Trend.STEADY)

@@ -67,8 +67,8 @@ def test_a_known_secret_is_found_in_all_its_forms() -> None:
 
 def test_data_of_payloads_is_found_in_error_messages() -> None:
     redactor = Redactor(payloads=['{"card": "4111-1111", "to": "ann@example.org"}'])
-    said = redactor.text("ValueError: card '4111-1111' of ann@example.org is invalid")
-    assert said == "ValueError: card '***' of *** is invalid"
+    redacted = redactor.text("ValueError: card '4111-1111' of ann@example.org is invalid")
+    assert redacted == "ValueError: card '***' of *** is invalid"
 
 
 def test_the_path_of_a_webhook_is_a_secret(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ def names(control: Control) -> dict[str, str]:
 def test_a_plug_keeps_the_former_target_in_its_name(control: Control) -> None:
     apply(control.store, shop())
     before = control.store.flows.spec("shop")
-    me = control.acting("cli", "flowctl test")
+    me = control.for_user("cli", "flowctl test")
     renaming.rename_processor(me, "shop/store", "depot")
     assert names(me) == {"parse.rows-store.save": "depot.save"}
     assert me.store.flows.plugs("shop")[0].queue == "shop.parse.rows-store.save"

@@ -28,7 +28,7 @@ def me(control: Control) -> Control:
     apply(control.store, NetworkSpec(name="billing", processors=(billing,)))
     apply(control.store, shop(plugs=(LINK, BACK)))
     recipes.apply(control, recipes.plan(control, recipes.from_values(recipes.document(CANVAS), "")))
-    return control.acting("cli", "flowctl test")
+    return control.for_user("cli", "flowctl test")
 
 
 def networks(control: Control) -> list[NetworkSpec]:
@@ -48,14 +48,14 @@ def test_one_undo_reverses_the_renaming_in_all_networks(me: Control) -> None:
         with pytest.raises(Refused, match="cannot be undone"):
             undo.undo(me, part.id)
     between = networks(me)
-    renaming.rename_network(me.acting("cli", "flowctl rename"), "billing", "bills")
+    renaming.rename_network(me.for_user("cli", "flowctl rename"), "billing", "bills")
     after = networks(me)
     assert all("billing/" not in str(spec.processors) for spec in after)
-    undo.undo(me.acting("cli", "flowctl undo"))
+    undo.undo(me.for_user("cli", "flowctl undo"))
     assert networks(me) == between
-    undo.undo(me.acting("cli", "flowctl undo"))
+    undo.undo(me.for_user("cli", "flowctl undo"))
     assert networks(me) == before
-    undo.redo(me.acting("cli", "flowctl redo"))
+    undo.redo(me.for_user("cli", "flowctl redo"))
     assert networks(me) == between
     restored = versions.spec(me, versions.address(me, "shop@1"))
     assert restored is not None
@@ -69,12 +69,12 @@ def test_messages_wait_in_the_same_queue_or_in_that_of_the_new_name(me: Control)
         me.broker.publish([outgoing(f"{name}-{number}", name) for number in range(3)])
     renaming.rename_processor(me, "billing/price", "cost")
     renaming.rename_network(me, "billing", "bills")
-    found = queues.waiting(me, ["bills.cost.total", *names])
+    found = queues.count_waiting(me, ["bills.cost.total", *names])
     assert found == {"bills.cost.total": 3, names[1]: 3}
 
 
 def test_a_lock_on_another_network_prevents_the_renaming(me: Control) -> None:
-    eve = replace(me, author=Author(who="eve", face="cli"))
+    eve = replace(me, author=Author(who="eve", interface="cli"))
     locks.lock(eve, "network", "shop", "month end")
     before = networks(me)
     with pytest.raises(Refused, match="shop is locked"):

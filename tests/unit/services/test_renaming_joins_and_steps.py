@@ -25,7 +25,7 @@ processors:
 
 @pytest.fixture
 def me(control: Control) -> Control:
-    return control.acting("cli", "flowctl test")
+    return control.for_user("cli", "flowctl test")
 
 
 def test_plugs_keep_the_names_by_which_their_values_are_joined(me: Control) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.recipe.load.canvases import called
+from flowctl.recipe.load.canvases import called_sockets
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes, renaming
 from tests.stores import apply, shop
@@ -16,7 +16,7 @@ def test_only_calls_to_the_renamed_network_follow(control: Control) -> None:
     renaming.rename_processor(control, "shop/store", "depot")
     renaming.rename_network(control, "shop", "market")
     found = control.store.flows.processor("all", "calls").spec
-    assert called([found]) == {"bookshop/store.save"}
+    assert called_sockets([found]) == {"bookshop/store.save"}
     renaming.rename_network(control, "bookshop", "books")
     found = control.store.flows.processor("all", "calls").spec
-    assert called([found]) == {"books/store.save"}
+    assert called_sockets([found]) == {"books/store.save"}

@@ -10,7 +10,7 @@ from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from tests import stores
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 def test_earlier_error_is_cleared_by_its_repair(control: Control) -> None:
@@ -19,7 +19,7 @@ def test_earlier_error_is_cleared_by_its_repair(control: Control) -> None:
     stores.apply(control.store, spec)
     stores.beat(control.store, "h1")
     claim = Create(
-        network="shop", processor="parse", agent="h1", deployment="parse.deploy1", cpus=1
+        network="shop", processor="parse", agent="h1", deployment="parse.deploy1", concurrency=1
     )
     assert fleet.place([claim], term=None) == []
     fleet.report("parse.deploy1", "shop", DeploymentStatus.ERROR, "no module named x")
@@ -33,4 +33,4 @@ def test_earlier_error_is_cleared_by_its_repair(control: Control) -> None:
             pid=2, executors=1, busy=0, restarts=0, cpu_percent=0.0, memory=0, commit="", reason="", status=WorkerStatus.RUNNING,
         )
     )  # fmt: skip
-    assert health.await_network(control, "shop", since=since, timeout=PATIENCE / 10)
+    assert health.await_network(control, "shop", since=since, timeout=TIMEOUT / 10)

@@ -11,19 +11,19 @@ from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
-from tests.stores import apply, finished, outgoing, processor, shop
+from tests.stores import apply, finished_commit, outgoing, processor, shop
 
 
 @pytest.fixture
 def me(control: Control) -> Control:
     apply(control.store, shop())
-    return control.acting("cli", "flowctl test")
+    return control.for_user("cli", "flowctl test")
 
 
 def fail(me: Control, name: str, socket: str = "store.save", network: str = "shop") -> None:
     """Record a failed call that ended just now, with its dead letter."""
     now = me.clock.now()
-    failed = finished(
+    failed = finished_commit(
         name, result=None, run_id=RunId(name), network=network, socket=socket,
         status=CallStatus.FAILED, failure=Failure(type="KeyError", message="pot"),
         received_at=now, finished_at=now,
@@ -34,7 +34,7 @@ def fail(me: Control, name: str, socket: str = "store.save", network: str = "sho
     me.broker.publish([outgoing(name, dead, run_id=RunId(name))])
 
 
-def waiting(me: Control, queue: str) -> list[str]:
+def waiting_ids(me: Control, queue: str) -> list[str]:
     return [message.id for message in queues.peek(me, queue)]
 
 
@@ -46,9 +46,9 @@ def test_failures_from_before_a_renaming_are_retried_with_the_others(me: Control
     fail(me, "c", "depot.save", "market")
     found = replays.failures(me, replays.Choice())
     assert len(replays.retry(me, found)) == 3
-    assert sorted(waiting(me, "market.depot.save")) == ["a", "c"]
-    assert waiting(me, "market.parse.rows") == ["b"]
-    assert waiting(me, "market.depot.save.dead") == []
+    assert sorted(waiting_ids(me, "market.depot.save")) == ["a", "c"]
+    assert waiting_ids(me, "market.parse.rows") == ["b"]
+    assert waiting_ids(me, "market.depot.save.dead") == []
 
 
 def test_a_processor_that_took_the_name_gets_only_its_own_failures(me: Control) -> None:
@@ -58,12 +58,12 @@ def test_a_processor_that_took_the_name_gets_only_its_own_failures(me: Control) 
     apply(me.store, shop(processors=(*spec.processors, processor("store", "save")), plugs=()))
     fail(me, "new")
     repeat = replays.replay(me, "old", Payload(body=b"1"))
-    assert waiting(me, "shop.depot.save") == [repeat.id]
-    assert waiting(me, "shop.store.save") == []
+    assert waiting_ids(me, "shop.depot.save") == [repeat.id]
+    assert waiting_ids(me, "shop.store.save") == []
     assert replays.remove(me, replays.failures(me, replays.Choice(names=("old",)))) == 1
-    assert (waiting(me, "shop.depot.save.dead"), waiting(me, "shop.store.save.dead")) == (
+    assert (waiting_ids(me, "shop.depot.save.dead"), waiting_ids(me, "shop.store.save.dead")) == (
         [],
         ["new"],
     )
     (repeat,) = replays.retry(me, replays.failures(me, replays.Choice()))
-    assert (repeat.id, waiting(me, "shop.store.save")) == ("new", ["new"])
+    assert (repeat.id, waiting_ids(me, "shop.store.save")) == ("new", ["new"])

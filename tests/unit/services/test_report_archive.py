@@ -12,14 +12,14 @@ from flowctl.errors import InvalidInput, Refused, TooLarge
 from flowctl.services.maintenance import report_archive
 
 
-def packed(file: Path, *names: str, size: int = 10, method: int = zipfile.ZIP_DEFLATED) -> None:
+def pack(file: Path, *names: str, size: int = 10, method: int = zipfile.ZIP_DEFLATED) -> None:
     with zipfile.ZipFile(file, "w", method) as archive:
         for name in names:
             archive.writestr(name, b"0" * size)
 
 
-def damaged(file: Path) -> None:
-    packed(file, "about.json", size=100_000, method=zipfile.ZIP_STORED)
+def damage(file: Path) -> None:
+    pack(file, "about.json", size=100_000, method=zipfile.ZIP_STORED)
     content = bytearray(file.read_bytes())
     content[5_000] ^= 1
     file.write_bytes(content)
@@ -27,7 +27,7 @@ def damaged(file: Path) -> None:
 
 def larger_than_declared(file: Path) -> None:
     """Declare 10 bytes for a member with 100,000."""
-    packed(file, "about.json", size=100_000)
+    pack(file, "about.json", size=100_000)
     content = file.read_bytes().replace((100_000).to_bytes(4, "little"), (10).to_bytes(4, "little"))
     file.write_bytes(content)
 
@@ -35,15 +35,15 @@ def larger_than_declared(file: Path) -> None:
 @pytest.mark.parametrize(
     ("write", "why"),
     [
-        (lambda file: packed(file, "../evil"), "unexpected member '../evil'"),
-        (lambda file: packed(file, "/etc/evil"), "unexpected member"),
-        (lambda file: packed(file, "logs/../../evil"), "unexpected member"),
-        (lambda file: packed(file, "logs/workers/a/b"), "unexpected member"),
-        (lambda file: packed(file, "a", "A", "a"), "unexpected member 'a'"),
-        (lambda file: packed(file, "a", method=zipfile.ZIP_LZMA), "unexpected member"),
-        (lambda file: packed(file, "a", "b", size=60_000), "it is larger than any report"),
+        (lambda file: pack(file, "../evil"), "unexpected member '../evil'"),
+        (lambda file: pack(file, "/etc/evil"), "unexpected member"),
+        (lambda file: pack(file, "logs/../../evil"), "unexpected member"),
+        (lambda file: pack(file, "logs/workers/a/b"), "unexpected member"),
+        (lambda file: pack(file, "a", "A", "a"), "unexpected member 'a'"),
+        (lambda file: pack(file, "a", method=zipfile.ZIP_LZMA), "unexpected member"),
+        (lambda file: pack(file, "a", "b", size=60_000), "it is larger than any report"),
         (lambda file: file.write_bytes(b"PK no"), "it is damaged"),
-        (damaged, "it is damaged"),
+        (damage, "it is damaged"),
         (larger_than_declared, "it is damaged"),
     ],
 )

@@ -127,15 +127,15 @@ def test_the_scheduler_reads_little_more_than_it_answers(
     send(control, *"12345678", body=b"")  # two fit into an answer
     peek, limits = control.broker.peek, []
 
-    def counted(queue: str, *, limit: int, offset: int) -> list[Message]:
+    def record_peek(queue: str, *, limit: int, offset: int) -> list[Message]:
         limits.append(limit)
         return peek(queue, limit=limit, offset=offset)
 
-    monkeypatch.setattr(control.broker, "peek", counted)
-    account = replace(control, door=LazyBroker(lambda: cast("Broker", queues)))
+    monkeypatch.setattr(control.broker, "peek", record_peek)
+    account = replace(control, lazy_broker=LazyBroker(lambda: cast("Broker", queues)))
     for read in (
         lambda: chain.from_iterable(queues.browse(QUEUES[0])),
-        lambda: queue_services.everything(account, QUEUES[0]),
+        lambda: queue_services.all_messages(account, QUEUES[0]),
     ):
         assert [message.id for message in read()] == list("12345678")
         assert limits == [1, 2, 2, 2, 2, 2]

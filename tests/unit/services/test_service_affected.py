@@ -28,7 +28,7 @@ def control(tmp_path: Path) -> Iterator[Control]:
         made.apply(screen.shop())
         found = made.control.store.flows.topology("shop")
         queues.declare(made.control, queues.specs_of(found.sockets, found.plugs))
-        yield made.control.acting("test", "flowctl apply -")
+        yield made.control.for_user("test", "flowctl apply -")
 
 
 def with_code(name: str, code: str) -> drafts.Edit:
@@ -76,7 +76,7 @@ def test_calls_that_run_are_counted(control: Control) -> None:
 def test_the_work_of_a_renamed_processor_is_found_under_its_present_name(control: Control) -> None:
     control.broker.publish([outgoing("m1", "shop.store.do")])
     draft = drafted.begin(*recipes.present(control, "shop"))
-    draft = drafted.renamed(draft, "store", "depot", "rename store to depot")
+    draft = drafted.rename_processor(draft, "store", "depot", "rename store to depot")
     draft = drafts.edit(draft, "delete depot", without_processor("depot"))
     planned = recipes.with_affected(control, drafts.plan(control, draft))
     assert planned.waiting == {"shop.store.do": 1}
@@ -87,7 +87,7 @@ def test_the_work_of_a_renamed_processor_is_found_under_its_present_name(control
 
 def test_without_changed_processors_nothing_is_affected(control: Control) -> None:
     control.broker.publish([outgoing("m1", "shop.store.do")])
-    draft = drafted.renamed(
+    draft = drafted.rename_processor(
         drafted.begin(*recipes.present(control, "shop")), "store", "depot", "rename"
     )
     assert recipes.with_affected(control, drafts.plan(control, draft)).affected == ()

@@ -30,7 +30,7 @@ CODE = {"code": "def f(x): return x"}
 
 @pytest.fixture
 def me(control: Control) -> Control:
-    return control.acting("cli")
+    return control.for_user("cli")
 
 
 @pytest.fixture
@@ -40,12 +40,12 @@ def repository(tmp_path: Path) -> Repository:
 
 def plan(control: Control, values: dict[str, Any], **top: Any) -> Plan:
     text = json.dumps({"network": "n", "processors": {"p": values}, **top})
-    return applying.plan(control, [recipes.parsed(text, "n.yaml", Path("/"))])[0]
+    return applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])[0]
 
 
 def apply(control: Control, values: dict[str, Any], **top: Any) -> Plan:
     planned = plan(control, values, **top)
-    applying.carry_out(control.acting("cli"), [planned])
+    applying.carry_out(control.for_user("cli"), [planned])
     return planned
 
 
@@ -88,7 +88,9 @@ def test_a_saved_plan_and_an_export_keep_their_commit(me: Control, repository: R
     repository.commit()
     applying.carry_out(me, applying.reload(me, saved, "n.plan"))
     assert spec(me).source.commit == repository.first
-    (again,) = applying.plan(me, [recipes.parsed(recipes.export(me, "n"), "n.yaml", Path("/"))])
+    (again,) = applying.plan(
+        me, [recipes.parse_recipe(recipes.export(me, "n"), "n.yaml", Path("/"))]
+    )
     assert again.changes.is_empty
     assert "remove `commit` to follow it" in again.warnings[0]
 
@@ -134,7 +136,9 @@ def test_without_a_commit_new_workers_follow_those_that_run(me: Control, tmp_pat
     apply(me, {"source": {"git": f"file://{tmp_path}", "module": "app"}})
     for agent in ("a", "b"):
         stores.beat(me.store, agent)
-        claim = Create(network="n", processor="p", agent=agent, deployment=f"p.{agent}", cpus=1)
+        claim = Create(
+            network="n", processor="p", agent=agent, deployment=f"p.{agent}", concurrency=1
+        )
         assert me.store.fleet.place([claim], term=None) == []
     me.store.fleet.beat_worker(
         WorkerBeat(
@@ -190,22 +194,22 @@ def test_a_requirement_that_can_move_is_a_warning(me: Control) -> None:
 def test_autoscaled_concurrency_stays_within_the_bounds(me: Control, load: int) -> None:
     values = {"source": CODE, "scale": {"min": 0, "max": 3}}
     apply(me, values)
-    me.store.flows.rewrite("n", "p", replace(spec(me), cpus=load), receipt=None)
+    me.store.flows.rewrite("n", "p", replace(spec(me), concurrency=load), receipt=None)
     assert plan(me, values).changes.is_empty
     apply(me, values | {"timeout": 5})
     versions.restore(me, "n@1")
-    assert spec(me).cpus == load
+    assert spec(me).concurrency == load
     apply(me, values | {"scale": {"min": 1, "max": 2}})
-    assert spec(me).cpus == (2 if load else 1)
+    assert spec(me).concurrency == (2 if load else 1)
     processors.scale(me, "p", "2")
     apply(me, {"source": CODE})
-    assert spec(me).cpus == 1
+    assert spec(me).concurrency == 1
 
 
 def test_a_schedule_stays_paused_unless_the_recipe_mentions_it(me: Control) -> None:
     def is_paused_after(**keys: object) -> bool:
         apply(me, {"source": CODE, "sockets": {"f": {"every": "1h", **keys}}})
-        return schedules.listed(me)[0].schedule.paused
+        return schedules.list_schedules(me)[0].schedule.paused
 
     assert is_paused_after(paused=True)
     assert not is_paused_after()
@@ -230,7 +234,9 @@ def test_a_paused_network_as_a_processor_stays_so_when_it_grows(me: Control) -> 
     apply(me, {"network": "inner"})
     processors.request(me, "n/p", Desired.PAUSED)
     apply(me, {}, network="inner", processors={"p": one, "q": one | {"sockets": {"g": "f"}}})
-    assert [item.requested_status for item in processors.listed(me, "n")] == [Desired.PAUSED] * 3
+    assert [item.requested_status for item in processors.list_processors(me, "n")] == [
+        Desired.PAUSED
+    ] * 3
 
 
 def test_the_client_applies_a_folder_as_the_command_does(

@@ -36,7 +36,7 @@ def declare(control: Control, **fields: object) -> None:
 def serve(control: Control, busy: int = 0) -> None:
     """Have a worker serve it on one cpu."""
     stores.beat(control.store, "h1")
-    step = Create(network="shop", processor="p", agent="h1", deployment="p.deploy1", cpus=1)
+    step = Create(network="shop", processor="p", agent="h1", deployment="p.deploy1", concurrency=1)
     assert control.store.fleet.place([step], term=None) == []
     control.store.fleet.report("p.deploy1", "shop", DeploymentStatus.RUNNING, "")
     control.store.fleet.beat_worker(
@@ -50,17 +50,20 @@ def serve(control: Control, busy: int = 0) -> None:
 
 def look(control: Control) -> None:
     """Write how the processor is, as the leading scheduler does."""
-    found = {(each.network, each.name): Health.of(each) for each in health.as_they_are(control, "")}
-    control.store.flows.settle(found)
+    found = {
+        (processor.network, processor.name): Health.of(processor)
+        for processor in health.with_live_status(control, "")
+    }
+    control.store.flows.record_health(found)
 
 
 def reason(control: Control) -> str:
-    (row,) = [each for each in queues.counted(control) if each.name == QUEUE]
-    return blocked_messages.explained(control, [row])[0].reason
+    (row,) = [row for row in queues.list_with_orphans(control) if row.name == QUEUE]
+    return blocked_messages.explain_queues(control, [row])[0].reason
 
 
-def request(wanted: Desired) -> Act:
-    return lambda control: control.store.flows.request("shop", "p", wanted)
+def request(desired: Desired) -> Act:
+    return lambda control: control.store.flows.request("shop", "p", desired)
 
 
 def close_gate(control: Control) -> None:
@@ -78,8 +81,8 @@ LIMITED = (SocketSpec(name="do", task="do", queue=QueueLimits(max_length=2)),)
         (request(Desired.STOPPED), "p is stopped on request"),
         (close_gate, "gate p is closed"),
         (lambda control: declare(control, enabled=False), "p is disabled (`enabled: false`)"),
-        (lambda control: declare(control, cpus=0), "p is scaled to concurrency 0"),
-        (lambda control: declare(control, cpus=2), "p is running, concurrency 1 of 2"),
+        (lambda control: declare(control, concurrency=0), "p is scaled to concurrency 0"),
+        (lambda control: declare(control, concurrency=2), "p is running, concurrency 1 of 2"),
         (lambda control: declare(control, rate=Rate(calls=1)), "the rate limit of p allows 1/s"),
         (lambda control: declare(control, sockets=LIMITED), f"{blocked_messages.UNREAD}; the queue is full (2 messages)"),
         (lambda control: None, blocked_messages.UNREAD),
@@ -96,7 +99,7 @@ def test_causes_of_blocked_messages_are_reported(control: Control, act: Act, why
     table = kinds.page(control, "queue", Selection())
     assert [why in item["reason"] for item in table.items if item["name"] == QUEUE] == [True]
     (level,) = [
-        queue_rate for queue_rate in queue_rates.listed(control) if queue_rate.name == QUEUE
+        queue_rate for queue_rate in queue_rates.list_rates(control) if queue_rate.name == QUEUE
     ]
     assert why in level.reason
     seen = status.read(control)
@@ -107,7 +110,7 @@ def test_causes_of_blocked_messages_are_reported(control: Control, act: Act, why
 
 def test_an_empty_queue_has_no_reason(control: Control) -> None:
     control.broker.declare([QueueSpec(name=QUEUE)])
-    declare(control, cpus=0)
+    declare(control, concurrency=0)
     assert reason(control) == ""
 
 

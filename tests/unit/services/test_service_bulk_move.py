@@ -18,9 +18,9 @@ def test_bulk_move_runs_in_batches_and_reports_progress(
     broker = control.broker
     broker.declare([QueueSpec(name="a"), QueueSpec(name="b")])
     sent = [message(str(number), body=str(number).encode()) for number in range(10)]
-    broker.publish([Outgoing(queue="a", message=each) for each in sent])
-    heard: list[Any] = []
-    assert bulk_move.move_all(control, "a", "b", lambda *words: heard.append(words)) == 10
+    broker.publish([Outgoing(queue="a", message=item) for item in sent])
+    received: list[Any] = []
+    assert bulk_move.move_all(control, "a", "b", lambda *words: received.append(words)) == 10
     assert bulk_move.move_all(control, "a", "b") == 0
-    assert [each.body for each in broker.peek("b")] == [each.body for each in sent]
-    assert heard == [(4, 10), (8, 10)]
+    assert [item.body for item in broker.peek("b")] == [item.body for item in sent]
+    assert received == [(4, 10), (8, 10)]

@@ -14,10 +14,10 @@ from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import Confirmation, WorkerBeat
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.states import CallStatus, WorkerStatus
-from flowctl.render.calls.call_tables import cancelled, cancelled_call
+from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
 from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.control import Control, open_control
-from tests.stores import apply, beat, call, finished, shop
+from tests.stores import apply, beat, call, finished_commit, shop
 
 
 @pytest.fixture
@@ -27,14 +27,16 @@ def control(control: Control) -> Control:
 
 
 def test_a_run_is_found_by_its_id_and_by_those_of_its_calls(control: Control) -> None:
-    control.store.traffic.recorder.commit([finished("abc1", run_id=RunId("first"))])
+    control.store.traffic.recorder.commit([finished_commit("abc1", run_id=RunId("first"))])
     control.store.traffic.recorder.begin(
         [call("abc2", run_id=RunId("first"), status=CallStatus.RUNNING, finished_at=None)]
     )
     for name in ("first", "abc1", "abc2"):
         gone = cancellations.cancel_run(control, name)
         assert (gone.run_id, gone.calls) == ("first", 1)
-    assert cancelled(gone) == "run first cancelled: 1 call; none of its calls will start"
+    assert (
+        describe_cancellation(gone) == "run first cancelled: 1 call; none of its calls will start"
+    )
 
 
 def test_unknown_call_may_still_be_queued(control: Control) -> None:
@@ -54,7 +56,7 @@ def test_a_call_that_is_queued_is_ended_by_its_id(control: Control) -> None:
 
 
 def test_a_failure_of_a_cancelled_run_is_replayed_not_retried(control: Control) -> None:
-    failed = finished(
+    failed = finished_commit(
         "bad",
         result=None,
         status=CallStatus.FAILED,
@@ -83,7 +85,7 @@ def confirm(control: Control, position: int) -> None:
 def test_a_worker_that_does_not_confirm_is_named(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(cancellations, "PATIENCE", 0.05)
+    monkeypatch.setattr(cancellations, "CONFIRM_TIMEOUT", 0.05)
     confirm(control, 0)
     sent = CallId(new_id())
     gone = cancellations.cancel(control, sent)
@@ -99,10 +101,10 @@ def test_a_worker_that_does_not_confirm_is_named(
 def test_workers_of_earlier_releases_are_not_awaited_for_long(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(cancellations, "PATIENCE", 3600.0)
-    monkeypatch.setattr(cancellations, "OLDER_PATIENCE", 0.05)
+    monkeypatch.setattr(cancellations, "CONFIRM_TIMEOUT", 3600.0)
+    monkeypatch.setattr(cancellations, "OLDER_WORKER_DELAY", 0.05)
     beat(control.store, "h1")
-    step = Create(network="shop", processor="parse", agent="h1", deployment="d1", cpus=1)
+    step = Create(network="shop", processor="parse", agent="h1", deployment="d1", concurrency=1)
     assert control.store.fleet.place([step], term=None) == []
     control.store.fleet.beat_worker(
         WorkerBeat(
@@ -116,18 +118,18 @@ def test_workers_of_earlier_releases_are_not_awaited_for_long(
     assert cancelled_call(gone) == f"call {gone.id} cancelled; {remark}"
     run = cancellations.cancel_run(control, new_id())
     assert (run.unconfirmed, run.older_workers) == ((), ("old",))
-    assert cancelled(run) == f"run {run.run_id} cancelled; {remark}"
+    assert describe_cancellation(run) == f"run {run.run_id} cancelled; {remark}"
 
 
 def test_a_running_call_that_has_ended_does_not_wait_for_other_workers(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(cancellations, "PATIENCE", 0.05)
+    monkeypatch.setattr(cancellations, "CONFIRM_TIMEOUT", 0.05)
     confirm(control, 0)  # a worker of a lost host
     control.store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, finished_at=None)])
     sent = cancellations.request(control, "c1")
     assert cancellations.await_workers(control, [sent]).workers == ("w1",)
-    control.store.traffic.recorder.commit([finished("c1", status=CallStatus.CANCELLED)])
+    control.store.traffic.recorder.commit([finished_commit("c1", status=CallStatus.CANCELLED)])
     assert cancellations.await_workers(control, [sent]).workers == ()
     run = cancellations.request_run(control, "c1")
     assert cancellations.await_workers(control, [sent, run]).workers == ("w1",)
@@ -141,7 +143,7 @@ def test_a_cancelled_canvas_names_workers_that_may_start_its_steps(control: Cont
 
 
 @pytest.mark.parametrize(
-    ("status", "said"),
+    ("status", "expected"),
     [
         (CallStatus.FINISHED, "was not cancelled in time; status: finished"),
         (CallStatus.FAILED, "was not cancelled in time; status: failed"),
@@ -149,12 +151,12 @@ def test_a_cancelled_canvas_names_workers_that_may_start_its_steps(control: Cont
     ],
 )
 def test_a_call_that_ended_before_its_worker_learned_of_it_is_not_called_cancelled(
-    control: Control, status: CallStatus, said: str
+    control: Control, status: CallStatus, expected: str
 ) -> None:
     sent = cancellations.request(control, new_id())
-    control.store.traffic.recorder.commit([finished(sent, status=status, duration=0.5)])
-    if said:
-        with pytest.raises(Refused, match=said):
+    control.store.traffic.recorder.commit([finished_commit(sent, status=status, duration=0.5)])
+    if expected:
+        with pytest.raises(Refused, match=expected):
             cancellations.outcome(control, sent)
     else:
         gone = cancellations.outcome(control, sent, Unconfirmed(("w1",)))

@@ -25,7 +25,7 @@ def me(control: Control) -> Control:
     """Fill a network and return a control for a user's command."""
     timed = SocketSpec(name="tick", task="tick", schedule=Schedule(every=60.0))
     sockets = (SocketSpec(name="rows", task="rows"), timed)
-    parse = structs.replace(processor("parse"), sockets=sockets, env={"KEY": KEY}, cpus=3)
+    parse = structs.replace(processor("parse"), sockets=sockets, env={"KEY": KEY}, concurrency=3)
     plugs = (
         PlugSpec(source="parse.rows", target="store.save"),
         PlugSpec(source="parse.tick", target="parse.rows"),
@@ -34,18 +34,18 @@ def me(control: Control) -> Control:
     apply(control.store, shop(processors=(parse, shop().processors[1]), plugs=plugs))
     queues.ensure(control, ["shop.parse.rows", "shop.own"])
     control.broker.publish([outgoing("a", "shop.parse.rows"), outgoing("b", "shop.own")])
-    return control.acting("cli", "flowctl copy")
+    return control.for_user("cli", "flowctl copy")
 
 
-def waiting(control: Control) -> dict[str, int]:
-    return {row.name: row.ready for row in queues.listed(control) if row.ready}
+def count_waiting(control: Control) -> dict[str, int]:
+    return {row.name: row.ready for row in queues.list_queues(control) if row.ready}
 
 
 def test_a_copied_processor_has_settings_and_inner_plugs(me: Control) -> None:
     made = copies.copy_processor(me, "shop/parse", "parse2")
     flows = me.store.flows
     copy, source = (flows.processor(name, "shop").spec for name in ("parse2", "parse"))
-    assert (copy.cpus, copy.env, copy.sockets) == (3, {"KEY": KEY}, source.sockets)
+    assert (copy.concurrency, copy.env, copy.sockets) == (3, {"KEY": KEY}, source.sockets)
     ends = {plug.name: (plug.spec.source, plug.spec.target) for plug in flows.plugs("shop")}
     assert ends["parse2.tick-parse2.rows"] == ("parse2.tick", "parse2.rows")
     assert ends["own-parse2"] == ("parse2.rows", "parse2.tick")
@@ -53,7 +53,7 @@ def test_a_copied_processor_has_settings_and_inner_plugs(me: Control) -> None:
     assert made.plugs == {"own": "own-parse2"}
     assert made.schedules == ("parse2.tick",)
     assert made.missing_secrets == ("shop/key",)
-    assert waiting(me) == {"shop.own": 1, "shop.parse.rows": 1}
+    assert count_waiting(me) == {"shop.own": 1, "shop.parse.rows": 1}
     (entry, *_) = change_log.history(me, "shop")
     assert (entry.action, "processor/parse2" in entry.objects) == ("copy", True)
     undo.undo(me)
@@ -75,7 +75,7 @@ def test_a_copied_network_equals_the_first(me: Control) -> None:
     spec, copy = (me.store.flows.spec(name) for name in ("shop", "test"))
     assert (copy.processors, copy.plugs) == (spec.processors, spec.plugs)
     assert made.missing_secrets == ("test/key",)
-    assert waiting(me) == {"shop.own": 1, "shop.parse.rows": 1}
+    assert count_waiting(me) == {"shop.own": 1, "shop.parse.rows": 1}
     with pytest.raises(Conflict):
         copies.copy_network(me, "shop", "test")
     undo.undo(me)

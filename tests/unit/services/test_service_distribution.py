@@ -13,7 +13,7 @@ def describe(folder: Path, name: str, program: str) -> None:
 
 
 def test_own_installation_is_not_a_conflict() -> None:
-    assert distribution.installed() is not None
+    assert distribution.find_installed() is not None
     assert list(distribution.conflicting_distributions()) == []
 
 

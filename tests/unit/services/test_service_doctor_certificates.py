@@ -13,18 +13,18 @@ from flowctl.services.maintenance.certificates import Certificate
 
 
 @pytest.mark.parametrize(
-    ("days", "grade", "said"),
+    ("days", "grade", "expected"),
     [(90, "ok", "expires on"), (20, "warn", "expires on"), (-1, "fail", "expired on")],
 )
 def test_the_grade_depends_on_the_time_left(
-    control: Control, monkeypatch: pytest.MonkeyPatch, days: int, grade: str, said: str
+    control: Control, monkeypatch: pytest.MonkeyPatch, days: int, grade: str, expected: str
 ) -> None:
     at = control.clock.now() + timedelta(days=days)
     found = Certificate("certificate of the broker", at)
     monkeypatch.setattr(certificates, "in_use", lambda _settings: [found])
     (finding,) = [item for item in doctor.examine(control) if item.check == "certificates"]
     assert finding.grade == grade
-    assert finding.text == f"the certificate of the broker {said} {at:%Y-%m-%d}"
+    assert finding.text == f"the certificate of the broker {expected} {at:%Y-%m-%d}"
     assert bool(finding.remedy) is (grade != "ok")
 
 

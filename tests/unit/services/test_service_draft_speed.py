@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.editing import draft as drafted
-from flowctl.recipe.load.arguments import unfed
+from flowctl.recipe.load.arguments import unfed_arguments
 from flowctl.recipe.load.parse import parse
 from flowctl.recipe.syntax import functions
 from flowctl.services.editing import drafts
@@ -30,17 +30,17 @@ def recipe() -> NetworkSpec:
 def test_the_code_of_a_network_is_parsed_once(monkeypatch: pytest.MonkeyPatch) -> None:
     parsed = []
 
-    def counted(text: str) -> ast.Module:
+    def record_parse(text: str) -> ast.Module:
         parsed.append(text)
         return real(text)
 
     real: Any = functions._tree
     functions.functions.cache_clear()
-    monkeypatch.setattr(functions, "_tree", counted)
+    monkeypatch.setattr(functions, "_tree", record_parse)
     draft = drafted.begin(recipe(), 1)
-    for cpus in (2, 3, 4):
+    for slots in (2, 3, 4):
         first, *others = draft.spec.processors
-        spec = replace(draft.spec, processors=(replace(first, cpus=cpus), *others))
+        spec = replace(draft.spec, processors=(replace(first, concurrency=slots), *others))
         draft = drafts.edit(draft, "scale", lambda _, spec=spec: spec)
-        unfed(draft.spec)
+        unfed_arguments(draft.spec)
     assert len(parsed) == SIZE

@@ -29,18 +29,18 @@ def control(tmp_path: Path) -> Iterator[Control]:
         made.apply(screen.shop())
         found = made.control.store.flows.topology("shop")
         queues.declare(made.control, queues.specs_of(found.sockets, found.plugs))
-        yield made.control.acting("test", "flowctl apply -")
+        yield made.control.for_user("test", "flowctl apply -")
 
 
-def begun(control: Control) -> Draft:
+def begin_draft(control: Control) -> Draft:
     return drafted.begin(*recipes.present(control, "shop"))
 
 
-def renamed(draft: Draft, old: str, new: str) -> Draft:
-    return drafted.renamed(draft, old, new, f"rename {old} to {new}")
+def rename_in(draft: Draft, old: str, new: str) -> Draft:
+    return drafted.rename_processor(draft, old, new, f"rename {old} to {new}")
 
 
-def connected(network: NetworkSpec) -> NetworkSpec:
+def add_depot_plug(network: NetworkSpec) -> NetworkSpec:
     plug = PlugSpec(source="depot.do", target="parse.do", allow_cycle=True)
     return replace(network, plugs=(*network.plugs, plug))
 
@@ -49,15 +49,15 @@ def test_messages_follow_and_the_other_edits_are_applied(control: Control) -> No
     queue = next(p.queue for p in control.store.flows.plugs("shop") if "store.do-" in p.name)
     control.broker.publish([outgoing("m1", queue)])
     before = recipes.present(control, "shop")[0]
-    draft = renamed(begun(control), "store", "depot")
-    draft = drafts.edit(draft, "connect", connected)
+    draft = rename_in(begin_draft(control), "store", "depot")
+    draft = drafts.edit(draft, "connect", add_depot_plug)
     draft = drafts.edit(draft, "disconnect", without_plug("parse.do-store.do"))
     assert draft.changes.summary() == {"add": 1, "update": 0, "remove": 1, "restart": 0}
     planned = drafts.plan(control, draft)
     assert planned.changes.summary() == draft.changes.summary()
 
-    said = drafts.apply(control, planned)
-    assert said == "network shop applied: 1 added, 0 changed, 1 removed, store renamed to depot"
+    message = drafts.apply(control, planned)
+    assert message == "network shop applied: 1 added, 0 changed, 1 removed, store renamed to depot"
     after = recipes.present(control, "shop")[0]
     assert after == draft.spec
     assert [item.name for item in after.processors] == ["depot", "mail", "parse"]
@@ -69,7 +69,7 @@ def test_messages_follow_and_the_other_edits_are_applied(control: Control) -> No
 
 
 def test_only_a_new_name_is_a_change(control: Control) -> None:
-    draft = renamed(begun(control), "store", "depot")
+    draft = rename_in(begin_draft(control), "store", "depot")
     assert not draft.is_empty
     planned = drafts.plan(control, draft)
     assert drafts.apply(control, planned) == "network shop applied: store renamed to depot"
@@ -79,26 +79,28 @@ def test_only_a_new_name_is_a_change(control: Control) -> None:
 
 
 def test_new_names_are_stepped_back_and_chained(control: Control) -> None:
-    first = renamed(renamed(begun(control), "store", "depot"), "depot", "shelf")
+    first = rename_in(rename_in(begin_draft(control), "store", "depot"), "depot", "shelf")
     assert first.names == {"store": "shelf"}
-    assert drafted.stepped_back(first).names == {"store": "depot"}
-    assert drafted.stepped_back(drafted.stepped_back(first)).spec == first.base
-    back = renamed(first, "shelf", "store")
+    assert drafted.undo_edit(first).names == {"store": "depot"}
+    assert drafted.undo_edit(drafted.undo_edit(first)).spec == first.base
+    back = rename_in(first, "shelf", "store")
     assert (back.names, back.is_empty) == ({}, True)
 
 
 def test_another_change_in_the_meantime_is_kept(control: Control, tmp_path: Path) -> None:
     kept = DraftStore(tmp_path / "drafts")
-    kept.keep(renamed(begun(control), "store", "depot"))
+    kept.keep(rename_in(begin_draft(control), "store", "depot"))
     processors.scale(control, "shop/store", "7")
     draft = drafts.follow(kept, *recipes.present(control, "shop"))
     assert draft is not None
-    assert {item.name: item.cpus for item in draft.spec.processors}["depot"] == 7
+    assert {item.name: item.concurrency for item in draft.spec.processors}["depot"] == 7
     renaming.rename_processor(control, "shop/store", "depot")
     assert drafts.follow(kept, *recipes.present(control, "shop")) is None
 
 
 def test_functions_send_to_plugs_by_their_former_names(control: Control) -> None:
-    draft = drafts.edit(renamed(begun(control), "store", "depot"), "connect", connected)
+    draft = drafts.edit(
+        rename_in(begin_draft(control), "store", "depot"), "connect", add_depot_plug
+    )
     names = {plug_name(plug) for plug in draft.spec.plugs}
     assert names == {"parse.do-store.do", "depot.do-mail.do", "depot.do-parse.do"}

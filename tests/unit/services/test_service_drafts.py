@@ -27,22 +27,22 @@ from tests import screen
 def control(tmp_path: Path) -> Iterator[Control]:
     with screen.home(tmp_path / "home") as made:
         made.apply(screen.shop())
-        yield made.control.acting("test", "flowctl apply -")
+        yield made.control.for_user("test", "flowctl apply -")
 
 
-def begun(control: Control) -> Draft:
+def begin_draft(control: Control) -> Draft:
     return drafted.begin(*recipes.present(control, "shop"))
 
 
-def adding(name: str) -> drafts.Edit:
+def addition_edit(name: str) -> drafts.Edit:
     source = drafts.typed_code(name, "def run(x): return x\n")
     spec = with_functions(ProcessorSpec(name=name, source=source), ["run"])
     return lambda network: with_processor(network, spec)
 
 
 def test_a_draft_is_one_change_in_the_history(control: Control) -> None:
-    draft = drafts.edit(begun(control), "add tax", adding("tax"))
-    draft = drafts.edit(draft, "add fee", adding("fee"))
+    draft = drafts.edit(begin_draft(control), "add tax", addition_edit("tax"))
+    draft = drafts.edit(draft, "add fee", addition_edit("fee"))
     draft = drafts.edit(draft, "delete mail", without_processor("mail"))
     before = recipes.present(control, "shop")[0]
     planned = drafts.plan(control, draft)
@@ -54,7 +54,7 @@ def test_a_draft_is_one_change_in_the_history(control: Control) -> None:
 
 
 def test_a_new_network_is_created(control: Control) -> None:
-    draft = drafts.edit(drafted.begin(NetworkSpec(name="new")), "add tax", adding("tax"))
+    draft = drafts.edit(drafted.begin(NetworkSpec(name="new")), "add tax", addition_edit("tax"))
     drafts.apply(control, drafts.plan(control, draft))
     assert recipes.present(control, "new")[0] == draft.spec
 
@@ -64,16 +64,22 @@ def test_a_change_in_the_meantime_is_merged_or_refused_with_the_difference(
 ) -> None:
     parse = processors.find(control, "shop/parse").spec
     draft = drafts.edit(
-        begun(control), "scale", lambda spec: with_processor(spec, replace(parse, cpus=5))
+        begin_draft(control),
+        "scale",
+        lambda spec: with_processor(spec, replace(parse, concurrency=5)),
     )
     processors.scale(control, "shop/store", "7")
     drafts.apply(control, drafts.plan(control, draft))
-    assert [processors.find(control, f"shop/{name}").spec.cpus for name in ("parse", "store")] == [
+    assert [
+        processors.find(control, f"shop/{name}").spec.concurrency for name in ("parse", "store")
+    ] == [
         5,
         7,
     ]
     draft = drafts.edit(
-        begun(control), "scale", lambda spec: with_processor(spec, replace(parse, cpus=6))
+        begin_draft(control),
+        "scale",
+        lambda spec: with_processor(spec, replace(parse, concurrency=6)),
     )
     processors.scale(control, "shop/parse", "8")
     with pytest.raises(Conflict, match="processor parse concurrency 5 > 8"):
@@ -81,14 +87,16 @@ def test_a_change_in_the_meantime_is_merged_or_refused_with_the_difference(
 
 
 def test_a_change_after_the_plan_is_refused(control: Control) -> None:
-    planned = drafts.plan(control, drafts.edit(begun(control), "add tax", adding("tax")))
+    planned = drafts.plan(
+        control, drafts.edit(begin_draft(control), "add tax", addition_edit("tax"))
+    )
     processors.scale(control, "shop/store", "7")
     with pytest.raises(Conflict):
         drafts.apply(control, planned)
 
 
 def test_the_draft_of_a_deleted_network_is_not_applied(control: Control) -> None:
-    draft = drafts.edit(begun(control), "add tax", adding("tax"))
+    draft = drafts.edit(begin_draft(control), "add tax", addition_edit("tax"))
     networks.delete(control, "shop", force=True)
     with pytest.raises(NotFound, match="shop"):
         drafts.plan(control, draft)
@@ -96,7 +104,7 @@ def test_the_draft_of_a_deleted_network_is_not_applied(control: Control) -> None
 
 def test_a_draft_survives_its_cockpit_until_it_is_applied(control: Control) -> None:
     folder = folder_of(control.settings)
-    draft = drafts.edit(begun(control), "add tax", adding("tax"))
+    draft = drafts.edit(begin_draft(control), "add tax", addition_edit("tax"))
     DraftStore(folder).keep(draft)
     (file,) = folder.iterdir()
     assert file.stat().st_mode & 0o077 == 0
@@ -109,27 +117,27 @@ def test_a_draft_survives_its_cockpit_until_it_is_applied(control: Control) -> N
 
 def test_a_draft_follows_its_network(control: Control) -> None:
     store = DraftStore()
-    draft = drafts.edit(begun(control), "add tax", adding("tax"))
+    draft = drafts.edit(begin_draft(control), "add tax", addition_edit("tax"))
     store.keep(draft)
     assert drafts.follow(store, draft.base, draft.revision) is draft
     processors.scale(control, "shop/store", "7")
     followed = drafts.follow(store, *recipes.present(control, "shop"))
     assert followed is store.of("shop")
     assert followed is not None
-    assert {item.name: item.cpus for item in followed.spec.processors}["store"] == 7
-    assert drafted.counted(followed.changes) == "1 processor added"
+    assert {item.name: item.concurrency for item in followed.spec.processors}["store"] == 7
+    assert drafted.summarize_counts(followed.changes) == "1 processor added"
 
 
 def test_two_cockpits_do_not_overwrite_each_other(control: Control) -> None:
     folder = folder_of(control.settings)
     first, second = DraftStore(folder), DraftStore(folder)
-    draft = begun(control)
-    theirs = drafts.edit(draft, "add tax", adding("tax"))
+    draft = begin_draft(control)
+    theirs = drafts.edit(draft, "add tax", addition_edit("tax"))
     first.keep(theirs)
     with pytest.raises(Conflict, match="another cockpit"):
-        second.keep(drafts.edit(draft, "add fee", adding("fee")))
+        second.keep(drafts.edit(draft, "add fee", addition_edit("fee")))
     assert second.all()["shop"].spec == theirs.spec
-    second.keep(drafts.edit(theirs, "add fee", adding("fee")))
+    second.keep(drafts.edit(theirs, "add fee", addition_edit("fee")))
 
 
 def test_each_cluster_has_its_own_drafts(tmp_path: Path) -> None:
@@ -149,7 +157,7 @@ def test_each_cluster_has_its_own_drafts(tmp_path: Path) -> None:
 
 def test_a_draft_that_cannot_be_saved_is_kept_in_memory(control: Control, tmp_path: Path) -> None:
     (tmp_path / "file").write_text("")
-    store, draft = DraftStore(tmp_path / "file" / "drafts"), begun(control)
+    store, draft = DraftStore(tmp_path / "file" / "drafts"), begin_draft(control)
     with pytest.raises(Misconfigured, match="cannot save the draft"):
         store.keep(draft)
     assert store.of("shop") is draft

@@ -26,18 +26,18 @@ from tests import screen
 def control(tmp_path: Path) -> Iterator[Control]:
     with screen.home(tmp_path / "home") as made:
         made.apply(screen.shop())
-        yield made.control.acting("test", "flowctl apply -")
+        yield made.control.for_user("test", "flowctl apply -")
 
 
-def begun(control: Control) -> Draft:
+def begin_draft(control: Control) -> Draft:
     return drafted.begin(*recipes.present(control, "shop"))
 
 
-def renamed(draft: Draft, old: str, new: str) -> Draft:
-    return drafted.renamed(draft, old, new, f"rename {old} to {new}")
+def rename_in(draft: Draft, old: str, new: str) -> Draft:
+    return drafted.rename_processor(draft, old, new, f"rename {old} to {new}")
 
 
-def described(draft: Draft, name: str) -> Draft:
+def with_description(draft: Draft, name: str) -> Draft:
     def change(network: NetworkSpec) -> NetworkSpec:
         found = [
             replace(item, description="New.") if item.name == name else item
@@ -58,9 +58,9 @@ def record_ids(control: Control) -> dict[str, str]:
 
 
 def test_a_refused_change_renames_nothing(control: Control) -> None:
-    draft = renamed(described(begun(control), "mail"), "parse", "read")
+    draft = rename_in(with_description(begin_draft(control), "mail"), "parse", "read")
     before = recipes.present(control, "shop")[0]
-    ana = with_values(control, author=Author(who="ana@host", face="cli"))
+    ana = with_values(control, author=Author(who="ana@host", interface="cli"))
     locks.lock(ana, "processor", "shop/mail")
     with pytest.raises(Refused, match="ana"):
         drafts.apply(control, drafts.plan(control, draft))
@@ -72,7 +72,9 @@ def test_a_refused_change_renames_nothing(control: Control) -> None:
 
 
 def test_concurrent_change_prevents_the_whole_draft(control: Control) -> None:
-    planned = drafts.plan(control, renamed(described(begun(control), "mail"), "parse", "read"))
+    planned = drafts.plan(
+        control, rename_in(with_description(begin_draft(control), "mail"), "parse", "read")
+    )
     processors.scale(control, "shop/store", "7")
     with pytest.raises(Conflict, match="revision"):
         drafts.apply(control, planned)
@@ -82,8 +84,8 @@ def test_concurrent_change_prevents_the_whole_draft(control: Control) -> None:
 def test_a_name_passes_from_one_processor_to_another_and_back(control: Control) -> None:
     before = recipes.present(control, "shop")[0]
     records = record_ids(control)
-    draft = renamed(renamed(begun(control), "store", "old"), "mail", "store")
-    draft = described(draft, "old")
+    draft = rename_in(rename_in(begin_draft(control), "store", "old"), "mail", "store")
+    draft = with_description(draft, "old")
     drafts.apply(control, drafts.plan(control, draft))
     present = recipes.present(control, "shop")[0]
     assert present == draft.spec
@@ -100,7 +102,7 @@ def test_a_name_passes_from_one_processor_to_another_and_back(control: Control) 
 
 
 def test_identical_rename_by_another_user_is_skipped(control: Control) -> None:
-    draft = described(renamed(begun(control), "store", "depot"), "depot")
+    draft = with_description(rename_in(begin_draft(control), "store", "depot"), "depot")
     renaming.rename_processor(control, "shop/store", "depot")
     assert "1 changed" in drafts.apply(control, drafts.plan(control, draft))
     assert names(control) == {"parse", "depot", "mail"}
@@ -108,7 +110,7 @@ def test_identical_rename_by_another_user_is_skipped(control: Control) -> None:
 
 def test_draft_with_renames_is_one_history_entry(control: Control) -> None:
     before = change_log.history(control, "shop")
-    draft = described(renamed(begun(control), "store", "depot"), "mail")
+    draft = with_description(rename_in(begin_draft(control), "store", "depot"), "mail")
     drafts.apply(control, drafts.plan(control, draft))
     made, *others = change_log.history(control, "shop")
     assert others == before

@@ -44,7 +44,7 @@ class Host:
         fleet, deployment = self.control.store.fleet, f"store.deploy{self.name[1:]}"
         stores.beat(self.control.store, self.name)
         claim = Create(
-            network="shop", processor="store", agent=self.name, deployment=deployment, cpus=1
+            network="shop", processor="store", agent=self.name, deployment=deployment, concurrency=1
         )
         assert fleet.place([claim], term=None) == []
         fleet.report(deployment, "shop", DeploymentStatus.RUNNING, "")
@@ -63,16 +63,16 @@ class Host:
             return open_control(self.control.settings, name=self.name)
 
         folder, over = self.module.parent, threading.Event()
-        teller = LogServer(opener, self.name, logs=folder, workers=folder)
+        server = LogServer(opener, self.name, logs=folder, workers=folder)
 
-        def hear() -> None:
+        def serve() -> None:
             with opener() as control:
                 while not over.wait(0.02):
-                    teller.set_requests(
+                    server.set_requests(
                         control.store.requests.open(FOR_AGENTS, control.clock.now())
                     )
 
-        thread = threading.Thread(target=hear)
+        thread = threading.Thread(target=serve)
         thread.start()
         yield
         over.set()
@@ -82,7 +82,9 @@ class Host:
 @pytest.fixture
 def spec(control: Control, tmp_path: Path) -> NetworkSpec:
     source = Source(kind=SourceKind.PATH, path=str(tmp_path), module="job")
-    served = msgspec.structs.replace(stores.processor("store", "save", cpus=2), source=source)
+    served = msgspec.structs.replace(
+        stores.processor("store", "save", concurrency=2), source=source
+    )
     found = stores.shop(processors=(stores.processor("parse", "rows"), served))
     stores.apply(control.store, found)
     return found
@@ -127,7 +129,7 @@ def test_a_silent_agent_is_named_and_does_not_hold_the_plan_up(
     control: Control, spec: NetworkSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     Host(control, tmp_path, "h1", "a = 1")
-    monkeypatch.setattr(edited_files, "PATIENCE", 0.1)
+    monkeypatch.setattr(edited_files, "ANSWER_TIMEOUT", 0.1)
     planned = plan(control, spec)
     assert planned.changes.is_empty
     assert "h1 did not report whether code files were edited" in planned.warnings
@@ -142,7 +144,7 @@ def test_log_requests_are_still_answered(
     body = msgspec.json.encode(Filter()).decode()
     made = stores.add_request(control.store, RequestKind.LOGS, body)
     with host.answers():
-        told = until(lambda: control.store.requests.take(made), "an answer")
+        answers = until(lambda: control.store.requests.take(made), "an answer")
         control.store.requests.end(made, RequestKind.LOGS)
-    (line,) = decoding.decode(told[0], remote_logs.Report).lines
+    (line,) = decoding.decode(answers[0], remote_logs.Report).lines
     assert line.text == "hello"

@@ -24,25 +24,25 @@ def control(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Control
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     with screen.home(tmp_path / "home") as made:
         made.apply(screen.shop())
-        yield made.control.acting("test", "flowctl edit proc/parse")
+        yield made.control.for_user("test", "flowctl edit proc/parse")
 
 
-def edit(draft: editing.Draft, before: str, after: str) -> editing.Draft:
+def edit(draft: editing.TextDraft, before: str, after: str) -> editing.TextDraft:
     assert before in draft.page
-    return draft.changed(draft.page.replace(before, after))
+    return draft.with_page(draft.page.replace(before, after))
 
 
 def test_a_processor_is_edited_alone_and_undone(control: Control) -> None:
     draft = editing.draft(control, "socket", "shop/parse.do")
     assert draft.page.startswith("#: processor parse: save and close")
     assert "store" not in draft.page
-    planned = editing.planned(control, edit(draft, "concurrency: 2", "concurrency: 5"))
+    planned = editing.plan_edit(control, edit(draft, "concurrency: 2", "concurrency: 5"))
     assert [change.name for change in planned.changes.changes] == ["parse"]
     assert editing.apply(control, planned).startswith("network shop edited: 0 added, 1 changed")
-    assert processors.find(control, "shop/parse").spec.cpus == 5
+    assert processors.find(control, "shop/parse").spec.concurrency == 5
     (entry,) = undo.undo(control)
     assert entry.action == "edit"
-    assert processors.find(control, "shop/parse").spec.cpus == 2
+    assert processors.find(control, "shop/parse").spec.concurrency == 2
 
 
 def test_a_plug_is_edited_within_its_network_and_messages_are_counted(control: Control) -> None:
@@ -51,7 +51,7 @@ def test_a_plug_is_edited_within_its_network_and_messages_are_counted(control: C
     queues.ensure(control, ["shop.parse.do-store.do"])
     waits = stores.outgoing("a", "shop.parse.do-store.do", origin="")
     control.broker.publish([waits])
-    planned = editing.planned(control, edit(draft, "- parse.do -> store.do\n", ""))
+    planned = editing.plan_edit(control, edit(draft, "- parse.do -> store.do\n", ""))
     assert planned.waiting == {"shop.parse.do-store.do": 1}
 
 
@@ -60,13 +60,13 @@ def test_errors_name_the_lines_of_the_edited_text(control: Control) -> None:
         editing.draft(control, "processor", "shop/parse"), "concurrency: 2", "concurency: 2"
     )
     with pytest.raises(RecipeError) as caught:
-        editing.planned(control, draft)
+        editing.plan_edit(control, draft)
     wrong = replace(draft, problems=caught.value.problems)
-    (said,) = wrong.complaints
-    number = int(said.partition(":")[0])
+    (complaint,) = wrong.complaints
+    number = int(complaint.partition(":")[0])
     assert "concurency: 2" in wrong.page.splitlines()[number - 1]
-    assert 'did you mean "concurrency"?' in said
-    planned = editing.planned(control, edit(wrong, "concurency: 2", "concurrency: 3"))
+    assert 'did you mean "concurrency"?' in complaint
+    planned = editing.plan_edit(control, edit(wrong, "concurency: 2", "concurrency: 3"))
     assert len(planned.changes.changes) == 1
 
 
@@ -75,15 +75,15 @@ def test_concurrent_change_is_not_overwritten(control: Control) -> None:
         editing.draft(control, "processor", "shop/parse"), "concurrency: 2", "concurrency: 5"
     )
     processors.scale(control, "shop/store", "9")
-    planned = editing.planned(control, draft)  # another processor is no matter
+    planned = editing.plan_edit(control, draft)  # another processor is no matter
     processors.scale(control, "shop/parse", "7")
     with pytest.raises(Conflict, match="another user changed") as late:
-        editing.planned(control, draft)
+        editing.plan_edit(control, draft)
     assert Path(late.value.remedy.split()[-1]).read_text() == draft.text
     with pytest.raises(Conflict) as later:
         editing.apply(control, planned)
     assert "concurrency: 5" in Path(later.value.remedy.split()[-1]).read_text()
-    assert processors.find(control, "shop/parse").spec.cpus == 7
+    assert processors.find(control, "shop/parse").spec.concurrency == 7
 
 
 def test_change_based_on_a_stale_read_is_rejected(control: Control) -> None:
@@ -94,7 +94,9 @@ def test_change_based_on_a_stale_read_is_rejected(control: Control) -> None:
     network_edits.carry_out(
         control,
         network_edits.edit(
-            control, "shop", network_edits.with_processor_changed(old, structs.replace(old, cpus=5))
+            control,
+            "shop",
+            network_edits.with_processor_changed(old, structs.replace(old, concurrency=5)),
         ),
     )
     network_edits.carry_out(
@@ -105,7 +107,7 @@ def test_change_based_on_a_stale_read_is_rejected(control: Control) -> None:
         with pytest.raises(Conflict, match="another user changed"):
             network_edits.edit(control, "shop", change)
     present = processors.find(control, "shop/parse").spec
-    assert (present.cpus, present.sockets) == (5, (timed,))
+    assert (present.concurrency, present.sockets) == (5, (timed,))
 
 
 def test_changes_by_others_during_an_edit_are_not_reverted(control: Control) -> None:
@@ -116,29 +118,29 @@ def test_changes_by_others_during_an_edit_are_not_reverted(control: Control) -> 
     planned = network_edits.edit(control, "shop", change)
     with pytest.raises(Conflict):
         network_edits.carry_out(control, planned)
-    assert processors.find(control, "shop/store").spec.cpus == 9
+    assert processors.find(control, "shop/store").spec.concurrency == 9
 
 
 @pytest.mark.parametrize(
-    ("before", "after", "said"),
+    ("before", "after", "expected"),
     [
         ("network: shop", "network: other", 'cannot rename network "shop"'),
         ("  parse:", "  other:", "can only contain processor parse"),
     ],
 )
 def test_edited_text_may_change_only_its_object(
-    control: Control, before: str, after: str, said: str
+    control: Control, before: str, after: str, expected: str
 ) -> None:
     draft = edit(editing.draft(control, "processor", "shop/parse"), before, after)
     with pytest.raises(RecipeError) as caught:
-        editing.planned(control, draft)
-    assert said in caught.value.problems[0].message
+        editing.plan_edit(control, draft)
+    assert expected in caught.value.problems[0].message
 
 
 def test_equivalent_text_changes_nothing(control: Control) -> None:
     draft = editing.draft(control, "network", "shop")
     with pytest.raises(Refused, match="nothing was changed"):
-        editing.planned(control, draft.changed(f"{draft.page}\n\n"))
+        editing.plan_edit(control, draft.with_page(f"{draft.page}\n\n"))
 
 
 def test_object_outside_any_recipe_cannot_be_edited(control: Control) -> None:

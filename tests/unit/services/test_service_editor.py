@@ -3,20 +3,20 @@
 import pytest
 
 from flowctl.errors import InvalidInput, Refused
-from flowctl.services.editing.editor import edited
+from flowctl.services.editing.editor import edit_text
 
 
 def test_saved_text_is_returned() -> None:
-    assert edited("[1]\n", ".json", {"EDITOR": "sed -i s/1/2/"}) == "[2]\n"
-    assert edited("a\n", ".py", {"EDITOR": "false", "VISUAL": "sed -i s/a/b/"}) == "b\n"
+    assert edit_text("[1]\n", ".json", {"EDITOR": "sed -i s/1/2/"}) == "[2]\n"
+    assert edit_text("a\n", ".py", {"EDITOR": "false", "VISUAL": "sed -i s/a/b/"}) == "b\n"
 
 
 @pytest.mark.parametrize("editor", ["true", "sh -c 'echo x > $0; exit 3'"])
 def test_unsaved_text_changes_nothing(editor: str) -> None:
     with pytest.raises(Refused, match="nothing was changed"):
-        edited("[1]\n", ".json", {"EDITOR": editor})
+        edit_text("[1]\n", ".json", {"EDITOR": editor})
 
 
 def test_missing_editor_is_reported() -> None:
     with pytest.raises(InvalidInput, match="nowhere-at-all"):
-        edited("[1]\n", ".json", {"EDITOR": "nowhere-at-all"})
+        edit_text("[1]\n", ".json", {"EDITOR": "nowhere-at-all"})

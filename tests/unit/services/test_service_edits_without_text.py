@@ -20,7 +20,7 @@ def test_edits_and_their_undo_use_no_yaml(
         raise AssertionError("YAML text was written or read")
 
     stores.apply(control.store, stores.shop())
-    person = control.acting("cli", "flowctl test")
+    person = control.for_user("cli", "flowctl test")
     with monkeypatch.context() as patched:
         for name in ("dump", "parse"):
             patched.setattr(yaml, name, refuse)

@@ -32,7 +32,7 @@ from flowctl.services.networks import (
     undo,
     versions,
 )
-from tests.stores import finished
+from tests.stores import finished_commit
 
 CODE = "{source: {code: 'def f(n): return n'}, sockets: {%s}}"
 BILLING = f"""\
@@ -52,7 +52,7 @@ plugs: [mail.order -> pay.charge, pay.charge -> mail.receipt]
 
 
 def apply(control: Control, text: str) -> None:
-    recipe = recipes.parsed(text, "recipe", Path())
+    recipe = recipes.parse_recipe(text, "recipe", Path())
     recipes.apply(control, recipes.plan(control, recipe))
 
 
@@ -60,23 +60,23 @@ def apply(control: Control, text: str) -> None:
 def control(control: Control) -> Control:
     apply(control, BILLING)
     apply(control, SHOP)
-    return control.acting("cli", "")
+    return control.for_user("cli", "")
 
 
-def requested(control: Control) -> dict[str, Desired]:
+def requested_statuses(control: Control) -> dict[str, Desired]:
     found = control.store.flows.processors("shop")
     return {item.name: item.requested_status for item in found if item.name != "mail"}
 
 
 def test_requests_apply_to_all_copies_and_can_be_undone(control: Control) -> None:
     processors.request(control, "shop/pay", Desired.PAUSED)
-    assert set(requested(control).values()) == {Desired.PAUSED}
+    assert set(requested_statuses(control).values()) == {Desired.PAUSED}
     undo.undo(control)
-    assert set(requested(control).values()) == {Desired.RUNNING}
+    assert set(requested_statuses(control).values()) == {Desired.RUNNING}
     processors.request(control, "shop/pay-till", Desired.STOPPED)
-    assert requested(control)["pay-book"] is Desired.RUNNING
+    assert requested_statuses(control)["pay-book"] is Desired.RUNNING
     processors.request(control, "shop/pay", Desired.RUNNING)
-    assert set(requested(control).values()) == {Desired.RUNNING}
+    assert set(requested_statuses(control).values()) == {Desired.RUNNING}
 
 
 def test_requests_apply_to_no_processor_that_mentions_the_name(control: Control) -> None:
@@ -93,7 +93,7 @@ processors:
     apply(control, text)
     processors.request(control, "shop/stock", Desired.STOPPED)
     processors.request(control, "shop/pay", Desired.PAUSED)
-    assert requested(control) == {
+    assert requested_statuses(control) == {
         "pay": Desired.PAUSED,
         "pay-book": Desired.PAUSED,
         "pay-till": Desired.PAUSED,
@@ -112,9 +112,9 @@ def test_copies_are_scaled_one_by_one(control: Control) -> None:
     (pay,) = with_totals(
         [processors.find(control, "shop/pay")], control.store.flows.processors("shop")
     )
-    assert pay.spec.cpus == 4
+    assert pay.spec.concurrency == 4
     # The recipe has not changed, so applying it changes nothing.
-    assert recipes.plan(control, recipes.parsed(SHOP, "", Path())).changes.is_empty
+    assert recipes.plan(control, recipes.parse_recipe(SHOP, "", Path())).changes.is_empty
 
 
 def test_undo_and_restore_bring_back_the_copies(control: Control) -> None:
@@ -156,7 +156,9 @@ def test_a_call_returns_the_first_result_that_leaves(control: Control) -> None:
     traffic = control.store.traffic
 
     def end(id_: str, socket: str, result: bytes) -> None:
-        done = finished(id_, socket=socket, network="shop", run_id=RunId("one"), result=result)
+        done = finished_commit(
+            id_, socket=socket, network="shop", run_id=RunId("one"), result=result
+        )
         done.call = structs.replace(done.call, outputs=1)
         traffic.recorder.commit([done])
 
@@ -181,26 +183,26 @@ def test_graphs_show_one_card(control: Control) -> None:
         ("mail", "pay", "order>charge"), ("pay", "mail", "charge>receipt"),
     ]  # fmt: skip
     numbers = flow_graphs.measure(control, networks.topology(control, "shop")).overlay
-    assert numbers.processors["pay"].wanted == 2
+    assert numbers.processors["pay"].desired == 2
 
 
 def test_problems_name_the_line(control: Control) -> None:
     text = SHOP.replace("mail.order -> pay.charge", "mail.order -> pay.chrge")
-    wrong = recipes.parsed(text, "shop.yaml", Path())
+    wrong = recipes.parse_recipe(text, "shop.yaml", Path())
     with pytest.raises(RecipeError) as caught:
         embedded_recipes.check(control, [wrong])
     (problem,) = caught.value.problems
     assert problem.line == 5
     assert 'no open socket "chrge"' in problem.message
     # A recipe that is applied together with it counts.
-    wider = recipes.parsed(BILLING.replace("refund: f", "chrge: f"), "billing.yaml", Path())
+    wider = recipes.parse_recipe(BILLING.replace("refund: f", "chrge: f"), "billing.yaml", Path())
     embedded_recipes.check(control, [wider, wrong])
 
 
 def test_a_folder_is_applied_in_the_order_that_networks_need(control: Control) -> None:
     bank = f"network: bank\nprocessors: {{vault: {CODE % 'take: f'}}}\n"
     store = "network: attic\nprocessors: {bank: {network: bank}}\n"
-    found = [recipes.parsed(text, "", Path()) for text in (store, bank)]
+    found = [recipes.parse_recipe(text, "", Path()) for text in (store, bank)]
     plans = applying.by_dependency(applying.plan(control, found))
     assert [plan.changes.network for plan in plans] == ["bank", "attic"]
 
@@ -218,7 +220,7 @@ def test_a_private_run_contains_the_network(control: Control, tmp_path: Path) ->
     given = [SocketInputs(socket="pay.charge", payloads=(Payload(body=b"1"),))]
 
     def names(source: str) -> list[str]:
-        recipe = recipes.parsed(SHOP, source, tmp_path)
+        recipe = recipes.parse_recipe(SHOP, source, tmp_path)
         found, feeds = embedded_recipes.whole(recipe, given, lambda: nullcontext(control))
         assert [feed.socket for feed in feeds] == ["pay-till.charge"]
         assert not any(item.network or item.original for item in found.spec.processors)

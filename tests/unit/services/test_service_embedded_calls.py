@@ -15,10 +15,10 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, cancellations, canvases, missing_calls, queued
 from flowctl.services.calls.replies import PendingCall, Requester
-from flowctl.services.calls.results import RecordedCall, recorded
+from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes, sockets
-from tests.stores import finished
+from tests.stores import finished_commit
 
 CODE = "source: {code: 'def f(n): return n'}"
 TAX = f"""\
@@ -38,17 +38,17 @@ plugs: [order.take -> vat.find]
 
 
 def apply(control: Control, text: str) -> None:
-    recipes.apply(control, recipes.plan(control, recipes.parsed(text, "recipe", Path())))
+    recipes.apply(control, recipes.plan(control, recipes.parse_recipe(text, "recipe", Path())))
 
 
 @pytest.fixture
 def control(control: Control) -> Control:
     apply(control, TAX)
     apply(control, KIOSK)
-    return control.acting("cli", "")
+    return control.for_user("cli", "")
 
 
-def sent(control: Control) -> PendingCall:
+def send_call(control: Control) -> PendingCall:
     return Requester(control).send(sockets.find(control, "kiosk/vat.find"), [Payload(body=b"1")])
 
 
@@ -65,7 +65,7 @@ def end(
     """Record a call of the run, as a worker would: the first one by `vat-rate.find`."""
     first = pending.ids[0]
     is_first = socket == "vat-rate.find"
-    done = finished(
+    done = finished_commit(
         first if is_first else f"{first[:-1]}-{socket}",
         network="kiosk",
         socket=socket,
@@ -81,24 +81,24 @@ def end(
 
 
 def test_result_by_id_is_the_network_output(control: Control) -> None:
-    pending = sent(control)
+    pending = send_call(control)
     (call_id,) = pending.ids
     assert RecordedCall(call_id).poll(control) is None
     with pytest.raises(NotFound, match="is queued and has no result yet"):
-        recorded(control, queued.find(control, call_id).call)
+        recorded_outcome(control, queued.find(control, call_id).call)
     first = end(control, pending, "vat-rate.find", b"7", outputs=1)
     assert RecordedCall(call_id).poll(control) is None
     with pytest.raises(NotFound, match="nothing has left the network"):
-        recorded(control, first)
+        recorded_outcome(control, first)
     end(control, pending, "vat-sum.add", b"214")
-    for answer in (recorded(control, first), RecordedCall(call_id).wait(control, 60)):
+    for answer in (recorded_outcome(control, first), RecordedCall(call_id).wait(control, 60)):
         assert (answer.socket, answer.result.body) == ("vat-sum.add", b"214")
 
 
 def test_record_that_appears_during_a_poll_is_not_taken_for_the_result(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pending, find = sent(control), calls.find
+    pending, find = send_call(control), calls.find
 
     def find_too_early(control: Control, name: str) -> Call:
         monkeypatch.setattr(calls, "find", find)
@@ -115,12 +115,17 @@ def test_record_that_appears_during_a_poll_is_not_taken_for_the_result(
 
 
 def test_the_result_by_id_of_other_calls_is_their_own(control: Control) -> None:
-    pending = sent(control)
+    pending = send_call(control)
     end(control, pending, "vat-rate.find", b"7", outputs=1)
     last = end(control, pending, "vat-sum.add", b"214")
-    taken = finished("c1", network="kiosk", socket="order.take", run_id=RunId("c1"), result=b"1")
+    taken = finished_commit(
+        "c1", network="kiosk", socket="order.take", run_id=RunId("c1"), result=b"1"
+    )
     control.store.traffic.recorder.commit([taken])
-    assert [recorded(control, call).result.body for call in (last, taken.call)] == [b"214", b"1"]
+    assert [recorded_outcome(control, call).result.body for call in (last, taken.call)] == [
+        b"214",
+        b"1",
+    ]
     assert RecordedCall(CallId("c1")).wait(control, 60).result.body == b"1"
 
 
@@ -148,7 +153,7 @@ def test_no_call_waits_for_results_that_are_not_recorded(control: Control) -> No
 
 
 def test_value_waiting_in_a_join_is_not_an_outcome(control: Control) -> None:
-    pending = sent(control)
+    pending = send_call(control)
     end(control, pending, "vat-rate.find", b"7", outputs=1)
     end(control, pending, "vat-sum.add", status=CallStatus.WAITING)
     assert pending.poll(control) is None
@@ -162,7 +167,7 @@ def test_value_waiting_in_a_join_is_not_an_outcome(control: Control) -> None:
 
 @pytest.mark.parametrize("error", ["", "ValueError"])
 def test_skipped_positions_are_not_failures(control: Control, error: str) -> None:
-    pending = sent(control)
+    pending = send_call(control)
     end(control, pending, "vat-rate.find", b"7", outputs=1)
     end(control, pending, "vat-sum.add", status=CallStatus.CANCELLED, failure="skipped")
     if error:
@@ -179,7 +184,7 @@ def test_a_call_that_was_cancelled_in_its_queue_ends(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(missing_calls, "CANCELLED_WITHIN", 0.0)
-    pending = sent(control)
+    pending = send_call(control)
     assert pending.poll(control) is None
     cancellations.cancel(control, pending.ids[0])
     assert calls.is_dropped(control, pending.ids)

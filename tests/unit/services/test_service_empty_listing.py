@@ -41,13 +41,13 @@ def test_missing_object_is_reported(control: Control, which: Selection) -> None:
         empty_listing.check(control, "call", which)
 
 
-@pytest.mark.parametrize(("place", "is_told"), [(LINE, True), ("context lab", False)])
+@pytest.mark.parametrize(("place", "is_reported"), [(LINE, True), ("context lab", False)])
 def test_network_existence_check_depends_on_where_it_was_selected(
-    control: Control, place: str, is_told: bool
+    control: Control, place: str, is_reported: bool
 ) -> None:
     settings = replace(control.settings, network="none", origin={"network": place})
     elsewhere = replace(control, settings=settings)
-    if is_told:
+    if is_reported:
         with pytest.raises(NotFound, match="none"):
             refuse_unknown(elsewhere)
     else:

@@ -18,7 +18,7 @@ from flowctl.services.control import Control, open_control
 from flowctl.services.monitoring import flow_graphs, queue_rates
 from flowctl.services.monitoring.flow_graphs import GraphSelection
 from flowctl.services.queues import queues
-from tests.stores import NOON, apply, finished, migrate, outgoing, shop
+from tests.stores import NOON, apply, finished_commit, migrate, outgoing, shop
 
 PLUG = "parse.rows-store.save"
 QUEUE = f"shop.{PLUG}"
@@ -46,12 +46,14 @@ def control(tmp_path: Path) -> Iterator[Control]:
         yield control
 
 
-def measured(control: Control) -> flow_graphs.Reading:
+def measure(control: Control) -> flow_graphs.Reading:
     return flow_graphs.measure(control, control.store.flows.topology("shop"))
 
 
 def work(control: Control, count: int, *, name: str = "c", **fields: object) -> None:
-    control.store.traffic.recorder.commit([finished(f"{name}{n}", **fields) for n in range(count)])
+    control.store.traffic.recorder.commit(
+        [finished_commit(f"{name}{n}", **fields) for n in range(count)]
+    )
 
 
 def begin(control: Control) -> None:
@@ -65,7 +67,7 @@ def hold(control: Control, count: int) -> None:
 
 
 def test_idle_flow_has_zero_rates(control: Control) -> None:
-    found = measured(control)
+    found = measure(control)
     plug = found.overlay.plugs[PLUG]
     assert (plug.depth, plug.in_rate, plug.out_rate, plug.trend) == (0, 0.0, 0.0, Trend.STEADY)
     assert found.limit is None
@@ -77,7 +79,7 @@ def test_rates_come_from_the_calls_that_ended_lately(control: Control) -> None:
     begin(control)
     old = NOON - timedelta(minutes=5)
     work(control, 9, name="old", socket="store.save", plug=PLUG, received_at=old, finished_at=old)
-    assert measured(control).overlay.plugs[PLUG].out_rate == pytest.approx(2.0)
+    assert measure(control).overlay.plugs[PLUG].out_rate == pytest.approx(2.0)
 
 
 def test_a_flow_that_has_just_begun_is_measured_since_then(control: Control) -> None:
@@ -85,7 +87,7 @@ def test_a_flow_that_has_just_begun_is_measured_since_then(control: Control) -> 
     for count, at in enumerate(ended):
         name = f"late{count}"
         work(control, 4, name=name, socket="store.save", plug=PLUG, finished_at=at, duration=0.0)
-    assert measured(control).overlay.plugs[PLUG].out_rate == pytest.approx(4.0)
+    assert measure(control).overlay.plugs[PLUG].out_rate == pytest.approx(4.0)
 
 
 def test_arrival_rate_is_departure_rate_plus_queue_growth(control: Control) -> None:
@@ -96,21 +98,21 @@ def test_arrival_rate_is_departure_rate_plus_queue_growth(control: Control) -> N
     control.store.scheduling.sample(
         [Sample(at=at, kind="queue", object=QUEUE, metric="ready", value=0.0)]
     )
-    plug = measured(control).overlay.plugs[PLUG]
+    plug = measure(control).overlay.plugs[PLUG]
     assert (plug.depth, plug.trend) == (15, Trend.GROWING)
     assert plug.in_rate == pytest.approx(2.0)
 
 
 def test_failures_of_a_processor_are_counted(control: Control) -> None:
     work(control, 3, socket="store.save", plug=PLUG, status=CallStatus.FAILED)
-    overlay = measured(control).overlay
+    overlay = measure(control).overlay
     assert overlay.processors["store"].failures == 3
-    assert overlay.processors["store"].wanted == 2
+    assert overlay.processors["store"].desired == 2
 
 
 def test_backlog_of_a_processor_with_zero_concurrency_is_reported(control: Control) -> None:
     hold(control, 5)
-    found = measured(control)
+    found = measure(control)
     assert found.limit is not None
     assert (found.limit.processor, found.limit.reason) == ("store", "no executor runs, 5 wait")
     assert found.overlay.processors["store"].limiting
@@ -141,6 +143,6 @@ def test_an_empty_queue_does_not_drain(control: Control) -> None:
         [Sample(at=at, kind="queue", object=QUEUE, metric="ready", value=15.0)]
     )
     (level,) = [
-        queue_rate for queue_rate in queue_rates.listed(control) if queue_rate.name == QUEUE
+        queue_rate for queue_rate in queue_rates.list_rates(control) if queue_rate.name == QUEUE
     ]
     assert (level.ready, level.trend) == (0, Trend.STEADY)

@@ -15,7 +15,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.monitoring import status
 from tests import stores
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 def test_status_after_a_wait_matches_the_wait_result(control: Control) -> None:
@@ -24,20 +24,26 @@ def test_status_after_a_wait_matches_the_wait_result(control: Control) -> None:
     stores.beat(store, "h1")
     names = sorted(processor.name for processor in store.flows.processors("shop"))
     for name in names:
-        cpus = store.flows.processor(name, "shop").spec.cpus
+        slots = store.flows.processor(name, "shop").spec.concurrency
         step = Create(
-            network="shop", processor=name, agent="h1", deployment=f"{name}.deploy1", cpus=cpus
+            network="shop",
+            processor=name,
+            agent="h1",
+            deployment=f"{name}.deploy1",
+            concurrency=slots,
         )
         assert store.fleet.place([step], term=None) == []
         assert status.read(control).problems
-        beat_worker(control, name, cpus)
-    said = health.await_network(control, "shop", timeout=PATIENCE)
-    assert said == "parse, store: running"
+        beat_worker(control, name, slots)
+    outcome = health.await_network(control, "shop", timeout=TIMEOUT)
+    assert outcome == "parse, store: running"
     on_record = store.flows.processors("shop")
-    assert {each.running_cpus for each in on_record} == {0}, "the scheduler has not looked"
+    assert {processor.running_concurrency for processor in on_record} == {0}, (
+        "the scheduler has not looked"
+    )
     found = status.read(control)
-    assert [processor.running_cpus for processor in found.processors] == [
-        processor.spec.cpus for processor in found.processors
+    assert [processor.running_concurrency for processor in found.processors] == [
+        processor.spec.concurrency for processor in found.processors
     ]
     assert [problem for problem in found.problems if "concurrency" in problem] == []
 
@@ -45,21 +51,23 @@ def test_status_after_a_wait_matches_the_wait_result(control: Control) -> None:
 def test_a_processor_without_running_executors_is_starting(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     found = control.store.flows.processor("parse", "shop")
-    cpus = found.spec.cpus
-    gone = structs.replace(found, status=ProcessorStatus.RUNNING, deployed_cpus=cpus)
-    assert gone.running_cpus == 0
-    assert health.check_desired(gone).sentence == f"parse is starting, concurrency 0 of {cpus}"
-    back = structs.replace(gone, running_cpus=cpus)
-    assert health.check_desired(back).sentence == f"parse is running, concurrency {cpus} of {cpus}"
+    slots = found.spec.concurrency
+    gone = structs.replace(found, status=ProcessorStatus.RUNNING, deployed_concurrency=slots)
+    assert gone.running_concurrency == 0
+    assert health.check_desired(gone).sentence == f"parse is starting, concurrency 0 of {slots}"
+    back = structs.replace(gone, running_concurrency=slots)
+    assert (
+        health.check_desired(back).sentence == f"parse is running, concurrency {slots} of {slots}"
+    )
 
 
-def beat_worker(control: Control, processor: str, cpus: int) -> None:
+def beat_worker(control: Control, processor: str, slots: int) -> None:
     deployment = f"{processor}.deploy1"
     control.store.fleet.report(deployment, "shop", DeploymentStatus.RUNNING, "")
     control.store.fleet.beat_worker(
         WorkerBeat(
             name=f"h1.shop.{deployment}.worker.1", network="shop", processor=processor,
-            deployment=deployment, agent="h1", pid=1, executors=cpus, status=WorkerStatus.RUNNING, busy=0, restarts=0, cpu_percent=0.0, memory=0, commit="", reason="",
+            deployment=deployment, agent="h1", pid=1, executors=slots, status=WorkerStatus.RUNNING, busy=0, restarts=0, cpu_percent=0.0, memory=0, commit="", reason="",
         )
     )  # fmt: skip
 
@@ -82,17 +90,19 @@ def test_wait_reports_missing_slots(control: Control) -> None:
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
     lead(control)
-    step = Create(network="shop", processor="store", agent="h1", deployment="store.deploy1", cpus=1)
+    step = Create(
+        network="shop", processor="store", agent="h1", deployment="store.deploy1", concurrency=1
+    )
     assert store.fleet.place([step], term=None) == []
     beat_worker(control, "store", 1)
     seen = Health(status=ProcessorStatus.RUNNING, error="wants 1 more cpu", deployed=1, running=1)
-    store.flows.settle({("shop", "store"): seen})
+    store.flows.record_health({("shop", "store"): seen})
     with pytest.raises(
         TimedOut, match=r"store is running, concurrency 1 of 2: wants 1 more cpu$"
     ) as caught:
         health.await_processors(control, [("shop", "store")], timeout=0.01)
     assert caught.value.remedy == "flowctl why store"
-    assert health.unserved(control, "shop", "store") == ""
+    assert health.unserved_reason(control, "shop", "store") == ""
 
 
 def test_wait_reports_when_no_daemon_can_fulfil_it(control: Control) -> None:
@@ -100,7 +110,7 @@ def test_wait_reports_when_no_daemon_can_fulfil_it(control: Control) -> None:
     with pytest.raises(TimedOut, match="; no active scheduler") as caught:
         health.await_network(control, "shop", timeout=0.01)
     assert caught.value.remedy == "flowctl up, or start schedulerd"
-    assert "no active scheduler" in health.unserved(control, "shop", "parse")
+    assert "no active scheduler" in health.unserved_reason(control, "shop", "parse")
     lead(control)
     with pytest.raises(TimedOut, match="; no running agent"):
         health.await_network(control, "shop", timeout=0.01)

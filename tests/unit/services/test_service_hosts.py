@@ -18,11 +18,11 @@ from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
 from flowctl.planning.host_install import HostFacts
 from flowctl.services.hosts import addresses, host_install, ssh, wheels
-from flowctl.services.hosts.addresses import Address
+from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_daemons import Resident
 from flowctl.services.hosts.host_install import HostOutcome
 
-FAR = Address(address="root@h1")
+FAR = HostAddress(address="root@h1")
 SERVERS = {"FLOWCTL_STATE": "postgresql://me:secret@db/x", "FLOWCTL_BROKER": "amqp://mq/"}
 
 
@@ -49,17 +49,21 @@ def test_local_only_server_addresses_are_rejected(tmp_path: Path, name: str, url
 def test_remotely_reachable_servers_are_accepted(tmp_path: Path) -> None:
     host_install.check_shared(settings(tmp_path, **SERVERS), [FAR])
     here = {name: url.replace("@db", "@127.0.0.1") for name, url in SERVERS.items()}
-    host_install.check_shared(settings(tmp_path, **here), [Address(address="me@localhost:2222")])
+    host_install.check_shared(
+        settings(tmp_path, **here), [HostAddress(address="me@localhost:2222")]
+    )
 
 
 def test_a_host_is_described_once(tmp_path: Path) -> None:
-    told = settings(tmp_path)
-    near, odd = Address(address="ann@h2:2222", path="/srv/flowctl"), Address(address="h3")
-    addresses.note(told, [FAR, near])
-    assert addresses.meant(told, ["h1", "h2", "h3"]) == [FAR, near, odd]
-    assert addresses.meant(told, ["bob@h2:2222"]) == [Address(address="bob@h2:2222")]
-    addresses.note(told, [odd], gone=["h1"])
-    assert addresses.known(told) == [near, odd]
+    configured = settings(tmp_path)
+    near, odd = HostAddress(address="ann@h2:2222", path="/srv/flowctl"), HostAddress(address="h3")
+    addresses.note(configured, [FAR, near])
+    assert addresses.resolve_addresses(configured, ["h1", "h2", "h3"]) == [FAR, near, odd]
+    assert addresses.resolve_addresses(configured, ["bob@h2:2222"]) == [
+        HostAddress(address="bob@h2:2222")
+    ]
+    addresses.note(configured, [odd], gone=["h1"])
+    assert addresses.known_addresses(configured) == [near, odd]
 
 
 @pytest.mark.parametrize(
@@ -67,22 +71,24 @@ def test_a_host_is_described_once(tmp_path: Path) -> None:
 )
 def test_invalid_host_is_rejected(tmp_path: Path, words: list[str]) -> None:
     with pytest.raises(InvalidInput):
-        addresses.meant(settings(tmp_path), words)
+        addresses.resolve_addresses(settings(tmp_path), words)
 
 
 def test_a_host_that_fails_does_not_hold_up_the_others() -> None:
-    told: list[tuple[str, str]] = []
+    reported: list[tuple[str, str]] = []
 
-    def act(host: Address) -> HostOutcome:
+    def act(host: HostAddress) -> HostOutcome:
         if host is FAR:
             raise Unavailable("cannot reach h1", remedy="ssh h1")
         return HostOutcome(host.name, "installed")
 
-    hosts = [FAR, *(Address(address=f"n{number}") for number in range(20))]
-    first, *others = host_install.on_each(hosts, act, lambda name, line: told.append((name, line)))
+    hosts = [FAR, *(HostAddress(address=f"n{number}") for number in range(20))]
+    first, *others = host_install.on_each(
+        hosts, act, lambda name, line: reported.append((name, line))
+    )
     assert isinstance(first.error, Unavailable)
     assert {other.done for other in others} == {"installed"}
-    assert told == [("h1", "error: cannot reach h1"), ("h1", "try: ssh h1")]
+    assert reported == [("h1", "error: cannot reach h1"), ("h1", "try: ssh h1")]
 
 
 def test_internal_error_is_not_a_host_failure() -> None:
@@ -111,7 +117,7 @@ def test_an_installation_is_packed_the_same_every_time(
 
 
 @pytest.mark.parametrize(
-    ("said", "kind", "message", "remedy"),
+    ("expected", "kind", "message", "remedy"),
     [
         ("Host key verification failed.\r\n", Denied, "me@h1:2222: the host key is not in known_hosts",
          "connect once and verify the key: ssh -p 2222 me@h1"),
@@ -126,19 +132,19 @@ def test_an_installation_is_packed_the_same_every_time(
     ],
 )  # fmt: skip
 def test_ssh_errors_suggest_a_remedy(
-    said: str, kind: type[FlowError], message: str, remedy: str
+    expected: str, kind: type[FlowError], message: str, remedy: str
 ) -> None:
-    error = ssh.explain(said, "me@h1:2222")
+    error = ssh.explain(expected, "me@h1:2222")
     assert type(error) is kind
     assert error.message == message
     assert remedy in error.remedy
 
 
 @pytest.mark.parametrize(
-    ("pid", "said"), [(0, "agent h1 ended: no database"), (7, "agent h1 has not registered")]
+    ("pid", "expected"), [(0, "agent h1 ended: no database"), (7, "agent h1 has not registered")]
 )
 def test_agent_that_fails_to_register_reports_the_reason(
-    monkeypatch: pytest.MonkeyPatch, pid: int, said: str
+    monkeypatch: pytest.MonkeyPatch, pid: int, expected: str
 ) -> None:
     there = Resident(agent="h1", keeper="nobody", release="r", pid=pid, sentence="no database")
     control = SimpleNamespace(
@@ -146,8 +152,8 @@ def test_agent_that_fails_to_register_reports_the_reason(
     )
     shell = SimpleNamespace(run=lambda _words: msgspec.json.encode(there).decode())
     monkeypatch.setattr(host_install, "_LOOK", 0.01)
-    monkeypatch.setattr(host_install, "PATIENCE", 0.02)
-    with pytest.raises(TimedOut, match=said) as late:
+    monkeypatch.setattr(host_install, "START_TIMEOUT", 0.02)
+    with pytest.raises(TimedOut, match=expected) as late:
         host_install._await_agent(control, shell, "/opt/flowctl/r", there)  # type: ignore[arg-type]
     assert "no database" in late.value.message
 

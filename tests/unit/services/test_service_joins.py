@@ -84,7 +84,7 @@ def test_listing_shows_waiting_and_missing_arguments(control: Control) -> None:
     wait(control, "l2", "left", 3)
     scatter(control, 0)
     scatter(control, 2)
-    gather, zipped = joins.listed(control)
+    gather, zipped = joins.list_joins(control)
     assert (zipped.name, zipped.rule) == ("store.save", "zip")
     assert (zipped.waiting, zipped.missing) == ({"left": 2}, ("right",))
     assert zipped.oldest_at == NOON.replace(minute=3)
@@ -95,7 +95,7 @@ def test_listing_shows_waiting_and_missing_arguments(control: Control) -> None:
 def test_each_key_is_a_separate_join(control: Control) -> None:
     wait(control, "l1", "left", 1, key="run1")
     wait(control, "r1", "right", 2, key="run2")
-    first, second = joins.listed(control, "shop")
+    first, second = joins.list_joins(control, "shop")
     assert (first.key, first.missing) == ("run1", ("right",))
     assert (second.key, second.missing) == ("run2", ("left",))
     row, held = joins.find(control, "store.save@run2")
@@ -107,7 +107,7 @@ def test_each_key_is_a_separate_join(control: Control) -> None:
 
 
 def test_socket_without_values_lists_the_expected_arguments(control: Control) -> None:
-    assert joins.listed(control) == []
+    assert joins.list_joins(control) == []
     sheet = kinds.sheet(control, "socket", "store.save")
     (joined,) = sheet.document["joins"]
     assert (joined["waiting"], joined["missing"]) == ({}, ("left", "right"))
@@ -128,14 +128,14 @@ def test_plugs_are_scanned_once_for_all_joins_of_a_socket(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks: list[str] = []
-    look = joins._wanted
+    look = joins._required_inputs
 
-    def counting(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
+    def record_lookup(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
         looks.append(socket.name)
         return look(socket, plugs)
 
-    monkeypatch.setattr(joins, "_wanted", counting)
+    monkeypatch.setattr(joins, "_required_inputs", record_lookup)
     for number in range(5):
         wait(control, f"l{number}", "left", number, key=f"run{number}")
-    assert len(joins.listed(control)) == 5
+    assert len(joins.list_joins(control)) == 5
     assert looks == ["store.save"]

@@ -13,7 +13,7 @@ from flowctl.model.ids import RunId
 from flowctl.presenters import kinds, records
 from flowctl.render.basics.kinds import KINDS
 from flowctl.services.control import Control, open_control
-from tests.stores import NOON, apply, finished, shop
+from tests.stores import NOON, apply, finished_commit, shop
 
 
 def test_a_run_of_many_calls_does_not_hide_the_others(
@@ -27,9 +27,12 @@ def test_a_run_of_many_calls_does_not_hide_the_others(
         control.store.migrate()
         apply(control.store, shop())
         control.store.traffic.recorder.commit(
-            [finished(name, run_id=RunId(name), received_at=early) for name in ("one", "two")]
+            [
+                finished_commit(name, run_id=RunId(name), received_at=early)
+                for name in ("one", "two")
+            ]
         )
-        many = (finished(f"c{number}", run_id=RunId("large")) for number in range(300))
+        many = (finished_commit(f"c{number}", run_id=RunId("large")) for number in range(300))
         control.store.traffic.recorder.commit(list(many))
         found = kinds.page(control, "run").names
     assert (found[0], sorted(found[1:])) == ("large", ["one", "two"])

@@ -46,7 +46,7 @@ def edit(control: Control, name: str, **fields: object) -> None:
 def user(control: Control) -> Control:
     """A user of the network `shop`."""
     stores.apply(control.store, stores.shop())
-    return control.acting("cli", "flowctl test")
+    return control.for_user("cli", "flowctl test")
 
 
 def test_a_pattern_is_saved_and_inserted_under_free_names(user: Control) -> None:
@@ -102,16 +102,16 @@ def test_plugs_to_other_processors_are_not_saved(user: Control) -> None:
 def test_an_update_keeps_the_settings_of_the_network(user: Control) -> None:
     library.add(user, "parser", ["parse"])
     insert(user, "parser", new_name="mine")
-    edit(user, "mine", cpus=7)
-    assert library.outdated(user) == []
+    edit(user, "mine", concurrency=7)
+    assert library.find_outdated(user) == []
     edit(user, "parse", timeout=9.0)
     library.add(user, "parser", ["parse"])
-    (older,) = library.outdated(user)
+    (older,) = library.find_outdated(user)
     assert (older.address, older.origin.version, older.newest) == ("shop/mine", 1, 2)
     update(user, "mine")
     found = processors.find(user, "mine").spec
-    assert (found.cpus, found.timeout, found.library) == (7, 9.0, "parser/parse@2")
-    assert library.outdated(user) == []
+    assert (found.concurrency, found.timeout, found.library) == (7, 9.0, "parser/parse@2")
+    assert library.find_outdated(user) == []
 
 
 def test_a_renamed_and_scaled_processor_is_updated(user: Control) -> None:
@@ -119,18 +119,18 @@ def test_a_renamed_and_scaled_processor_is_updated(user: Control) -> None:
         text = f"def rows(x): return {number}\ndef tick(x): return x"
         return Source(kind=SourceKind.CODE, module="parse", code=text)
 
-    edit(user, "parse", source=code(1), scale=Scale(min=1, max=9), cpus=8)
+    edit(user, "parse", source=code(1), scale=Scale(min=1, max=9), concurrency=8)
     library.add(user, "parser", ["parse"])
-    assert library.find(user, "parser").recipe.processors[0].cpus == 1
+    assert library.find(user, "parser").recipe.processors[0].concurrency == 1
     insert(user, "parser", "other")
     renaming.rename_processor(user, "other/parse", "read")
     old = processors.find(user, "other/read")
-    user.store.flows.rewrite("other", "read", replace(old.spec, cpus=8), receipt=None)
-    edit(user, "parse", source=code(2), scale=Scale(min=1, max=3), cpus=2)
+    user.store.flows.rewrite("other", "read", replace(old.spec, concurrency=8), receipt=None)
+    edit(user, "parse", source=code(2), scale=Scale(min=1, max=3), concurrency=2)
     library.add(user, "parser", ["parse"])
     update(user, "other/read")
     found = processors.find(user, "other/read").spec
-    assert (found.source.code, found.cpus) == (code(2).code, 3)
+    assert (found.source.code, found.concurrency) == (code(2).code, 3)
 
 
 def test_code_that_selects_plugs_is_reported_if_names_changed(user: Control) -> None:
@@ -157,8 +157,10 @@ def test_an_update_does_not_choose_between_two_changes(user: Control) -> None:
 
 def test_entries_are_found_and_deleted(user: Control) -> None:
     library.add(user, "rows", ["parse"], "parses rows")
-    assert [entry.name for entry in library.listed(user, "PARSES rows")] == ["rows"]
-    assert {"http-request", "rows", "webhook"} <= {entry.name for entry in library.listed(user)}
+    assert [entry.name for entry in library.list_entries(user, "PARSES rows")] == ["rows"]
+    assert {"http-request", "rows", "webhook"} <= {
+        entry.name for entry in library.list_entries(user)
+    }
     with pytest.raises(NotFound, match="rows@7"):
         library.find(user, "rows@7")
     for refused in (lambda: library.delete(user, "webhook"), lambda: library.add(user, "webhook", ["parse"])):  # fmt: skip

@@ -37,36 +37,36 @@ def control(control: Control) -> Control:
 
 def link(control: Control, plug: PlugSpec) -> None:
     spec = control.store.flows.spec("shop")
-    wanted = structs.replace(spec, plugs=(*spec.plugs, plug))
-    recipes.apply(control, recipes.plan(control, recipes.Recipe(spec=wanted, source="")))
+    desired = structs.replace(spec, plugs=(*spec.plugs, plug))
+    recipes.apply(control, recipes.plan(control, recipes.Recipe(spec=desired, source="")))
 
 
-def limited(control: Control, role: Role, *networks: str) -> Control:
+def limited_control(control: Control, role: Role, *networks: str) -> Control:
     token = Token(
         name="ana", role=role, networks=networks, created_by="bo", created_at=NOON, expires_at=None
     )
-    return control.limited(token)
+    return control.limit_to(token)
 
 
 @pytest.mark.parametrize("plug", [TO, BACK])
 def test_a_plug_needs_rights_in_both_networks(control: Control, plug: PlugSpec) -> None:
     with pytest.raises((Denied, NotFound)):
-        link(limited(control, Role.DEVELOPER, "shop"), plug)
+        link(limited_control(control, Role.DEVELOPER, "shop"), plug)
     assert not control.store.flows.plugs()
-    link(limited(control, Role.DEVELOPER, "shop", "billing"), plug)
+    link(limited_control(control, Role.DEVELOPER, "shop", "billing"), plug)
     assert len(control.store.flows.plugs("shop")) == 1
 
 
 def test_undo_needs_rights_in_both_networks(control: Control) -> None:
-    acting = control.acting("cli", "flowctl apply")
+    acting = control.for_user("cli", "flowctl apply")
     link(acting, BACK)
     without = recipes.Recipe(spec=shop(plugs=()), source="")
     recipes.apply(acting, recipes.plan(acting, without))
     removal, _ = change_log.history(acting)
     with pytest.raises(Denied, match="in network billing"):
-        undo.undo(limited(acting, Role.DEVELOPER, "shop"), removal.id)
+        undo.undo(limited_control(acting, Role.DEVELOPER, "shop"), removal.id)
     assert not control.store.flows.plugs()
-    undo.undo(limited(acting, Role.DEVELOPER, "shop", "billing"), removal.id)
+    undo.undo(limited_control(acting, Role.DEVELOPER, "shop", "billing"), removal.id)
     assert len(control.store.flows.plugs("shop")) == 1
 
 
@@ -74,7 +74,7 @@ def test_user_of_one_network_cannot_remove_objects_linked_to_others(
     control: Control,
 ) -> None:
     link(control, TO)
-    user = limited(control, Role.DEVELOPER, "billing")
+    user = limited_control(control, Role.DEVELOPER, "billing")
     assert not user.store.flows.plugs()
     for act in (
         lambda: user.store.flows.delete_network("billing"),
@@ -92,7 +92,7 @@ def test_the_queue_of_a_target_keeps_its_limit(control: Control) -> None:
     link(control, TO)
     target = sockets.find(control, "billing/price.total")
     calls.send(control, target, [Payload(body=b"1")] * 3)
-    (row,) = [row for row in queue_rates.listed(control) if row.name == target.queue]
+    (row,) = [row for row in queue_rates.list_rates(control) if row.name == target.queue]
     assert (row.ready, row.limit) == (3, 50)
 
 

@@ -20,7 +20,7 @@ from flowctl.services.calls import replays
 from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.records import call_pages
-from tests.stores import NOON, finished
+from tests.stores import NOON, finished_commit
 
 COUNT, ROWS = 23, 5
 ANY = CallFilter()
@@ -47,10 +47,10 @@ def record(control: Control, begin: int, end: int, **fields: object) -> None:
             "duration": float(number % 4) or None,
             "received_at": NOON + timedelta(seconds=number // 3),
         }
-        control.store.traffic.recorder.commit([finished(f"c{number:03}", **own | fields)])
+        control.store.traffic.recorder.commit([finished_commit(f"c{number:03}", **own | fields)])
 
 
-def listed(control: Control, kind: str, calls: CallFilter = ANY) -> Iterator[Table]:
+def list_pages(control: Control, kind: str, calls: CallFilter = ANY) -> Iterator[Table]:
     """Yield the pages of a listing; after each of them another call arrives."""
     for number, page in enumerate(kinds.whole(control, kind, Selection(calls=calls))):
         assert len(page.items) <= ROWS
@@ -63,18 +63,18 @@ def names(pages: Iterator[Table]) -> list[str]:
 
 
 def test_calls_that_arrive_shift_no_other(control: Control) -> None:
-    assert names(listed(control, "call")) == ALL[::-1]
+    assert names(list_pages(control, "call")) == ALL[::-1]
 
 
 def test_calls_oldest_first_end_with_those_that_arrived(control: Control) -> None:
-    found = names(listed(control, "call", CallFilter(ascending=True)))
+    found = names(list_pages(control, "call", CallFilter(ascending=True)))
     assert found[:COUNT] == ALL
     assert found == sorted(set(found))
 
 
 def test_runs_are_listed_once_each(control: Control) -> None:
     record(control, 100, 112, run_id=RunId("r010"))  # spread over pages, before the rest of its run
-    found = names(listed(control, "run"))
+    found = names(list_pages(control, "run"))
     assert found == ["r010", *(f"r{n:03}" for n in reversed(range(COUNT)) if n != 10)]
 
 
@@ -94,7 +94,7 @@ def test_event_listing_is_a_consistent_snapshot(control: Control) -> None:
 
 
 def test_changes_are_read_to_the_end(control: Control) -> None:
-    person = control.acting("cli")
+    person = control.for_user("cli")
     for number in range(5):
         change_log.note(person, "purge", f"command {number}", (), "done")
     found: list[str] = []
@@ -124,11 +124,11 @@ def test_calls_hold_their_small_results(control: Control) -> None:
     big = b'"' + b"x" * call_pages.SMALL + b'"'
     for name, result in (("d1", b'{"a": [20]}'), ("d2", big), ("d3", None), ("d4", b"null")):
         control.store.traffic.recorder.commit(
-            [finished(name, result=result, size=len(result or b""), run_id=RunId("d"))]
+            [finished_commit(name, result=result, size=len(result or b""), run_id=RunId("d"))]
         )
-    wanted = Selection(calls=CallFilter(run_id="d"))
+    selection = Selection(calls=CallFilter(run_id="d"))
     found = {
-        item["id"]: item for page in kinds.whole(control, "call", wanted) for item in page.items
+        item["id"]: item for page in kinds.whole(control, "call", selection) for item in page.items
     }
     assert {name: item["result"] for name, item in found.items()} == {
         "d1": {"a": [20]}, "d2": None, "d3": None, "d4": None,

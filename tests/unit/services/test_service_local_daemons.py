@@ -60,7 +60,7 @@ def test_stopping_ends_members_and_forgets_them(
     assert local_daemons.alive(paths) == [sleeper]
     assert local_daemons.stop(paths, [sleeper], SystemClock()) == []
     assert not local_daemons.is_alive(sleeper)
-    assert local_daemons.recorded(paths) == []
+    assert local_daemons.recorded_daemons(paths) == []
 
 
 def test_running_member_stays_recorded_when_another_is_stopped(
@@ -75,30 +75,30 @@ def test_running_member_stays_recorded_when_another_is_stopped(
 
 
 @pytest.mark.parametrize(
-    ("agents", "cpus", "is_refused"),
+    ("agents", "concurrency", "is_refused"),
     [((), 0, False), (("a1",), 8, False), (("a1", "a2"), 0, True), ((), 4, True)],
 )
 def test_running_daemons_with_other_options_are_a_conflict(
     sleeper: local_daemons.Member,
     tmp_path: Path,
     agents: tuple[str, ...],
-    cpus: int,
+    concurrency: int,
     is_refused: bool,
 ) -> None:
     paths = load({"FLOWCTL_HOME": str(tmp_path)}).paths
     paths.make()
-    local_daemons.check_same_options(paths, agents, cpus)
+    local_daemons.check_same_options(paths, agents, concurrency)
     offering = msgspec.structs.replace(sleeper, options=("--name", "a1", "--cpus", "8"))
     local_daemons.record_file(paths).write_bytes(msgspec.json.encode([offering]))
     with pytest.raises(Conflict) if is_refused else nullcontext():
-        local_daemons.check_same_options(paths, agents, cpus)
+        local_daemons.check_same_options(paths, agents, concurrency)
 
 
 def test_damaged_record_is_ignored(tmp_path: Path) -> None:
     paths = load({"FLOWCTL_HOME": str(tmp_path)}).paths
     paths.make()
     local_daemons.record_file(paths).write_text("{")
-    assert local_daemons.recorded(paths) == []
+    assert local_daemons.recorded_daemons(paths) == []
 
 
 def test_last_output_of_a_daemon(tmp_path: Path, sleeper: local_daemons.Member) -> None:

@@ -71,23 +71,23 @@ def test_the_logs_of_one_network_are_those_of_its_workers_and_of_the_daemons(
     ):
         (tmp_path / f"{name}.log").touch()
     for is_limited, daemons in ((False, ["schedulerd"]), (True, [])):
-        wanted = logs.Filter(network="shop", only_workers=is_limited)
-        found = [logs.source_of(file) for file in logs.files(tmp_path, wanted)]
+        log_filter = logs.Filter(network="shop", only_workers=is_limited)
+        found = [logs.source_of(file) for file in logs.files(tmp_path, log_filter)]
         assert found == [*daemons, "h.org.shop.p.worker.1"]
 
 
 def test_unknown_name_is_reported_with_a_suggestion(control: Control) -> None:
     stores.apply(control.store, stores.shop())
-    error = logs.missing(control, ["pasre"], [])
+    error = logs.unknown_name_error(control, ["pasre"], [])
     assert error is not None
     assert error.message == 'log "pasre" not found (did you mean "parse"?)'
-    assert logs.missing(control, ["parse", "parse.rows", "schedulerd"], []) is None
+    assert logs.unknown_name_error(control, ["parse", "parse.rows", "schedulerd"], []) is None
 
 
 def test_deleted_object_is_found_in_its_log_lines(control: Control) -> None:
     left = [logs.Line(at=NOW, source="old.work", level="print", text="hello")]
-    assert logs.missing(control, ["old"], left) is None
-    assert logs.missing(control, ["old", "older"], left) is not None
+    assert logs.unknown_name_error(control, ["old"], left) is None
+    assert logs.unknown_name_error(control, ["old", "older"], left) is not None
 
 
 def test_function_output_belongs_to_its_socket() -> None:
@@ -114,8 +114,8 @@ def test_name_matches_its_own_lines_and_daemon_lines_about_it(tmp_path: Path) ->
     (workers / "h1.shop.big.worker.1.log").write_text(record(4, "serves as well"))
     with open_control(settings, name="test") as control:
         control.store.migrate()
-        told = logs.read(control, logs.Filter(names=("g",)))
-    assert [line.text for line in told] == ["worker of shop/g.deploy1 started", "serves"]
+        lines = logs.read(control, logs.Filter(names=("g",)))
+    assert [line.text for line in lines] == ["worker of shop/g.deploy1 started", "serves"]
 
 
 def test_a_record_that_is_being_written_is_followed_when_it_is_whole(control: Control) -> None:
@@ -124,10 +124,10 @@ def test_a_record_that_is_being_written_is_followed_when_it_is_whole(control: Co
     file.touch()
     parts = iter((whole[:40], whole[40:]))
 
-    def written_meanwhile() -> list[logs.Line]:
+    def write_meanwhile() -> list[logs.Line]:
         with file.open("a") as stream:
             stream.write(next(parts, ""))
         return []
 
-    (line,) = next(logs.follow(control, logs.Filter(), written_meanwhile))
+    (line,) = next(logs.follow(control, logs.Filter(), write_meanwhile))
     assert line.text == "ready"

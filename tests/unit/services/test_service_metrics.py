@@ -7,14 +7,14 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control
 from flowctl.services.monitoring import metrics, queue_rates
-from flowctl.services.monitoring.metrics import TimedValue, resampled
+from flowctl.services.monitoring.metrics import TimedValue, resample
 from flowctl.services.networks import renaming
 from tests import stores
 
 
 def test_spans_before_the_first_value_are_unknown() -> None:
-    assert resampled([], 0, 10, 3) == [None, None, None]
-    assert resampled([TimedValue(6, 2.0)], 0, 10, 2) == [None, 2.0]
+    assert resample([], 0, 10, 3) == [None, None, None]
+    assert resample([TimedValue(6, 2.0)], 0, 10, 2) == [None, 2.0]
 
 
 def test_the_messages_that_wait_for_a_processor_are_those_of_all_its_queues(
@@ -43,7 +43,7 @@ def test_embedded_network_has_the_metrics_of_its_copies(
     control: Control,
 ) -> None:
     stores.apply(control.store, stores.shop())
-    user = ProcessorSpec(name="all", source=no_source("all"), network="shop", cpus=0)
+    user = ProcessorSpec(name="all", source=no_source("all"), network="shop", concurrency=0)
     stores.apply(control.store, NetworkSpec(name="mall", processors=(user,)))
     (plug,) = control.store.flows.plugs("mall")
     recorded = {
@@ -69,5 +69,5 @@ def test_embedded_network_has_the_metrics_of_its_copies(
 def test_a_queue_belongs_to_the_target_of_its_plug_whatever_its_name(control: Control) -> None:
     stores.apply(control.store, stores.shop())
     renaming.rename_processor(control, "shop/store", "send-email")
-    (plug,) = (row for row in queue_rates.listed(control) if row.role == "plug")
+    (plug,) = (row for row in queue_rates.list_rates(control) if row.role == "plug")
     assert (plug.owner, plug.reader) == ("parse.rows-store.save", "send-email")

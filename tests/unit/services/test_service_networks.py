@@ -26,5 +26,5 @@ def test_a_network_stays_while_its_queues_cannot_be_emptied(tmp_path: Path) -> N
         control.store.migrate()
         apply(control.store, shop())
         with pytest.raises(BrokerUnavailable):
-            networks.delete(replace(control, door=LazyBroker(away)), "shop", purge=True)
-        assert [network.name for network in networks.listed(control)] == ["shop"]
+            networks.delete(replace(control, lazy_broker=LazyBroker(away)), "shop", purge=True)
+        assert [network.name for network in networks.list_networks(control)] == ["shop"]

@@ -12,7 +12,7 @@ from flowctl.model.states import DeploymentStatus, WorkerStatus
 from flowctl.services.cluster import health, processors
 from flowctl.services.control import Control
 from tests import stores
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 NAMES = [("shop", "parse")]
 
@@ -23,7 +23,9 @@ def control(control: Control) -> Control:
     spec = stores.shop(processors=(stores.processor("parse", "rows"),), plugs=())
     stores.apply(control.store, spec)
     stores.beat(control.store, "h1")
-    step = Create(network="shop", processor="parse", agent="h1", deployment="parse.deploy1", cpus=1)
+    step = Create(
+        network="shop", processor="parse", agent="h1", deployment="parse.deploy1", concurrency=1
+    )
     assert control.store.fleet.place([step], term=None) == []
     return control
 
@@ -55,7 +57,7 @@ def test_a_restart_is_complete_when_another_process_serves(control: Control) -> 
     serve(control, 1, generation=1, requested_restarts=0)
     refuse_old(control, since)
     serve(control, 2, generation=1, requested_restarts=1)
-    assert health.await_processors(control, NAMES, since=since, timeout=PATIENCE)
+    assert health.await_processors(control, NAMES, since=since, timeout=TIMEOUT)
 
 
 def test_changed_code_is_complete_when_its_executors_serve(control: Control) -> None:
@@ -65,7 +67,7 @@ def test_changed_code_is_complete_when_its_executors_serve(control: Control) -> 
     stores.apply(control.store, stores.shop(processors=(changed,), plugs=()))
     refuse_old(control, since)
     serve(control, 1, generation=2, requested_restarts=0)
-    assert health.await_processors(control, NAMES, since=since, timeout=PATIENCE)
+    assert health.await_processors(control, NAMES, since=since, timeout=TIMEOUT)
 
 
 def test_an_agent_of_an_older_release_starts_another_process(control: Control) -> None:
@@ -75,4 +77,4 @@ def test_an_agent_of_an_older_release_starts_another_process(control: Control) -
     serve(control, 1, generation=-1, requested_restarts=-1)
     refuse_old(control, since)
     serve(control, 2, generation=-1, requested_restarts=-1)
-    assert health.await_processors(control, NAMES, since=since, timeout=PATIENCE)
+    assert health.await_processors(control, NAMES, since=since, timeout=TIMEOUT)

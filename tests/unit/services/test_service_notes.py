@@ -43,13 +43,13 @@ plugs:
 @pytest.fixture
 def me(control: Control) -> Control:
     """Apply the recipe and return a control for a user's command."""
-    acting = control.acting("cli", "flowctl apply shop.yaml")
+    acting = control.for_user("cli", "flowctl apply shop.yaml")
     apply(acting, RECIPE, "shop.yaml")
     return acting
 
 
 def apply(control: Control, text: str, source: str = "") -> None:
-    recipe = recipes.parsed(text, source, Path.cwd())
+    recipe = recipes.parse_recipe(text, source, Path.cwd())
     recipes.apply(control, recipes.plan(control, recipe))
 
 
@@ -57,7 +57,7 @@ def test_an_export_is_the_recipe(me: Control) -> None:
     assert recipes.export(me, "shop") == RECIPE
     (network,) = me.store.flows.networks()
     assert (network.recipe, network.description) == ("shop.yaml", "Sells tea in the old town.")
-    again = recipes.plan(me, recipes.parsed(RECIPE, "", Path.cwd()))
+    again = recipes.plan(me, recipes.parse_recipe(RECIPE, "", Path.cwd()))
     assert again.changes.is_empty
 
 
@@ -65,23 +65,23 @@ def test_an_edit_keeps_comments_and_adds_new_ones(me: Control) -> None:
     draft = editing.draft(me, "processor", "shop/price")
     assert "# Prices without VAT" in draft.text
     page = draft.page.replace("group: intake", "group: desk  # was: intake")
-    editing.apply(me, editing.planned(me, draft.changed(page)))
+    editing.apply(me, editing.plan_edit(me, draft.with_page(page)))
     assert recipes.export(me, "shop") == RECIPE.replace(
         "group: intake", "group: desk  # was: intake"
     )
     whole = editing.draft(me, "network", "shop")
     page = whole.page.replace("# Sells tea.", "# Sells cups.")
-    editing.apply(me, editing.planned(me, whole.changed(page)))
+    editing.apply(me, editing.plan_edit(me, whole.with_page(page)))
     assert "# Sells cups." in recipes.export(me, "shop")
     with pytest.raises(Refused, match="nothing was changed"):
-        editing.planned(me, editing.draft(me, "network", "shop"))
+        editing.plan_edit(me, editing.draft(me, "network", "shop"))
 
 
 def test_comments_make_no_version(me: Control) -> None:
     """As after an upgrade: the network was applied by a release that stored none."""
     me.store.flows.comment("shop", ())
     before, count = me.store.flows.network("shop"), len(change_log.history(me, "shop"))
-    planned = recipes.plan(me, recipes.parsed(RECIPE, "", Path.cwd()))
+    planned = recipes.plan(me, recipes.parse_recipe(RECIPE, "", Path.cwd()))
     assert planned.changes.is_empty
     recipes.apply(me, planned)
     assert me.store.flows.network("shop") == before

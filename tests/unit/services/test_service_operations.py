@@ -68,17 +68,17 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
         running = stores.call(RUNNING, network="shop", status=CallStatus.RUNNING, finished_at=None)
         control.store.traffic.recorder.begin([running])
         control.store.traffic.recorder.commit(
-            [stores.finished(ENDED, network="shop", run_id=ENDED)]
+            [stores.finished_commit(ENDED, network="shop", run_id=ENDED)]
         )
-        pinned = DeploymentSpec(name="pinned", processor="store", agent="h1", cpus=1)
+        pinned = DeploymentSpec(name="pinned", processor="store", agent="h1", concurrency=1)
         edit = network_edits.with_deployment(pinned)
         network_edits.carry_out(control, network_edits.edit(control, "shop", edit))
         for amount in ("+1", "-1"):
-            processors.scale(control.acting("cli", "flowctl scale"), "shop/store", amount)
+            processors.scale(control.for_user("cli", "flowctl scale"), "shop/store", amount)
         yield control
 
 
-def desired(control: Control) -> dict[str, Any]:
+def desired_state(control: Control) -> dict[str, Any]:
     """Return what operations that can be undone may change."""
     store = control.store
     return {
@@ -87,7 +87,7 @@ def desired(control: Control) -> dict[str, Any]:
             for network in store.flows.networks()
         },
         "agents": {agent.name: agent.requested_status for agent in store.fleet.agents()},
-        "queues": {queue.name: queue.ready for queue in queues.listed(control) if queue.ready},
+        "queues": {queue.name: queue.ready for queue in queues.list_queues(control) if queue.ready},
     }
 
 
@@ -98,7 +98,7 @@ def command_of(operation: Operation) -> str:
 def run(control: Control, operation: Operation) -> None:
     command = command_of(operation)
     address, argument, _ = CASES[command]
-    operation.run(control.acting("cli", f"flowctl {command}"), address, argument)
+    operation.run(control.for_user("cli", f"flowctl {command}"), address, argument)
 
 
 @pytest.mark.parametrize(
@@ -113,18 +113,18 @@ def test_an_operation_changes_its_object_and_is_undone(operation: Operation, sho
         opposite = operations.find(undone_by, kind)
     if opposite:
         run(shop, opposite)
-    before, newest = desired(shop), change_log.history(shop, limit=1)[0].id
+    before, newest = desired_state(shop), change_log.history(shop, limit=1)[0].id
     run(shop, operation)
     entries = [entry for entry in change_log.history(shop) if entry.id > newest]
     if undone_by:
         assert entries
-        assert desired(shop) != before
+        assert desired_state(shop) != before
         assert all(entry.can_be_undone for entry in entries)
         if opposite:
             run(shop, opposite)
         else:
-            undo.undo(shop.acting("cli", "flowctl undo"))
-        assert desired(shop) == before
+            undo.undo(shop.for_user("cli", "flowctl undo"))
+        assert desired_state(shop) == before
     else:
         assert not any(entry.can_be_undone for entry in entries)
 

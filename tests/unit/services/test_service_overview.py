@@ -15,9 +15,9 @@ from tests import stores
 
 
 def test_missing_daemons_are_problems(control: Control) -> None:
-    said = status.read(control).problems
-    assert said[0].startswith("no active scheduler")
-    assert said[1].startswith("no running agent")
+    problems = status.read(control).problems
+    assert problems[0].startswith("no active scheduler")
+    assert problems[1].startswith("no running agent")
     control.store.scheduling.acquire("test", 1e6)
     stores.beat(control.store, "h1")
     assert status.read(control).problems == ()
@@ -41,17 +41,17 @@ def test_a_locked_broker_is_a_problem_and_its_numbers_are_known(control: Control
     stores.apply(control.store, stores.shop())
     control.broker.depth([])
     url = control.settings.broker
-    impatient = Control(
-        control.settings, control.store, LazyBroker(lambda: open_broker(url, patience=0.1))
+    with_short_timeout = Control(
+        control.settings, control.store, LazyBroker(lambda: open_broker(url, connect_timeout=0.1))
     )
     other = sqlite3.connect(embedded_path(url), isolation_level=None)
     other.execute("BEGIN IMMEDIATE")
     try:
-        found = status.read(impatient)
+        found = status.read(with_short_timeout)
     finally:
         other.execute("ROLLBACK")
         other.close()
-        impatient.door.close()
+        with_short_timeout.lazy_broker.close()
     assert found.ready == 0
     assert any("the broker accepts no messages" in problem for problem in found.problems)
 

@@ -13,19 +13,19 @@ from flowctl.planning.health import Health
 from flowctl.services.networks import renaming
 from tests.screen import Home, shop
 from tests.screen import home as home_in
-from tests.stores import finished
+from tests.stores import finished_commit
 from tests.unit.services.test_service_past_graphs import (
     HOUR,
     PLUG,
-    acting,
-    measured,
+    measure,
     record,
+    user_control,
 )
 
 
-def settle(home: Home, network: str, status: ProcessorStatus) -> None:
+def record_status(home: Home, network: str, status: ProcessorStatus) -> None:
     health = Health(status=status, error="", deployed=2, running=2)
-    home.control.store.flows.settle({(network, "parse"): health})
+    home.control.store.flows.record_health({(network, "parse"): health})
 
 
 @pytest.fixture
@@ -37,23 +37,23 @@ def home(tmp_path: Path) -> Iterator[Home]:
 
 def test_a_renamed_network_has_the_records_of_its_former_name(home: Home) -> None:
     home.clock.pass_by(HOUR)
-    settle(home, "shop", ProcessorStatus.ERROR)
+    record_status(home, "shop", ProcessorStatus.ERROR)
     then = home.clock.now() + timedelta(minutes=5)
     record(home, then - timedelta(seconds=30), waiting=60)
     record(home, then, waiting=60)
     calls = {"socket": "store.do", "plug": PLUG, "received_at": then, "finished_at": then}
     home.control.store.traffic.recorder.commit(
-        [finished(f"c{number}", **calls) for number in range(40)]
+        [finished_commit(f"c{number}", **calls) for number in range(40)]
     )
     home.clock.pass_by(HOUR)
-    before = measured(home, then)
-    renaming.rename_network(acting(home), "shop", "market")
+    before = measure(home, then)
+    renaming.rename_network(user_control(home), "shop", "market")
     home.clock.pass_by(HOUR)
-    settle(home, "market", ProcessorStatus.RUNNING)
+    record_status(home, "market", ProcessorStatus.RUNNING)
     home.clock.pass_by(HOUR)
-    renaming.rename_network(acting(home), "market", "bazaar")
+    renaming.rename_network(user_control(home), "market", "bazaar")
 
-    found = measured(home, then, "bazaar")
+    found = measure(home, then, "bazaar")
     assert found.topology.network.name == "bazaar"
     assert found.reading.overlay == before.reading.overlay
     assert found.reading.overlay.plugs[PLUG].depth == 61

@@ -18,14 +18,14 @@ from tests.stores import apply, processor, shop
 @pytest.fixture
 def control(control: Control) -> Control:
     scaled = processor("parse", "rows", scale=Scale(min=1, max=4))
-    fixed = DeploymentSpec(name="store.h1", processor="store", agent="h1", cpus=2)
-    made = (scaled, processor("store", "save", cpus=2))
+    fixed = DeploymentSpec(name="store.h1", processor="store", agent="h1", concurrency=2)
+    made = (scaled, processor("store", "save", concurrency=2))
     apply(control.store, shop(processors=made, deployments=(fixed,)))
     return control
 
 
 @pytest.mark.parametrize(
-    ("name", "amount", "said"),
+    ("name", "amount", "expected"),
     [
         ("parse", "9", "concurrency 1 to 4"),
         ("parse", "0", "concurrency 1"),
@@ -33,13 +33,13 @@ def control(control: Control) -> Control:
     ],
 )
 def test_concurrency_invalid_in_a_recipe_is_rejected(
-    control: Control, name: str, amount: str, said: str
+    control: Control, name: str, amount: str, expected: str
 ) -> None:
-    with pytest.raises(InvalidInput, match=said):
+    with pytest.raises(InvalidInput, match=expected):
         processors.scale(control, name, amount)
 
 
 def test_within_its_bounds_a_processor_is_scaled(control: Control) -> None:
-    assert processors.scale(control, "parse", "+3").spec.cpus == 4
-    assert processors.scale(control, "store", "5").spec.cpus == 5
-    assert recipes.parsed(recipes.export(control, "shop"), "", Path.cwd())
+    assert processors.scale(control, "parse", "+3").spec.concurrency == 4
+    assert processors.scale(control, "store", "5").spec.concurrency == 5
+    assert recipes.parse_recipe(recipes.export(control, "shop"), "", Path.cwd())

@@ -48,7 +48,7 @@ def test_python_flow_round_trips_through_its_text(here: Path) -> None:
     (here / "shop.yaml").write_text(recipes.text(found))
     assert recipes.read("shop.yaml")[0].spec == found.spec
     price, store = found.spec.processors
-    assert (price.cpus, price.timeout, price.retry.max) == (2, 30.0, 3)
+    assert (price.concurrency, price.timeout, price.retry.max) == (2, 30.0, 3)
     assert store.source.path == str(here)
     assert recipes.from_spec(found.spec).spec == found.spec
 
@@ -58,10 +58,12 @@ def test_errors_have_the_recipe_path_and_no_line(here: Path) -> None:
     with pytest.raises(RecipeError) as caught:
         python_flows.load("authored_wrong:Shop")
     assert caught.value.source == "authored_wrong:Shop"
-    said = [str(problem) for problem in caught.value.problems]
-    assert any(text.startswith('processors.price.cpu: unknown key "cpu"') for text in said), said
-    assert any('no socket "store.sav" (did you mean "store.save"?)' in text for text in said), said
-    assert any(text.startswith("processors.price.timeout: ") for text in said), said
+    lines = [str(problem) for problem in caught.value.problems]
+    assert any(text.startswith('processors.price.cpu: unknown key "cpu"') for text in lines), lines
+    assert any('no socket "store.sav" (did you mean "store.save"?)' in text for text in lines), (
+        lines
+    )
+    assert any(text.startswith("processors.price.timeout: ") for text in lines), lines
 
 
 def test_values_that_a_recipe_cannot_hold_are_refused(here: Path) -> None:

@@ -18,7 +18,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
 from tests import stores
-from tests.inbox import consuming
+from tests.inbox import consume_into_inbox
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def test_a_call_that_a_worker_has_taken_and_not_recorded_is_queued(
     control: Control, save: Socket
 ) -> None:
     (sent,) = send(control, save, "1")
-    with consuming(control.broker, save.queue) as inbox:
+    with consume_into_inbox(control.broker, save.queue) as inbox:
         inbox.wait(1)
         found = queued.find(control, sent)
         assert (found.call.status, "a worker has received it" in found.waits) == ("queued", True)
@@ -87,7 +87,7 @@ def test_a_call_whose_message_is_not_published_yet_is_queued(
     control: Control, save: Socket
 ) -> None:
     unsent = stores.outgoing(new_id(), save.queue)
-    control.store.traffic.recorder.commit([stores.finished("parent", unsent)])
+    control.store.traffic.recorder.commit([stores.finished_commit("parent", unsent)])
     found = queued.find(control, unsent.message.id)
     assert (found.call.status, found.call.socket) == ("queued", "store.save")
 

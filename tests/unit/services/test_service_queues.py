@@ -49,14 +49,14 @@ def test_a_deep_queue_is_not_walked_from_its_front_for_each_page(
     walked: list[int] = []
     peek = queues.peek
 
-    def counting(
+    def record_peek(
         control: Control, queue: str, *, limit: int = 50, offset: int = 0
     ) -> list[Message]:
         walked.append(min(limit + offset, 400))
         return peek(control, queue, limit=limit, offset=offset)
 
     monkeypatch.setattr(queues, "PAGE", 10)
-    monkeypatch.setattr(queues, "peek", counting)
+    monkeypatch.setattr(queues, "peek", record_peek)
     control.broker.publish([outgoing(f"m{number:03}", QUEUE) for number in range(400)])
-    assert len(queues.everything(control, QUEUE)) == 400
+    assert len(queues.all_messages(control, QUEUE)) == 400
     assert sum(walked) < 4 * 400

@@ -14,7 +14,7 @@ from flowctl.model.networks.flow import PlugSpec, SocketSpec, Source, SourceKind
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from flowctl.render.networks.history import history, standing
+from flowctl.render.networks.history import history, undo_status
 from flowctl.services import change_log
 from flowctl.services.calls import schedules
 from flowctl.services.cluster import fleet, health, processors
@@ -31,17 +31,19 @@ def serve(
     control: Control, name: str, status: DeploymentStatus, reason: str = "", busy: int = 0
 ) -> None:
     """Have an agent report a deployment of a processor, with its worker."""
-    cpus = control.store.flows.processor(name, "shop").spec.cpus
+    slots = control.store.flows.processor(name, "shop").spec.concurrency
     deployment = f"{name}.deploy1"
     if not control.store.fleet.deployments("shop", name):
-        step = Create(network="shop", processor=name, agent="h1", deployment=deployment, cpus=cpus)
+        step = Create(
+            network="shop", processor=name, agent="h1", deployment=deployment, concurrency=slots
+        )
         assert control.store.fleet.place([step], term=None) == []
     control.store.fleet.report(deployment, "shop", status, reason)
     state = WorkerStatus.PAUSED if status is DeploymentStatus.PAUSED else WorkerStatus.RUNNING
     control.store.fleet.beat_worker(
         WorkerBeat(
             name=f"h1.shop.{deployment}.worker.1", network="shop", processor=name,
-            deployment=deployment, agent="h1", pid=1, executors=cpus, status=state, busy=busy,
+            deployment=deployment, agent="h1", pid=1, executors=slots, status=state, busy=busy,
             restarts=0, cpu_percent=0.0, memory=0, commit="", reason="",
         )
     )  # fmt: skip
@@ -52,30 +54,30 @@ def control(control: Control) -> Control:
     """A control of a person, with the network `shop` on one agent."""
     stores.apply(control.store, stores.shop())
     stores.beat(control.store, "h1")
-    return control.acting("cli", "flowctl test")
+    return control.for_user("cli", "flowctl test")
 
 
 def test_a_disabled_processor_is_not_started(control: Control) -> None:
-    store = stores.processor("store", "save", cpus=2, enabled=False)
+    store = stores.processor("store", "save", concurrency=2, enabled=False)
     spec = stores.shop(processors=(stores.processor("parse", "rows", "tick"), store))
     stores.apply(control.store, spec)
     with pytest.raises(Refused, match="store is disabled: its recipe says `enabled: false`"):
         processors.request(control, "store", Desired.RUNNING)
     assert processors.find(control, "store").requested_status is Desired.STOPPED
-    said = health.reached(control, "shop", "store")
-    assert said.done
-    assert said.sentence == "store is stopped: disabled in its recipe (`enabled: false`)"
+    progress = health.check_progress(control, "shop", "store")
+    assert progress.done
+    assert progress.sentence == "store is stopped: disabled in its recipe (`enabled: false`)"
 
 
 def test_a_wait_ends_when_calls_are_taken_again(control: Control) -> None:
     serve(control, "parse", DeploymentStatus.RUNNING)
-    assert health.reached(control, "shop", "parse").done
+    assert health.check_progress(control, "shop", "parse").done
     processors.request(control, "parse", Desired.PAUSED)
-    assert health.reached(control, "shop", "parse").sentence == "parse is being paused"
+    assert health.check_progress(control, "shop", "parse").sentence == "parse is being paused"
     serve(control, "parse", DeploymentStatus.PAUSED)
-    assert health.reached(control, "shop", "parse").sentence == "parse is paused"
+    assert health.check_progress(control, "shop", "parse").sentence == "parse is paused"
     processors.request(control, "parse", Desired.RUNNING)
-    assert not health.reached(control, "shop", "parse").done, "its worker is paused still"
+    assert not health.check_progress(control, "shop", "parse").done, "its worker is paused still"
     serve(control, "parse", DeploymentStatus.RUNNING)
     assert health.await_processors(control, [("shop", "parse")], timeout=9) == "parse: running"
 
@@ -101,9 +103,12 @@ def test_dead_letters_never_go_to_the_queue_of_a_deleted_plug(control: Control) 
     queues.ensure(control, [PLUG, DEAD])
     control.broker.publish([stores.outgoing("a", PLUG), stores.outgoing("b", DEAD, origin=PLUG)])
     stores.apply(control.store, stores.shop(plugs=()))
-    assert queues.waiting(control, [PLUG]) == {PLUG: 1}, "the queue is there, with what waits"
+    assert queues.count_waiting(control, [PLUG]) == {PLUG: 1}, "the queue is there, with what waits"
     assert queues.retry(control, DEAD, []) == {"shop.store.save": 1}
-    assert queues.waiting(control, [PLUG, "shop.store.save"]) == {PLUG: 1, "shop.store.save": 1}
+    assert queues.count_waiting(control, [PLUG, "shop.store.save"]) == {
+        PLUG: 1,
+        "shop.store.save": 1,
+    }
     with pytest.raises(Refused, match=f"{PLUG} has no consumer"):
         queues.move(control, "shop.store.save", PLUG, [])
     assert queues.move(control, PLUG, "shop.store.save", []) == 1
@@ -115,7 +120,7 @@ def test_dead_letters_of_a_deleted_socket_stay(control: Control) -> None:
     control.broker.publish([stores.outgoing("a", gone)])
     with pytest.raises(Refused, match=f"the socket of {gone} was removed"):
         queues.retry(control, gone, [])
-    assert queues.waiting(control, [gone]) == {gone: 1}
+    assert queues.count_waiting(control, [gone]) == {gone: 1}
 
 
 def test_empty_move_records_no_change(control: Control) -> None:
@@ -129,18 +134,20 @@ def test_empty_move_records_no_change(control: Control) -> None:
 def test_a_restart_is_on_record_as_done(control: Control) -> None:
     processors.restart(control, "parse")
     (entry,) = change_log.history(control)
-    assert (entry.result, standing(entry)) == ("new workers for processor parse", "for good")
+    assert (entry.result, undo_status(entry)) == ("new workers for processor parse", "for good")
     (row,) = history([entry], control.clock.now()).rows
     assert "cut off" not in row
 
 
 def test_request_to_a_stopped_agent_reports_that_it_is_deferred(control: Control) -> None:
     serve(control, "parse", DeploymentStatus.RUNNING)
-    asked = fleet.request_agent(control, "h1", Desired.STOPPED)
-    assert fleet.expected(asked) == "agent h1 was asked to stop"
+    requested = fleet.request_agent(control, "h1", Desired.STOPPED)
+    assert fleet.describe_effect(requested) == "agent h1 was asked to stop"
     stores.beat(control.store, "h1", status=AgentStatus.STOPPED)
     found = fleet.request_agent(control, "h1", Desired.RUNNING)
-    assert fleet.expected(found).startswith("agent h1 is stopped: it accepts new work when it is")
+    assert fleet.describe_effect(found).startswith(
+        "agent h1 is stopped: it accepts new work when it is"
+    )
     with pytest.raises(Refused, match="agent h1 is stopped"):
         fleet.kill_worker(control, "h1.shop.parse.deploy1.worker.1")
 
@@ -172,7 +179,7 @@ def code(control: Control, tmp_path: Path) -> Path:
     return file
 
 
-def refused(control: Control, change: network_edits.Edit) -> str:
+def refusal(control: Control, change: network_edits.Edit) -> str:
     """Return the problem because of which an edit is refused."""
     with pytest.raises(RecipeError) as caught:
         network_edits.edit(control, "shop", change)
@@ -182,9 +189,9 @@ def refused(control: Control, change: network_edits.Edit) -> str:
 
 def test_a_plug_feeds_only_arguments_that_the_file_has(control: Control, code: Path) -> None:
     wrong = PlugSpec(source="parse.rows", target="store.save", argument="colour")
-    assert refused(control, network_edits.with_plug(wrong)) == 'save has no argument "colour"'
+    assert refusal(control, network_edits.with_plug(wrong)) == 'save has no argument "colour"'
     more = SocketSpec(name="more", task="load")
-    assert 'no function "load" in the code' in refused(
+    assert 'no function "load" in the code' in refusal(
         control, network_edits.with_socket("store", more)
     )
 
@@ -200,7 +207,7 @@ def test_a_file_that_changed_stops_no_other_edit(control: Control, code: Path) -
         control, network_edits.edit(control, "shop", network_edits.without_plug(name))
     )
     again = PlugSpec(source="parse.rows", target="store.save", argument="rate")
-    assert refused(control, network_edits.with_plug(again)) == 'save has no argument "rate"'
+    assert refusal(control, network_edits.with_plug(again)) == 'save has no argument "rate"'
 
 
 @pytest.mark.parametrize("is_network", [False, True])

@@ -9,7 +9,7 @@ import pytest
 
 from flowctl.services.networks import recipe_files
 from flowctl.text import texts
-from tests.unit.services.test_service_recipe_files import RECIPE, scaled
+from tests.unit.services.test_service_recipe_files import RECIPE, scaled_draft
 
 TEXT = RECIPE.replace("licences", "für Zoë")
 
@@ -28,7 +28,7 @@ TEXT = RECIPE.replace("licences", "für Zoë")
 def test_the_encoding_stays(tmp_path: Path, mark: bytes, encoding: str) -> None:
     file = tmp_path / "shop.yaml"
     file.write_bytes(mark + TEXT.encode(encoding))
-    recipe_files.changed(scaled(TEXT, 5), str(file)).write()
+    recipe_files.plan_change(scaled_draft(TEXT, 5), str(file)).write()
     after = TEXT.replace("concurrency: 2", "concurrency: 5")
     assert file.read_bytes() == mark + after.encode(encoding)
     assert texts.read(file) == after
@@ -39,6 +39,6 @@ def test_the_diff_has_the_lines_of_git(tmp_path: Path, monkeypatch: pytest.Monke
     file = tmp_path / "shop.yaml"
     text = TEXT.replace("all of it", "all\u2028# of it").replace("# licences", "# licences \x0c")
     file.write_text(text)
-    change = recipe_files.changed(scaled(TEXT, 5), "shop.yaml")
+    change = recipe_files.plan_change(scaled_draft(TEXT, 5), "shop.yaml")
     subprocess.run(["git", "apply", "-"], input=change.diff, text=True, check=True)
     assert file.read_text() == change.after == text.replace("concurrency: 2", "concurrency: 5")

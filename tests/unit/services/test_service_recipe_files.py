@@ -26,12 +26,13 @@ processors:
 """
 
 
-def scaled(text: str, cpus: int) -> Draft:
+def scaled_draft(text: str, concurrency: int) -> Draft:
     """Return a draft of this recipe with another concurrency."""
 
     def change(network: NetworkSpec) -> NetworkSpec:
         return replace(
-            network, processors=tuple(replace(item, cpus=cpus) for item in network.processors)
+            network,
+            processors=tuple(replace(item, concurrency=concurrency) for item in network.processors),
         )
 
     return drafts.edit(drafted.begin(parse(text), 1), "scale", change)
@@ -40,7 +41,7 @@ def scaled(text: str, cpus: int) -> Draft:
 def test_the_edits_are_added_to_a_file_that_is_ahead_of_the_network(tmp_path: Path) -> None:
     file = tmp_path / "shop.yaml"
     file.write_text(RECIPE.replace("all of it", "ours") + "    env: {A: b}  # not applied yet\n")
-    change = recipe_files.changed(scaled(RECIPE, 5), str(file))
+    change = recipe_files.plan_change(scaled_draft(RECIPE, 5), str(file))
     assert file.read_text() == change.before
     change.write()
     assert file.read_text() == change.before.replace("concurrency: 2", "concurrency: 5")
@@ -53,7 +54,7 @@ def test_the_diff_can_be_applied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch
     (tmp_path / "flows").mkdir()
     file = tmp_path / "flows" / "shop.yaml"
     file.write_text(RECIPE.removesuffix("\n"))
-    change = recipe_files.changed(scaled(RECIPE, 5), "flows/shop.yaml")
+    change = recipe_files.plan_change(scaled_draft(RECIPE, 5), "flows/shop.yaml")
     subprocess.run(["git", "apply", "-"], input=change.diff, text=True, check=True)
     assert file.read_text() == change.after
 
@@ -62,10 +63,10 @@ def test_unmergeable_edit_is_rejected(tmp_path: Path) -> None:
     file = tmp_path / "shop.yaml"
     file.write_text(RECIPE.replace("concurrency: 2", "concurrency: 9"))
     with pytest.raises(Conflict, match=r"differs in what the draft changes: .*2 > 9"):
-        recipe_files.changed(scaled(RECIPE, 5), str(file))
+        recipe_files.plan_change(scaled_draft(RECIPE, 5), str(file))
     file.write_text(RECIPE.replace("network: shop", "network: market"))
     with pytest.raises(Refused, match="is the recipe of network market, not shop"):
-        recipe_files.changed(scaled(RECIPE, 5), str(file))
+        recipe_files.plan_change(scaled_draft(RECIPE, 5), str(file))
 
 
 def test_links_and_permissions_stay_and_a_failed_write_loses_nothing(
@@ -75,7 +76,7 @@ def test_links_and_permissions_stay_and_a_failed_write_loses_nothing(
     real.write_text(RECIPE)
     real.chmod(0o640)
     file.symlink_to(real.name)
-    change = recipe_files.changed(scaled(RECIPE, 5), str(file))
+    change = recipe_files.plan_change(scaled_draft(RECIPE, 5), str(file))
 
     def fail(*_: object) -> None:
         raise OSError(28, "No space left on device")

@@ -24,9 +24,9 @@ USERS = {
 def test_a_refused_purge_leaves_the_messages(control: Control, reason: str) -> None:
     billing = f"network: billing\nprocessors: {{till: {CODE}}}\n"
     for text in (billing, f"network: shop\n{USERS[reason]}\n"):
-        recipes.apply(control, recipes.plan(control, recipes.parsed(text, "", Path())))
+        recipes.apply(control, recipes.plan(control, recipes.parse_recipe(text, "", Path())))
     target = sockets.find(control, "billing/till.do")
     calls.send(control, target, [Payload(body=b"1")] * 3)
     with pytest.raises(Refused, match=reason):
         networks.delete(control, "billing", purge=True)
-    assert queues.waiting(control, [target.queue]) == {target.queue: 3}
+    assert queues.count_waiting(control, [target.queue]) == {target.queue: 3}

@@ -14,7 +14,7 @@ MANY = 250
 def network(name: str, others: int) -> NetworkSpec:
     """A plug of this name, and so many others."""
     names = [f"s{number}" for number in range(others)]
-    more = [PlugSpec(source="parse.rows", target=f"wide.{each}") for each in names]
+    more = [PlugSpec(source="parse.rows", target=f"wide.{name}") for name in names]
     plug = PlugSpec(source="parse.rows", target="store.save", name=name)
     wide = processor("wide", "first", *names)
     return shop(processors=(*shop().processors, wide), plugs=(plug, *more))

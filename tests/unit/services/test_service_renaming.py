@@ -18,12 +18,12 @@ from tests.stores import apply, processor, shop
 @pytest.fixture
 def me(control: Control) -> Control:
     apply(control.store, shop())
-    return control.acting("cli", "flowctl test")
+    return control.for_user("cli", "flowctl test")
 
 
 def secret(control: Control, network: str) -> str:
     """Decrypt the secret of a network as an agent does."""
-    (found,) = control.store.secrets.listed(network)
+    (found,) = control.store.secrets.list_secrets(network)
     return PrivateKeys(control.settings.secret_keys).decrypt(found)
 
 
@@ -52,11 +52,14 @@ def test_earlier_versions_and_changes_follow(me: Control) -> None:
     assert actions == ["rename", "rename", "scale"]
     old = versions.spec(me, versions.address(me, "market@1"))
     assert old is not None
-    assert [(item.name, item.cpus) for item in old.processors] == [("parse", 1), ("store", 3)]
+    assert [(item.name, item.concurrency) for item in old.processors] == [
+        ("parse", 1),
+        ("store", 3),
+    ]
     undo.undo(me, change_log.history(me, "market")[1].id)
     assert [item.name for item in me.store.flows.processors("market")] == ["parse", "store"]
     undo.undo(me, change_log.history(me, "market")[-1].id)
-    assert processors.find(me, "market/store").spec.cpus == 2
+    assert processors.find(me, "market/store").spec.concurrency == 2
 
 
 def test_an_invalid_or_used_name_is_refused(me: Control) -> None:

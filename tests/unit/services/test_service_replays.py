@@ -21,7 +21,7 @@ from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import call_pages
-from tests.stores import NOON, apply, finished, outgoing, shop
+from tests.stores import NOON, apply, finished_commit, outgoing, shop
 
 
 @pytest.fixture
@@ -30,10 +30,10 @@ def control(control: Control) -> Control:
     return control
 
 
-def failed(name: str, **fields: Any) -> Finished:
+def failed_commit(name: str, **fields: Any) -> Finished:
     failure = Failure(type="KeyError", message="pot")
     values = {"status": CallStatus.FAILED, "failure": failure, "run_id": RunId(name)}
-    return finished(name, result=None, **values | fields)
+    return finished_commit(name, result=None, **values | fields)
 
 
 def ids(control: Control, which: Choice) -> list[str]:
@@ -41,12 +41,14 @@ def ids(control: Control, which: Choice) -> list[str]:
 
 
 def test_call_replayed_within_its_run_is_no_longer_pending(control: Control) -> None:
-    control.store.traffic.recorder.commit([failed("a1"), failed("b1"), failed("c1")])
+    control.store.traffic.recorder.commit(
+        [failed_commit("a1"), failed_commit("b1"), failed_commit("c1")]
+    )
     control.store.traffic.recorder.commit(
         [
-            finished("a2", run_id=RunId("a1"), replays="a1"),
-            failed("b2", run_id=RunId("b1"), replays="b1"),
-            finished("c2", run_id=RunId("c2"), replays="c1"),
+            finished_commit("a2", run_id=RunId("a1"), replays="a1"),
+            failed_commit("b2", run_id=RunId("b1"), replays="b1"),
+            finished_commit("c2", run_id=RunId("c2"), replays="c1"),
         ]
     )
     assert ids(control, Choice()) == ["b2", "c1"], "a replay is a run of its own and mends nothing"
@@ -55,7 +57,7 @@ def test_call_replayed_within_its_run_is_no_longer_pending(control: Control) -> 
 
 
 def test_failures_of_cancelled_runs_are_distinguished(control: Control) -> None:
-    control.store.traffic.recorder.commit([failed("a1"), failed("b1")])
+    control.store.traffic.recorder.commit([failed_commit("a1"), failed_commit("b1")])
     cancellations.cancel_run(control, "a1")
     found = replays.failures(control, Choice())
     rest, ended = replays.by_cancelled_run(control, found)
@@ -64,13 +66,13 @@ def test_failures_of_cancelled_runs_are_distinguished(control: Control) -> None:
 
 def test_a_call_that_failed_before_its_cancellation_is_not_retried(control: Control) -> None:
     control.store.traffic.cancels.cancel(CallId("a1"))
-    control.store.traffic.recorder.commit([failed("a1"), failed("b1")])
+    control.store.traffic.recorder.commit([failed_commit("a1"), failed_commit("b1")])
     rest, ended = replays.by_cancelled_run(control, replays.failures(control, Choice()))
     assert ([call.id for call in rest], [call.id for call in ended]) == (["b1"], ["a1"])
 
 
 def test_a_call_that_is_named_twice_runs_once(control: Control) -> None:
-    control.store.traffic.recorder.commit([failed("a1", socket="store.save")])
+    control.store.traffic.recorder.commit([failed_commit("a1", socket="store.save")])
     found = replays.failures(control, Choice(names=("a1", "a1")))
     (repeat,) = replays.retry(control, found, Payload(body=b"1"))
     assert [message.id for message in queues.peek(control, "shop.store.save")] == [repeat.id]
@@ -81,11 +83,13 @@ def test_failures_behind_many_that_were_answered_are_found(
 ) -> None:
     monkeypatch.setattr(call_pages, "ROWS", 2)
     early = NOON - timedelta(hours=1)
-    control.store.traffic.recorder.commit([failed("old", received_at=early, finished_at=early)])
-    control.store.traffic.recorder.commit([failed(f"new{number}") for number in range(5)])
+    control.store.traffic.recorder.commit(
+        [failed_commit("old", received_at=early, finished_at=early)]
+    )
+    control.store.traffic.recorder.commit([failed_commit(f"new{number}") for number in range(5)])
     control.store.traffic.recorder.commit(
         [
-            finished(f"again{number}", run_id=RunId(f"new{number}"), replays=f"new{number}")
+            finished_commit(f"again{number}", run_id=RunId(f"new{number}"), replays=f"new{number}")
             for number in range(5)
         ]
     )
@@ -98,17 +102,17 @@ def test_dead_letters_of_deleted_failures_are_removed_in_queue_order(
     dead = "shop.store.save.dead"
     queues.ensure(control, [dead])
     control.store.traffic.recorder.commit(
-        [failed(f"a{number}", socket="store.save") for number in range(4)]
+        [failed_commit(f"a{number}", socket="store.save") for number in range(4)]
     )
     control.broker.publish([outgoing(f"a{number}", dead) for number in (2, 0, 3, 1)])
     gone: list[str] = []
     remove = control.broker.remove
 
-    def telling(queue: str, message_id: str) -> bool:
+    def record_removal(queue: str, message_id: str) -> bool:
         gone.append(message_id)
         return remove(queue, message_id)
 
-    monkeypatch.setattr(control.broker, "remove", telling)
+    monkeypatch.setattr(control.broker, "remove", record_removal)
     chosen = replays.failures(control, Choice(names=("a0", "a1", "a2")))
     assert replays.remove(control, chosen) == 3
     assert gone == ["a2", "a0", "a1"]
@@ -122,7 +126,7 @@ def fail_without_publishing(control: Control) -> Outgoing:
     """Record a failure as a worker does, which then publishes the dead letter that this returns."""
     queues.ensure(control, ["shop.store.save", DEAD])
     letter = outgoing("a1", DEAD, origin="shop.store.save", reason="KeyError")
-    commit = failed("a1", socket="store.save")
+    commit = failed_commit("a1", socket="store.save")
     control.store.traffic.recorder.commit([structs.replace(commit, outgoing=(letter,))])
     return letter
 

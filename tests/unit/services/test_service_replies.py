@@ -18,10 +18,10 @@ from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import CallStatus
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.calls.outcomes import on_record, outcomes
-from flowctl.services.calls.replies import PendingCall, Requester, tell
+from flowctl.services.calls.replies import PendingCall, Requester, send_replies
 from flowctl.services.control import Control
 from tests.flows import socket
-from tests.stores import call, finished
+from tests.stores import call, finished_commit
 
 SOCKET = socket("price.total")
 
@@ -38,7 +38,7 @@ def answer(pending: PendingCall, body: bytes | None = b"3") -> Answer:
 
 
 def record(control: Control, call_id: str, result: bytes = b"3") -> None:
-    control.store.traffic.recorder.commit([finished(call_id, result=result)])
+    control.store.traffic.recorder.commit([finished_commit(call_id, result=result)])
 
 
 def later(act: object, *arguments: object) -> threading.Timer:
@@ -49,8 +49,8 @@ def later(act: object, *arguments: object) -> threading.Timer:
 
 def test_reply_ends_the_wait_without_reading_the_record(control: Control) -> None:
     pending = Requester(control).send(SOCKET, [calls.json_payload("[1]")])
-    (asked,) = control.broker.peek(SOCKET.queue)
-    timer = later(tell, control, [(asked, answer(pending))])
+    (request,) = control.broker.peek(SOCKET.queue)
+    timer = later(send_replies, control, [(request, answer(pending))])
     assert pending.wait(control, 60) == answer(pending)
     timer.join()
     assert outcomes(control, pending.ids) == {}
@@ -60,7 +60,7 @@ def test_a_repeated_offer_keeps_its_flag_when_its_queue_is_declared_again(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     control.broker.delete(SOCKET.queue)
-    monkeypatch.setattr(control.broker, "offer", lambda outgoing: outgoing.repeated())
+    monkeypatch.setattr(control.broker, "offer", lambda outgoing: outgoing.as_repeat())
     Requester(control).send(SOCKET, [calls.json_payload("1")], will_wait=True)
     assert [message.again for message in control.broker.peek(SOCKET.queue)] == [True]
 
@@ -102,22 +102,24 @@ def test_a_hint_that_comes_before_its_record_changes_nothing(control: Control) -
 
 
 def test_an_event_loop_waits_in_the_same_way(control: Control) -> None:
-    heard, recorded = (PendingCall([CallId(name)], expects_reply=True) for name in ("c1", "c2"))
+    replied, recorded = (PendingCall([CallId(name)], expects_reply=True) for name in ("c1", "c2"))
     record(control, "c2")
-    timer = later(heard.receive, answer(heard))
+    timer = later(replied.receive, answer(replied))
 
     async def both() -> list[Answer]:
-        return await asyncio.gather(*(each.awaited(control, 60) for each in (heard, recorded)))
+        return await asyncio.gather(*(item.wait_async(control, 60) for item in (replied, recorded)))
 
     assert [reply.result.body for reply in asyncio.run(both())] == [b"3", b"3"]
     timer.join()
     with pytest.raises(TimedOut):
-        asyncio.run(PendingCall([CallId("c3")], expects_reply=True).awaited(control, 0))
+        asyncio.run(PendingCall([CallId("c3")], expects_reply=True).wait_async(control, 0))
 
 
 def test_failure_is_raised_from_the_reply(control: Control) -> None:
     pending = PendingCall([CallId("c1")])
-    control.store.traffic.recorder.commit([finished("c1", result=None, status=CallStatus.FAILED)])
+    control.store.traffic.recorder.commit(
+        [finished_commit("c1", result=None, status=CallStatus.FAILED)]
+    )
     with pytest.raises(CallFailed):
         calls.refuse_failed(pending.wait(control))
 
@@ -125,11 +127,11 @@ def test_failure_is_raised_from_the_reply(control: Control) -> None:
 def test_abandoned_waiter_is_removed(control: Control) -> None:
     requester = Requester(control)
     pending = requester.send(SOCKET, [calls.json_payload("1")])
-    (asked,) = control.broker.peek(SOCKET.queue)
+    (request,) = control.broker.peek(SOCKET.queue)
     came = answer(pending)
     del pending
     gc.collect()
-    requester._receive([reply_message(asked, came).message])
+    requester._receive([reply_message(request, came).message])
     assert len(requester._open) == 0
 
 
@@ -140,9 +142,9 @@ def test_abandoned_waiter_is_removed(control: Control) -> None:
 def test_missing_result_reports_the_reason(control: Control, status: CallStatus, why: str) -> None:
     missing = call("c2", status=status, finished_at=None)
     control.store.traffic.recorder.begin([missing])
-    with pytest.raises(NotFound) as told_why:
+    with pytest.raises(NotFound) as explained:
         on_record(control, missing)
-    assert why in f"{told_why.value.message}; {told_why.value.remedy}"
+    assert why in f"{explained.value.message}; {explained.value.remedy}"
 
 
 def test_waiter_on_a_queued_call_is_notified_of_its_cancellation(control: Control) -> None:
@@ -167,7 +169,7 @@ def test_call_sent_elsewhere_is_not_reported_as_queued(
 def test_a_call_that_a_worker_received_is_not_reported_as_waiting(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("flowctl.services.cluster.health.unserved", lambda *_: "")
+    monkeypatch.setattr("flowctl.services.cluster.health.unserved_reason", lambda *_: "")
     pending = Requester(control).send(SOCKET, [calls.json_payload("1")])
     with pytest.raises(TimedOut, match="the call waits in its queue"):
         pending.wait(control, 0)

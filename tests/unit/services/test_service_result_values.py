@@ -14,7 +14,7 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring import result_values
 from tests.screen import Home, Screen, shop
 from tests.screen import home as home_in
-from tests.stores import NOON, finished
+from tests.stores import NOON, finished_commit
 
 
 @pytest.fixture
@@ -26,7 +26,7 @@ def home(tmp_path: Path) -> Iterator[Home]:
 
 def record(control: Control, minutes_ago: float, result: object, socket: str = "parse.do") -> None:
     at = NOON - timedelta(minutes=minutes_ago)
-    call = finished(
+    call = finished_commit(
         f"{socket}{minutes_ago}", result=json.dumps(result).encode(), socket=socket,
         received_at=at, finished_at=at,
     )  # fmt: skip
@@ -73,9 +73,9 @@ def test_cockpit_charts_result_values(home: Home) -> None:
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
-        await screen.until_says("2 processors")
+        await screen.until_shows("2 processors")
         await screen.type("/parse")
         await screen.press("enter", "s")
-        await screen.until_says("value returned by do  now -40, max 12")
+        await screen.until_shows("value returned by do  now -40, max 12")
 
     home.play(play)

@@ -14,21 +14,21 @@ from flowctl.services import change_log
 from flowctl.services.calls import cancellations
 from flowctl.services.control import Control
 from flowctl.services.records import retention
-from tests.stores import call, finished
+from tests.stores import call, finished_commit
 
 SOON = datetime.now(UTC)
 
 
 @pytest.fixture
 def control(control: Control) -> Control:
-    return control.acting("cli")
+    return control.for_user("cli")
 
 
 def fill(control: Control) -> None:
     for name, network, days in (("a", "shop", 2), ("b", "shop", 9), ("c", "farm", 9)):
         at = SOON - timedelta(days=days)
         control.store.traffic.recorder.commit(
-            [finished(name, network=network, received_at=at, started_at=at, finished_at=at)]
+            [finished_commit(name, network=network, received_at=at, started_at=at, finished_at=at)]
         )
     at = SOON - timedelta(days=9)
     control.store.traffic.recorder.begin(
@@ -36,25 +36,25 @@ def fill(control: Control) -> None:
     )
 
 
-def held(control: Control) -> dict[str, tuple[float, bool]]:
+def stored_ages(control: Control) -> dict[str, tuple[float, bool]]:
     return {age.kind: (age.seconds, bool(age.who)) for age in retention.ages(control)}
 
 
 def counts(found: list[retention.Collected]) -> dict[str, int]:
-    return {each.kind: each.count for each in found}
+    return {collected.kind: collected.count for collected in found}
 
 
 def test_user_setting_overrides_scheduler_setting_overrides_default(control: Control) -> None:
-    assert held(control) == {kind: (seconds, False) for kind, seconds in AGES.items()}
+    assert stored_ages(control) == {kind: (seconds, False) for kind, seconds in AGES.items()}
     retention.follow(control, AGES | {"calls": 3 * DAY})
-    assert held(control)["calls"] == (3 * DAY, False)
+    assert stored_ages(control)["calls"] == (3 * DAY, False)
     retention.keep(control, "calls", 5 * DAY)
     retention.follow(control, AGES | {"calls": 2 * DAY})
-    assert held(control)["calls"] == (5 * DAY, True)
+    assert stored_ages(control)["calls"] == (5 * DAY, True)
     assert "calls are kept" in change_log.history(control)[0].result
     retention.keep(control, "calls", 0)
     retention.follow(control, AGES | {"calls": 2 * DAY})
-    assert held(control)["calls"] == (2 * DAY, False)
+    assert stored_ages(control)["calls"] == (2 * DAY, False)
 
 
 def test_expired_records_are_counted_and_then_deleted(control: Control) -> None:

@@ -23,7 +23,7 @@ from flowctl.services.monitoring import overview
 from flowctl.services.networks import networks, recipes, sockets, undo
 from flowctl.services.queues import queues, trash
 from flowctl.services.records import call_changes
-from flowctl.tui.core.background_reads import Link, Reading
+from flowctl.tui.core.background_reads import FeedReading, Link
 from tests.stores import NOON, apply, beat, shop
 
 Act = Callable[[Control], Any]
@@ -76,12 +76,12 @@ def test_a_change_needs_the_right_that_its_kind_needs(
 ) -> None:
     for role in ORDER[: ORDER.index(needed)]:
         with pytest.raises(Denied, match=f"token ana .{role}. has no right"):
-            act(control.limited(token(role)))
-    act(control.limited(token(needed)))
+            act(control.limit_to(token(role)))
+    act(control.limit_to(token(needed)))
 
 
 def test_a_token_changes_only_its_networks(control: Control) -> None:
-    limited = control.limited(token(Role.ADMIN, "shop"))
+    limited = control.limit_to(token(Role.ADMIN, "shop"))
     processors.request(limited, "parse", Desired.PAUSED)
     with pytest.raises(NotFound):
         processors.request(limited, "mail/parse", Desired.PAUSED)
@@ -98,7 +98,7 @@ def test_a_token_changes_only_its_networks(control: Control) -> None:
 
 def test_a_change_of_queues_is_recorded_in_their_network(control: Control) -> None:
     calls.send(control, sockets.find(control, "mail/parse.rows"), [calls.json_payload("1")])
-    ana = control.limited(token(Role.OPERATOR, "shop", "mail")).acting("ui", "purge")
+    ana = control.limit_to(token(Role.OPERATOR, "shop", "mail")).for_user("ui", "purge")
     assert queues.purge(ana, "mail.parse.rows", for_good=True) == 1
     assert change_log.history(control)[0].network == "mail"
 
@@ -107,8 +107,8 @@ def test_queues_of_other_networks_are_not_found(control: Control) -> None:
     for network in ("shop", "mail"):
         socket = sockets.find(control, f"{network}/parse.rows")
         calls.send(control, socket, [calls.json_payload("1")])
-    limited = control.limited(token(Role.ADMIN, "shop"))
-    assert {row.network for row in queues.listed(limited)} == {"shop"}
+    limited = control.limit_to(token(Role.ADMIN, "shop"))
+    assert {row.network for row in queues.list_queues(limited)} == {"shop"}
     assert len(queues.peek(limited, queues.find(limited, "parse.rows"))) == 1
     with pytest.raises(Denied):
         queues.peek(limited, "mail.parse.rows")
@@ -119,7 +119,7 @@ def test_queues_of_other_networks_are_not_found(control: Control) -> None:
 def test_a_limited_token_sees_hosts_but_cannot_change_them(control: Control) -> None:
     beat(control.store, "h1")
     fleet.request_agent(control, "h1", Desired.PAUSED)
-    limited = control.limited(token(Role.ADMIN, "shop"))
+    limited = control.limit_to(token(Role.ADMIN, "shop"))
     for kind in ("agent", "node", "scheduler"):
         assert kinds.page(limited, kind).names == kinds.page(control, kind).names
     assert kinds.sheet(limited, "agent", "h1")
@@ -132,35 +132,35 @@ def test_a_limited_token_sees_hosts_but_cannot_change_them(control: Control) -> 
 
 
 def test_a_change_is_recorded_and_undone_as_that_of_the_token(control: Control) -> None:
-    ana = control.limited(token(Role.OPERATOR, "shop")).acting("ui", "scale")
+    ana = control.limit_to(token(Role.OPERATOR, "shop")).for_user("ui", "scale")
     processors.scale(ana, "parse", "3")
-    processors.scale(control.acting("cli", "scale"), "shop/parse", "4")
+    processors.scale(control.for_user("cli", "scale"), "shop/parse", "4")
     assert [entry.who for entry in change_log.history(control)][-1] == "ana (token)"
     assert [entry.action for entry in undo.due(ana).entries] == ["scale"]
     assert undo.due(ana).entries[0].who == "ana (token)"
 
 
 def test_logs_of_daemons_are_not_shown_to_a_limited_user(control: Control) -> None:
-    limited = control.limited(token(Role.VIEWER, "shop"))
+    limited = control.limit_to(token(Role.VIEWER, "shop"))
     sources = ("agentd-vm", "vm.shop.parse.worker.1", "vm.mail.parse.worker.1")
     lines = [logs.Line(at=NOON, source=source, level="info", text="") for source in sources]
     assert [line.source for line in logs.visible(limited, lines)] == ["vm.shop.parse.worker.1"]
     assert logs.visible(control, lines) == lines
-    assert logs.permitted(limited, logs.Filter()).network == "shop"
+    assert logs.restrict_filter(limited, logs.Filter()).network == "shop"
     with pytest.raises(NotFound):
-        logs.permitted(limited, logs.Filter(network="mail"))
+        logs.restrict_filter(limited, logs.Filter(network="mail"))
     with pytest.raises(InvalidInput, match="several networks"):
-        logs.permitted(control.limited(token(Role.VIEWER, "shop", "mail")), logs.Filter())
+        logs.restrict_filter(control.limit_to(token(Role.VIEWER, "shop", "mail")), logs.Filter())
 
 
 def test_a_reset_without_an_override_is_recorded(control: Control) -> None:
     """It replaces the workers."""
     task = Task(processor="parse", name="rows", module="m", source="")
     control.store.flows.save_tasks("shop", "parse", [task])
-    sockets.override(control.acting("cli"), "shop/parse.rows", "")
+    sockets.override(control.for_user("cli"), "shop/parse.rows", "")
     assert change_log.history(control)[0].objects == ("processor/parse",)
 
 
 def test_the_cockpit_does_not_take_a_refusal_for_an_outage() -> None:
-    assert Reading(error=StateDenied("refused")).link(NOON, 1.0) is Link.FAILED
-    assert Reading(error=StateUnavailable("silent")).link(NOON, 1.0) is Link.LOST
+    assert FeedReading(error=StateDenied("refused")).link(NOON, 1.0) is Link.FAILED
+    assert FeedReading(error=StateUnavailable("silent")).link(NOON, 1.0) is Link.LOST

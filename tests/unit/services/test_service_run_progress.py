@@ -14,7 +14,7 @@ from flowctl.services.calls.run_progress import RunProgress
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from tests.executor_harness import Still
-from tests.stores import apply, finished, outgoing, processor, shop
+from tests.stores import apply, finished_commit, outgoing, processor, shop
 
 PLUG = "parse.rows-store.save"
 QUEUE = f"shop.{PLUG}"
@@ -42,20 +42,22 @@ def sentence_after_a_while(control: Control) -> str:
 
 def test_outputs_count_from_the_outbox_to_their_record(control: Control) -> None:
     sent = outgoing("b", QUEUE), outgoing("c", QUEUE)
-    control.store.traffic.recorder.commit([finished("a", *sent)])
+    control.store.traffic.recorder.commit([finished_commit("a", *sent)])
     assert sentence_after_a_while(control) == "2 calls not started"
     publish(control, *sent)
     assert sentence_after_a_while(control) == "2 calls not started"
-    control.store.traffic.recorder.commit([finished("b", parent="a", status=CallStatus.FAILED)])
-    control.store.traffic.recorder.commit([finished("again", parent="a", replays="b")])
+    control.store.traffic.recorder.commit(
+        [finished_commit("b", parent="a", status=CallStatus.FAILED)]
+    )
+    control.store.traffic.recorder.commit([finished_commit("again", parent="a", replays="b")])
     assert sentence_after_a_while(control) == "1 call not started"
-    control.store.traffic.recorder.commit([finished("c", parent="a")])
+    control.store.traffic.recorder.commit([finished_commit("c", parent="a")])
     assert RunProgress(control, "run").check().done, "whatever else is in the queue"
 
 
 def test_a_message_that_left_its_queue_is_awaited_for_some_seconds(control: Control) -> None:
     sent = outgoing("b", QUEUE)
-    control.store.traffic.recorder.commit([finished("a", sent)])
+    control.store.traffic.recorder.commit([finished_commit("a", sent)])
     publish(control, sent)
     progress = RunProgress(control, "run")
     assert not progress.check().done
@@ -64,7 +66,9 @@ def test_a_message_that_left_its_queue_is_awaited_for_some_seconds(control: Cont
     control.broker.purge(QUEUE)
     assert not progress.check().done, "a worker may have received it"
     control.clock.seconds += queued.RECORDED_WITHIN
-    control.store.traffic.recorder.commit([finished("b", sent := outgoing("c", QUEUE), parent="a")])
+    control.store.traffic.recorder.commit(
+        [finished_commit("b", sent := outgoing("c", QUEUE), parent="a")]
+    )
     control.store.traffic.outbox.mark_sent([sent])
     assert not progress.check().done, "the time begins again with each call"
     control.clock.seconds += queued.RECORDED_WITHIN
@@ -73,7 +77,7 @@ def test_a_message_that_left_its_queue_is_awaited_for_some_seconds(control: Cont
 
 def test_a_cancelled_run_does_not_wait_for_its_queued_calls(control: Control) -> None:
     sent = outgoing("b", QUEUE)
-    control.store.traffic.recorder.commit([finished("a", sent)])
+    control.store.traffic.recorder.commit([finished_commit("a", sent)])
     publish(control, sent)
     cancellations.cancel_run(control, "run")
     assert RunProgress(control, "run").check().done
@@ -86,7 +90,7 @@ def test_outputs_for_another_network_count(control: Control) -> None:
         NetworkSpec(name="bills", processors=(processor("book", "entry"),), plugs=(plug,)),
     )
     sent = outgoing("b", control.store.flows.plugs("bills")[0].queue)
-    control.store.traffic.recorder.commit([finished("a", sent, socket="store.save")])
+    control.store.traffic.recorder.commit([finished_commit("a", sent, socket="store.save")])
     publish(control, sent)
     assert sentence_after_a_while(control) == "1 call not started"
 
@@ -96,10 +100,10 @@ def test_calls_that_are_never_recorded_are_not_awaited(control: Control) -> None
     log = processor("log", "line", track=Track.NONE)
     apply(control.store, shop(processors=(*spec.processors, log), plugs=(*spec.plugs, LOG)))
     sent = outgoing("b", QUEUE), outgoing("c", "shop.parse.rows-log.line")
-    control.store.traffic.recorder.commit([finished("a", *sent)])
+    control.store.traffic.recorder.commit([finished_commit("a", *sent)])
     publish(control, *sent)
     assert not RunProgress(control, "run").check().done
     control.store.traffic.recorder.commit(
-        [finished("b", parent="a", plug=PLUG, socket="store.save")]
+        [finished_commit("b", parent="a", plug=PLUG, socket="store.save")]
     )
     assert RunProgress(control, "run").check().done

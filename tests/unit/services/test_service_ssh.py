@@ -10,14 +10,14 @@ from threading import Thread
 import pytest
 
 from flowctl.errors import Refused, Unavailable
-from flowctl.services.hosts.ssh import Shell, _Session
-from tests.cluster import PATIENCE, until
+from flowctl.services.hosts.ssh import Shell, _SshProcess
+from tests.cluster import TIMEOUT, until
 
 
 def test_command_is_abandoned_while_others_hold_its_output(tmp_path: Path) -> None:
     """With a shared connection, another process of `ssh` has the streams until the command ends."""
     holder = tmp_path / "holder"
-    session = _Session(["sh", "-c"])
+    session = _SshProcess(["sh", "-c"])
     session.exec_command(f"sleep 600 & echo $! > {holder}; wait")
     until(lambda: holder.exists() and holder.read_text().endswith("\n"), "the command runs")
     try:
@@ -29,7 +29,7 @@ def test_command_is_abandoned_while_others_hold_its_output(tmp_path: Path) -> No
             reader.start()
         session.close()
         for reader in readers:
-            reader.join(PATIENCE)
+            reader.join(TIMEOUT)
         assert not any(reader.is_alive() for reader in readers)
     finally:
         os.kill(int(holder.read_text()), signal.SIGTERM)
@@ -38,8 +38,8 @@ def test_command_is_abandoned_while_others_hold_its_output(tmp_path: Path) -> No
 
 
 def test_a_host_that_allows_one_session_is_not_taken_for_a_lost_connection() -> None:
-    def shell(said: str) -> Shell:
-        return Shell(["sh", "-c", f"echo '{said}' >&2; exit 255"], print)
+    def shell(expected: str) -> Shell:
+        return Shell(["sh", "-c", f"echo '{expected}' >&2; exit 255"], print)
 
     limited = shell(
         "mux_client_request_session: session request failed: Session open refused by peer"

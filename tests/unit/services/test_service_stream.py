@@ -13,7 +13,7 @@ from tests import stores
 
 
 @pytest.mark.parametrize(
-    ("wanted", "said"),
+    ("event_filter", "expected"),
     [
         (EventFilter(), []),
         (EventFilter(channels=("parse", "store.task", "data", "global", "st*", "*")), []),
@@ -25,10 +25,10 @@ from tests import stores
         (EventFilter(network="shpo"), ['network "shpo" not found (did you mean "shop"?)']),
     ],
 )
-def test_unknown_names(tmp_path: Path, wanted: EventFilter, said: list[str]) -> None:
+def test_unknown_names(tmp_path: Path, event_filter: EventFilter, expected: list[str]) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path)})
     settings.paths.make()
     with open_control(settings, name="test") as control:
         control.store.migrate()
         stores.apply(control.store, stores.shop())
-        assert [error.message for error in unknown_names(control, wanted)] == said
+        assert [error.message for error in unknown_names(control, event_filter)] == expected

@@ -10,7 +10,7 @@ from flowctl.services.networks import tasks
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("def f(n:\n", "line 1"),
         ("def f(n):\n    return n\n  n\n", "line 3"),
@@ -20,16 +20,16 @@ from flowctl.services.networks import tasks
         ("def f():\n" + "(" * 500, "line 2"),
     ],
 )
-def test_invalid_override_is_rejected_with_its_line(text: str, said: str) -> None:
-    with pytest.raises(InvalidInput, match=said):
-        tasks.checked(text, "f")
+def test_invalid_override_is_rejected_with_its_line(text: str, expected: str) -> None:
+    with pytest.raises(InvalidInput, match=expected):
+        tasks.check_override(text, "f")
 
 
 @pytest.mark.parametrize(
     "text", ["def f(): pass\n", "async def f(): yield 1\n", "f = len\n", "from os import *\n"]
 )
 def test_code_that_may_define_the_function_is_accepted(text: str) -> None:
-    assert tasks.checked(text, "f") == text
+    assert tasks.check_override(text, "f") == text
 
 
 def test_functions_of_a_file(tmp_path: Path) -> None:
@@ -38,7 +38,7 @@ def test_functions_of_a_file(tmp_path: Path) -> None:
         "class C:\n    def m(self, a, b=1): yield a\ndef f(a, /, *b, c, **d): pass\nasync def g(): pass\ndef _h(): pass\n"
     )
     found = tasks.in_file(str(file))
-    assert [(each.name, signature(each), kind(each)) for each in found] == [
+    assert [(function.name, signature(function), kind(function)) for function in found] == [
         ("f", "a, *b, c, **d", "plain"), ("g", "", "async"),
     ]  # fmt: skip
     (method,) = tasks.in_file(f"{file}:C")

@@ -21,14 +21,14 @@ def control(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Control]:
 
 def outline(twig: TreeItem) -> object:
     """Return a tree as names: (name, what is below it), or the name alone."""
-    return (twig.name, [outline(each) for each in twig.twigs]) if twig.twigs else twig.name
+    return (twig.name, [outline(twig) for twig in twig.children]) if twig.children else twig.name
 
 
 def test_network_tree_contains_processors_sockets_plugs_workers_and_agents(
     control: Control,
 ) -> None:
-    (orders,) = trees.grown(control, "orders")
-    parse = next(twig for twig in orders.twigs if twig.name == "parse")
+    (orders,) = trees.network_tree(control, "orders")
+    parse = next(twig for twig in orders.children if twig.name == "parse")
     assert outline(parse) == (
         "parse",
         [
@@ -36,8 +36,8 @@ def test_network_tree_contains_processors_sockets_plugs_workers_and_agents(
             ("h1.orders.parse.worker.1", ["h1"]),
         ],
     )
-    assert parse.cpus == "2/2"
-    assert orders.cpus == "6/9"
+    assert parse.concurrency == "2/2"
+    assert orders.concurrency == "6/9"
     assert orders.document["status"] == "error"
     assert orders.document["depth"] == 1241
 
@@ -48,12 +48,12 @@ def test_agent_tree_contains_its_workers_and_their_processors(control: Control) 
         "h2",
         [("h2.orders.mail.worker.1", ["mail"]), ("h2.shop.store.worker.1", ["store"])],
     )
-    assert trees.leading(control, "agent", "h2") == [host]
+    assert trees.upstream_tree(control, "agent", "h2") == [host]
     assert trees.of(control, "node", "h2.node") == [host]
 
 
 def test_upstream_tree_of_a_queue_reaches_the_source(control: Control) -> None:
-    (save,) = trees.leading(control, "queue", "orders.store.save")
+    (save,) = trees.upstream_tree(control, "queue", "orders.store.save")
     assert outline(save) == (
         "store.save",
         [("enrich.one-store.save", [("enrich.one", [("parse.rows-enrich.one", ["parse.rows"])])])],
@@ -65,8 +65,8 @@ def test_cycle_is_drawn_once(control: Control, tmp_path: Path) -> None:
         recipe = screen.shop(["a", "b"])
         recipe["plugs"].append({"from": "b.do", "to": "a.do", "allow_cycle": True})
         made.apply(recipe)
-        (begin,) = trees.leading(made.control, "processor", "shop/a")
-    (socket,) = begin.twigs
+        (begin,) = trees.upstream_tree(made.control, "processor", "shop/a")
+    (socket,) = begin.children
     assert outline(socket) == (
         "a.do",
         [("b.do-a.do", [("b.do", [("a.do-b.do", ["a.do"])])])],
@@ -76,8 +76,8 @@ def test_cycle_is_drawn_once(control: Control, tmp_path: Path) -> None:
 def test_a_plug_comes_from_a_socket_and_leads_to_one(control: Control) -> None:
     (target,) = trees.of(control, "plug", "orders/parse.rows-enrich.one")
     assert target.name == "enrich.one"
-    (plug,) = trees.leading(control, "plug", "orders/parse.rows-enrich.one")
-    assert [twig.name for twig in plug.twigs] == ["parse.rows"]
+    (plug,) = trees.upstream_tree(control, "plug", "orders/parse.rows-enrich.one")
+    assert [twig.name for twig in plug.children] == ["parse.rows"]
 
 
 def test_object_without_a_tree_is_reported(control: Control) -> None:
@@ -86,4 +86,4 @@ def test_object_without_a_tree_is_reported(control: Control) -> None:
     with pytest.raises(NotFound):
         trees.of(control, "network", "nowhere")
     with pytest.raises(InvalidInput, match="nothing uses a network"):
-        trees.leading(control, "network", "orders")
+        trees.upstream_tree(control, "network", "orders")

@@ -56,13 +56,13 @@ def home(tmp_path: Path) -> Iterator[Home]:
         yield made
 
 
-def tried(home: Home, recipe: str, socket: str, value: Any, **options: Any) -> Trial:
+def run_trial(home: Home, recipe: str, socket: str, value: Any, **options: Any) -> Trial:
     given = [SocketInputs(socket=socket, payloads=(calls.json_payload(value),))]
     environ = {"FLOWCTL_HOME": str(home.folder)}
     return trials.run(parse(recipe), given, environ=environ, **options)
 
 
-def coded(code: str, plugs: str = "[]", more: str = "") -> str:
+def code_recipe(code: str, plugs: str = "[]", more: str = "") -> str:
     """Return a recipe whose processor `a` has the socket `f`."""
     lines = "".join(f"        {row}\n" for row in code.splitlines())
     return (
@@ -71,32 +71,32 @@ def coded(code: str, plugs: str = "[]", more: str = "") -> str:
     )
 
 
-def shown(trial: Trial) -> list[str]:
+def tree_lines(trial: Trial) -> list[str]:
     return [row.text.rstrip() for row in call_tree(trial.calls)]
 
 
 def test_each_call_has_its_input_output_and_result(home: Home) -> None:
-    trial = tried(home, SHOP, "price.total", '{"item": "tea"}')
-    first, second = shown(trial)[0], shown(trial)[5]
+    trial = run_trial(home, SHOP, "price.total", '{"item": "tea"}')
+    first, second = tree_lines(trial)[0], tree_lines(trial)[5]
     assert first.startswith("price.total  finished  ")
     assert second.startswith("└─ till.receipt  finished  ")
     assert second.endswith("via price.total-till.receipt")
-    assert shown(trial)[1:5] == [
+    assert tree_lines(trial)[1:5] == [
         '│  input   {"item": "tea"}',
         "│  output  pricing tea",
         "│          from a program",
         '│  result  {"item":"tea","amount":4}',
     ]
-    assert shown(trial)[6:] == ['      input   {"item":"tea","amount":4}', "      result  4"]
+    assert tree_lines(trial)[6:] == ['      input   {"item":"tea","amount":4}', "      result  4"]
     assert trial.stopped == ""
 
 
 def test_a_failure_has_its_traceback(home: Home) -> None:
-    trial = tried(home, SHOP, "price.total", '{"item": "pot"}')
+    trial = run_trial(home, SHOP, "price.total", '{"item": "pot"}')
     (records,) = trial.calls
     assert records.call.status is CallStatus.FAILED
-    assert "KeyError: 'pot'" in shown(trial)[-1]
-    assert any("in total" in row for row in shown(trial))
+    assert "KeyError: 'pot'" in tree_lines(trial)[-1]
+    assert any("in total" in row for row in tree_lines(trial))
     assert records.call.output.startswith("pricing pot\n")
 
 
@@ -106,8 +106,8 @@ def test_an_endless_loop_ends_after_a_number_of_calls(
     monkeypatch.setattr(trials, "MOST_CALLS", 5)
     plugs = "[a.f -> a.g, {from: a.g, to: a.f, allow_cycle: true}]"
     code = "def f(n): return n + 1\ndef g(n): return n + 1"
-    recipe = coded(code, plugs).replace("{f: f}", "{f: f, g: g}")
-    trial = tried(home, recipe, "a.f", "0")
+    recipe = code_recipe(code, plugs).replace("{f: f}", "{f: f, g: g}")
+    trial = run_trial(home, recipe, "a.f", "0")
     assert [records.given.body for records in trial.calls if records.given] == [
         b"0", b"1", b"2", b"3", b"4",
     ]  # fmt: skip
@@ -115,8 +115,8 @@ def test_an_endless_loop_ends_after_a_number_of_calls(
 
 
 def test_hung_call_shows_its_location(home: Home) -> None:
-    endless = coded("def f(n):\n    while True:\n        n += 1")
-    trial = tried(home, endless, "a.f", "0", seconds=2.0)
+    endless = code_recipe("def f(n):\n    while True:\n        n += 1")
+    trial = run_trial(home, endless, "a.f", "0", seconds=2.0)
     (records,) = trial.calls
     assert records.call.failure
     assert records.call.failure.type == "timeout"
@@ -131,7 +131,9 @@ def test_a_run_is_cancelled_with_the_programs_that_it_started(home: Home, tmp_pa
     )
     cancelled, found = threading.Event(), []
     thread = threading.Thread(
-        target=lambda: found.append(tried(home, coded(code), "a.f", "0", cancelled=cancelled))
+        target=lambda: found.append(
+            run_trial(home, code_recipe(code), "a.f", "0", cancelled=cancelled)
+        )
     )
     thread.start()
     until(file.exists, "the program runs")
@@ -152,7 +154,7 @@ def _is_alive(pid: int) -> bool:
 
 
 def test_a_function_that_ends_its_process_is_named(home: Home) -> None:
-    trial = tried(home, coded("import os\ndef f(_): os._exit(3)"), "a.f", "0")
+    trial = run_trial(home, code_recipe("import os\ndef f(_): os._exit(3)"), "a.f", "0")
     assert trial.stopped == "the code of the flow ended the process with exit code 3"
     assert [(records.call.socket, records.call.status) for records in trial.calls] == [
         ("a.f", CallStatus.RUNNING)
@@ -161,7 +163,7 @@ def test_a_function_that_ends_its_process_is_named(home: Home) -> None:
 
 def test_code_that_cannot_be_loaded_is_explained(home: Home) -> None:
     with pytest.raises(Refused, match="No module named 'nothing_like_it'") as caught:
-        tried(home, coded("import nothing_like_it\ndef f(_): pass"), "a.f", "0")
+        run_trial(home, code_recipe("import nothing_like_it\ndef f(_): pass"), "a.f", "0")
     assert "line 1, in <module>" in caught.value.message
 
 
@@ -171,7 +173,7 @@ def test_a_run_is_shown_while_it_lasts(home: Home, tmp_path: Path) -> None:
         "def f(n):\n    print('first')\n    return n\n"
         f"def g(n):\n    while not pathlib.Path({str(tmp_path / 'go')!r}).exists(): time.sleep(0.01)"
     )
-    recipe = coded(code, "[a.f -> a.g]").replace("{f: f}", "{f: f, g: g}")
+    recipe = code_recipe(code, "[a.f -> a.g]").replace("{f: f}", "{f: f, g: g}")
     seen: list[list[tuple[str, str, str]]] = []
 
     def show(trial: Trial) -> None:
@@ -181,22 +183,22 @@ def test_a_run_is_shown_while_it_lasts(home: Home, tmp_path: Path) -> None:
         if any(call.socket == "a.g" for call in calls_):
             (tmp_path / "go").touch()
 
-    trial = tried(home, recipe, "a.f", "1", show=show)
+    trial = run_trial(home, recipe, "a.f", "1", show=show)
     assert seen[-1][0] == ("a.f", "finished", "first\n")
     assert ("a.g", "running", "") in [call for calls_ in seen for call in calls_]
     assert [records.call.status for records in trial.calls] == [CallStatus.FINISHED] * 2
 
 
 def test_a_join_takes_an_object_with_its_arguments(home: Home) -> None:
-    trial = tried(home, coded("def f(left, right, more=1): return left + right"), "a.f", '{"left": 1, "right": 2}')  # fmt: skip
+    trial = run_trial(home, code_recipe("def f(left, right, more=1): return left + right"), "a.f", '{"left": 1, "right": 2}')  # fmt: skip
     assert [records.result.body for records in trial.calls if records.result] == [b"3"]
 
 
 def test_a_value_within_a_scatter_is_gathered_alone(home: Home) -> None:
     code = "def f(n): yield from range(n)\ndef g(n): return n * 2\ndef h(found): return found"
     plugs = "[a.f -> a.g, {from: a.g, to: a.h, gather: a.f}]"
-    recipe = coded(code, plugs).replace("{f: f}", "{f: f, g: g, h: h}")
-    trial = tried(home, recipe, "a.g", "4")
+    recipe = code_recipe(code, plugs).replace("{f: f}", "{f: f, g: g, h: h}")
+    trial = run_trial(home, recipe, "a.g", "4")
     assert [records.result.body for records in trial.calls if records.result][-1] == b"[8]"
 
 
@@ -218,7 +220,10 @@ def test_waiting_messages_are_offered_as_inputs_and_stay(home: Home) -> None:
     ]
     feed = trials.input_of(control, sent)
     assert (feed.socket, feed.payloads[0].body) == ("store.do", b"[1]")
-    assert queues.waiting(control, [socket.queue, plug.queue]) == {socket.queue: 1, plug.queue: 1}
+    assert queues.count_waiting(control, [socket.queue, plug.queue]) == {
+        socket.queue: 1,
+        plug.queue: 1,
+    }
 
 
 def test_a_private_home_ignores_credentials_of_a_service(tmp_path: Path) -> None:
@@ -233,5 +238,5 @@ def test_nothing_is_left_in_the_temporary_folder(
 ) -> None:
     (tmp_path / "tmp").mkdir()
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "tmp"))
-    tried(home, coded("def f(n): return n"), "a.f", "1")
+    run_trial(home, code_recipe("def f(n): return n"), "a.f", "1")
     assert list((tmp_path / "tmp").iterdir()) == []

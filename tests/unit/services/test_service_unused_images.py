@@ -30,7 +30,9 @@ def beat(control: Control, name: str, engine: str = "podman") -> None:
 
 
 @contextmanager
-def polling(control: Control, answer: Callable[[list[Request], Control], object]) -> Iterator[None]:
+def poll_requests(
+    control: Control, answer: Callable[[list[Request], Control], object]
+) -> Iterator[None]:
     """Pass the open requests to `answer` again and again, as an agent does."""
     is_over = threading.Event()
 
@@ -63,7 +65,7 @@ def agent(control: Control, name: str, images: list[str], requests: Requests) ->
         lambda: open_control(control.settings, name=name), name, logs=logs, workers=logs,
         find_images=find,
     )  # fmt: skip
-    with polling(control, lambda asks, _: server.set_requests(asks)):
+    with poll_requests(control, lambda requests, _: server.set_requests(requests)):
         yield
 
 
@@ -86,20 +88,20 @@ def test_a_request_without_an_order_removes_nothing(control: Control) -> None:
     body = msgspec.json.encode(ImageQuery(images_unused_for=WEEK)).decode()
     with agent(control, "h1", ["a"], requests):
         made = stores.add_request(control.store, RequestKind.UNUSED_IMAGES, body)
-        (told,) = until(lambda: control.store.requests.take(made), "an answer")
+        (response,) = until(lambda: control.store.requests.take(made), "an answer")
         control.store.requests.end(made, RequestKind.UNUSED_IMAGES)
-    assert decoding.decode(told, unused_images.Answer).images == ("a",)
+    assert decoding.decode(response, unused_images.ImagesAnswer).images == ("a",)
     assert requests == [("h1", WEEK, False)]
 
 
 def test_agents_that_do_not_know_the_request_are_named(control: Control) -> None:
-    def answer(asks: list[Request], own: Control) -> None:
+    def answer(requests: list[Request], own: Control) -> None:
         report = msgspec.json.encode(remote_logs.Report(agent="old", place="p")).decode()
-        for ask in asks:
-            own.store.requests.respond(ask.id, [report])
+        for request in requests:
+            own.store.requests.respond(request.id, [report])
 
     beat(control, "old")
-    with polling(control, answer):
+    with poll_requests(control, answer):
         assert unused_images.collect(control, WEEK) == unused_images.Unused(silent=("old",))
 
 

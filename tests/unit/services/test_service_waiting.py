@@ -29,9 +29,9 @@ def test_each_new_status_message_is_reported_once() -> None:
             ConditionState(True, "c"),
         ]
     )
-    told: list[str] = []
-    assert until(lambda: next(looks), Steps(), on_change=told.append, longest=0.0) == "c"  # type: ignore[arg-type]
-    assert told == ["a", "b"]
+    reported: list[str] = []
+    assert until(lambda: next(looks), Steps(), on_change=reported.append, longest=0.0) == "c"  # type: ignore[arg-type]
+    assert reported == ["a", "b"]
 
 
 def test_last_status_message_is_the_timeout_reason() -> None:

@@ -26,7 +26,7 @@ def waiting(control: Control) -> Control:
 
 def remedies(control: Control) -> dict[str, str]:
     look(control)
-    return {each.text: each.remedy for each in why(control, "shop/p")[1]}
+    return {finding.text: finding.remedy for finding in why(control, "shop/p")[1]}
 
 
 def test_scaling_up_is_advised_for_a_healthy_processor(waiting: Control) -> None:

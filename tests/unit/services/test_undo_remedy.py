@@ -19,7 +19,7 @@ def test_an_undo_that_is_refused_names_the_command_that_does_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with screen.home(tmp_path / "home") as home:
-        acting = home.control.acting("cli", "flowctl apply")
+        acting = home.control.for_user("cli", "flowctl apply")
         recipe = recipes.from_values(screen.shop(), "test")
         recipes.apply(acting, recipes.plan(acting, recipe))
         target = sockets.find(acting, "shop/parse.do")

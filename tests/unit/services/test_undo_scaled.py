@@ -25,7 +25,7 @@ def control(tmp_path: Path) -> Iterator[Control]:
         made.apply(screen.shop())
         scaled = with_fields("store", scale=Scale(min=1, max=5))
         change(made.control, scaled)
-        yield made.control.acting("test", "flowctl apply -")
+        yield made.control.for_user("test", "flowctl apply -")
 
 
 def with_fields(name: str, **fields: object) -> Edit:
@@ -42,20 +42,22 @@ def change(control: Control, edit: Edit, *names: str) -> None:
     """Apply a draft with an edit, and with a new name for a processor."""
     draft = drafted.begin(*recipes.present(control, "shop"))
     if names:
-        draft = drafted.renamed(draft, *names, "rename")
+        draft = drafted.rename_processor(draft, *names, "rename")
     drafts.apply(control, drafts.plan(control, drafts.edit(draft, "edit", edit)))
 
 
-def follow_load(control: Control, name: str, cpus: int) -> None:
+def follow_load(control: Control, name: str, concurrency: int) -> None:
     """Set the concurrency as the scheduler does."""
     flows = control.store.flows
     present = flows.processor(name, "shop")
-    flows.rewrite("shop", name, replace(present.spec, cpus=cpus), receipt=present.receipt)
+    flows.rewrite(
+        "shop", name, replace(present.spec, concurrency=concurrency), receipt=present.receipt
+    )
 
 
 def store(control: Control) -> tuple[int, str]:
     spec = control.store.flows.processor("store", "shop").spec
-    return spec.cpus, spec.description
+    return spec.concurrency, spec.description
 
 
 def test_the_present_concurrency_is_kept(control: Control) -> None:
@@ -83,7 +85,7 @@ def test_a_change_by_a_user_is_still_a_conflict(control: Control) -> None:
 
 
 def test_a_concurrency_that_a_draft_sets_is_applied(control: Control) -> None:
-    change(control, with_fields("store", cpus=5))
+    change(control, with_fields("store", concurrency=5))
     assert store(control) == (5, "")
     follow_load(control, "store", 3)
     undo.undo(control)

@@ -39,14 +39,14 @@ def apply(control: Control, *pinned: DeploymentSpec, **fields: Any) -> None:
 def schedule(control: Control) -> None:
     """Do what the leading scheduler does."""
     control.store.scheduling.acquire("s1", 600.0)
-    wanted = plan(control.store.fleet.snapshot())
-    control.store.fleet.place(wanted.steps, term=None)
-    write_health(control, control.store.fleet.snapshot(), wanted.unplaced)
+    placement = plan(control.store.fleet.snapshot())
+    control.store.fleet.place(placement.steps, term=None)
+    write_health(control, control.store.fleet.snapshot(), placement.unplaced)
 
 
 def serve(control: Control, status: WorkerStatus = WorkerStatus.RUNNING, reason: str = "") -> None:
     stores.beat(control.store, "h1")
-    control.store.fleet.place([Create(**PLACE, cpus=1)], term=None)
+    control.store.fleet.place([Create(**PLACE, concurrency=1)], term=None)
     control.store.fleet.report("parse.deploy1", "shop", DeploymentStatus.RUNNING)
     control.store.fleet.beat_worker(
         WorkerBeat(
@@ -76,7 +76,7 @@ def test_without_daemons(control: Control) -> None:
 
 
 def test_without_room_unless_some_is_about_to_be_free(control: Control) -> None:
-    apply(control, cpus=1000)
+    apply(control, concurrency=1000)
     serve(control)
     schedule(control)
     assert outcome(control).startswith("refused: parse is running, concurrency 1 of 1000: needs")

@@ -22,4 +22,4 @@ def test_call_that_ends_concurrently_is_still_found(
 
     monkeypatch.setattr(join_values, "look_up", look_up)
     database: Any = None
-    assert "c1" in join_values.answered(database, ["c1"])
+    assert "c1" in join_values.find_answered(database, ["c1"])

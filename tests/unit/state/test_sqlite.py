@@ -8,7 +8,7 @@ from typing import Any
 from flowctl.state.backends.sqlite import SqliteDriver
 
 
-class Heard(sqlite3.Cursor):
+class RecordingCursor(sqlite3.Cursor):
     """A cursor that remembers its statements: its connection keeps them, compiled."""
 
     statements: set[str]
@@ -20,7 +20,7 @@ class Heard(sqlite3.Cursor):
 
 def test_few_statements_serve_batches_of_all_lengths() -> None:
     driver, connection = SqliteDriver("sqlite:////nowhere/state.db"), sqlite3.connect(":memory:")
-    cursor = connection.cursor(Heard)
+    cursor = connection.cursor(RecordingCursor)
     cursor.statements = set()
     connection.execute("CREATE TABLE word (id TEXT PRIMARY KEY, place INTEGER)")
     for length in range(1, 300):

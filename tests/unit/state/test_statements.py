@@ -26,8 +26,8 @@ CONDITIONS = {
     "one of none": (AgentRow.name.in_(["h1"]), AgentRow.name.in_([])),
     "one of many": (AgentRow.name.in_([*"abcdef"]), AgentRow.name.in_([*"abcde", "h1"])),
     "either": (
-        (AgentRow.name == "h1") | (AgentRow.cpus > 8),
-        (AgentRow.name == "h3") | (AgentRow.cpus > 3),
+        (AgentRow.name == "h1") | (AgentRow.slots > 8),
+        (AgentRow.name == "h3") | (AgentRow.slots > 3),
     ),
     "not": (~(AgentRow.name == "h1"), ~(AgentRow.name == "h3")),
     "part of a text": (AgentRow.sentence.contains("50%"), AgentRow.sentence.contains("idle")),
@@ -48,20 +48,20 @@ def database(tmp_path: Path) -> Iterator[Database]:
 
 @pytest.mark.parametrize("name", CONDITIONS)
 def test_rows_are_found_regardless_of_earlier_queries(database: Database, name: str) -> None:
-    def ask() -> None:
+    def run_queries() -> None:
         for condition in CONDITIONS[name] * 2:
             query = AgentRow.select(AgentRow.name).where(condition).order_by(AgentRow.name)
             found = select(database, [AgentRow.name], condition, order=[AgentRow.name])
             assert found == database.rows(query)
 
-    database.run(ask, Mode.READ)
+    database.run(run_queries, Mode.READ)
 
 
 def test_limit_is_not_part_of_the_cached_statement(database: Database) -> None:
-    def ask(limit: int) -> int:
+    def count_rows(limit: int) -> int:
         return len(select(database, [AgentRow.name], order=[AgentRow.name], limit=limit))
 
-    assert [database.run(lambda: ask(limit), Mode.READ) for limit in (1, 2)] == [1, 2]  # noqa: B023
+    assert [database.run(lambda: count_rows(limit), Mode.READ) for limit in (1, 2)] == [1, 2]  # noqa: B023
 
 
 def test_columns_get_their_own_values_in_any_order(database: Database) -> None:
@@ -76,8 +76,8 @@ def test_columns_get_their_own_values_in_any_order(database: Database) -> None:
     def act() -> None:
         assert write("h1", 1, labels={"a": "b"}) == (1, "h1", later, {"a": "b"})
         assert write("h2", 2, labels={}) == (2, "h2", later, {})
-        assert write("h3", 3, cpus=AgentRow.cpus + 1) == (3, "h3", later, {})
-        assert select(database, [AgentRow.cpus], AgentRow.name == "h3") == [(5,)]
+        assert write("h3", 3, slots=AgentRow.slots + 1) == (3, "h3", later, {})
+        assert select(database, [AgentRow.slots], AgentRow.name == "h3") == [(5,)]
 
     database.run(act, Mode.WRITE)
 
@@ -99,12 +99,12 @@ def test_expressions_count_with_their_own_numbers(database: Database) -> None:
 
 
 def test_sql_is_cached_by_query_shape(database: Database) -> None:
-    def ask() -> None:
+    def run_queries() -> None:
         for name in ("h1", "h2"):
             select(database, [AgentRow.port], AgentRow.name == name)
 
     database.statements.clear()
-    database.run(ask, Mode.READ)
+    database.run(run_queries, Mode.READ)
     assert len(database.statements) == 1
 
 

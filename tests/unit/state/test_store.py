@@ -16,7 +16,7 @@ from flowctl.state.store import open_store
 ROOT = Path(__file__).parents[3]
 
 
-def loaded(code: str) -> set[str]:
+def loaded_modules(code: str) -> set[str]:
     """The modules that are loaded after this code."""
     done = subprocess.run(
         [sys.executable, "-c", f"{code}\nimport sys, json; print(json.dumps(list(sys.modules)))"],
@@ -31,7 +31,7 @@ def loaded(code: str) -> set[str]:
 
 def test_opening_loads_no_library() -> None:
     code = "from flowctl.state.store import open_store; open_store('sqlite:////nowhere/state.db')"
-    assert loaded(code) & {"peewee", "msgspec", "sqlite3", "psycopg2", "psycopg"} == set()
+    assert loaded_modules(code) & {"peewee", "msgspec", "sqlite3", "psycopg2", "psycopg"} == set()
 
 
 def test_sqlite_loads_no_driver_of_another_database(tmp_path: Path) -> None:
@@ -41,7 +41,7 @@ from flowctl.state.store import open_store
 store = open_store({url!r})
 store.migrate(); store.flows.processors(); store.fleet.workers(); store.close()
 """
-    modules = loaded(code)
+    modules = loaded_modules(code)
     assert "peewee" in modules
     assert modules & {"psycopg2", "psycopg", "pymysql", "asyncio", "difflib"} == set()
 
@@ -49,7 +49,7 @@ store.migrate(); store.flows.processors(); store.fleet.workers(); store.close()
 def test_peewee_may_be_loaded_first(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'state.db'}"
     code = "import peewee; from flowctl.state.store import open_store; "
-    assert "psycopg2" in loaded(f"{code} open_store({url!r}).migrate()")
+    assert "psycopg2" in loaded_modules(f"{code} open_store({url!r}).migrate()")
 
 
 @pytest.mark.parametrize(

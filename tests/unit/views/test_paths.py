@@ -11,7 +11,7 @@ from tests import stores
 
 def call(number: int, socket: str, plug: str = "", status: CallStatus = CallStatus.FINISHED):
     at = stores.NOON + timedelta(seconds=number)
-    return stores.finished(
+    return stores.finished_commit(
         f"{number:032x}", socket=socket, plug=plug, status=status, sent_at=at,
         started_at=at + timedelta(seconds=number), duration=0.5,
     ).call  # fmt: skip

@@ -4,7 +4,7 @@ import pytest
 from rich.cells import cell_len
 
 from flowctl.render.basics import text_width
-from flowctl.render.basics.lines import changes, cut_off, folded, line
+from flowctl.render.basics.lines import changes, cut_off, line, wrap_words
 from flowctl.render.basics.listing import elide
 from flowctl.tui.widgets import pager
 
@@ -27,8 +27,8 @@ def test_wide_characters_are_never_cut_in_half(width: int) -> None:
     text = "a東京大阪b名古屋"
     assert cell_len(cut_off(line(text), width).text) <= width
     assert cell_len(elide(text, width)) <= width
-    for fold in (folded, pager.wrapped):
-        pieces = [each.text for each in fold(line(text), width)]
+    for fold in (wrap_words, pager.wrap_line):
+        pieces = [item.text for item in fold(line(text), width)]
         assert "".join(pieces) == text
         assert max(map(cell_len, pieces)) <= width
     assert cell_len("".join(span.text for span in pager.cut(line(text).spans, width))) == 16 - width

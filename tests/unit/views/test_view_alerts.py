@@ -36,7 +36,7 @@ severity = "critical"
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "expected"),
     [
         ("[a\n", "alerts.toml:1: "),
         ("a = 1", "alerts.toml:1: a must be a table"),
@@ -57,22 +57,22 @@ severity = "critical"
         ("[host-cpu]\nenabled = 1", "alerts.toml:2: host-cpu: invalid setting enabled = 1"),
     ],
 )
-def test_invalid_rule_is_reported_with_its_line(text: str, said: str) -> None:
+def test_invalid_rule_is_reported_with_its_line(text: str, expected: str) -> None:
     with pytest.raises(Misconfigured) as caught:
         rules_of(text)
-    assert said in caught.value.message
+    assert expected in caught.value.message
 
 
 def test_every_default_rule_has_a_description() -> None:
     rules = {rule.metric: rule for rule in DEFAULTS}
-    said = {
+    expected = {
         ("ready", 1): "1 message waiting in shop/a: above 10k for 1m",
         ("full_in", 200): "shop/a will be full in 3m20s",
         ("running", 0): "executors of shop/a: 0, below 1 for 30s",
         ("cpu", 99.6): "shop/a uses 100% of its CPU: above 95% for 5m",
         ("late", 90): "the schedule of shop/a is 1m30s late",
     }
-    for (metric, value), words in said.items():
+    for (metric, value), words in expected.items():
         assert sentence(rules[metric], "shop", "a", value) == words
     for kind in METRICS.values():
         for metric in kind:

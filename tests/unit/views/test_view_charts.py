@@ -34,7 +34,7 @@ def test_a_sparkline_and_a_gauge_fit(values: charts.Values, width: int, plain: b
 
 def test_a_line_rises_from_below_to_the_top() -> None:
     lines = charts.chart(
-        [0, 1, 2, 3, 4, 5, 6, 7], 12, 4, begin="5m", label=lambda each: f"{each:.0f}"
+        [0, 1, 2, 3, 4, 5, 6, 7], 12, 4, begin="5m", label=lambda item: f"{item:.0f}"
     )
     assert lines[0].startswith("7 ┤")
     assert lines[2].startswith("0 ┤⣀") or lines[2].startswith("0 ┤⡠")

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from flowctl.errors import InvalidInput
-from flowctl.render.basics.columns import Pick, by_value, only, ordered, picked
+from flowctl.render.basics.columns import Pick, by_value, only, pick_columns, sort_table
 from flowctl.render.basics.context_lines import ContextFilter
 from flowctl.render.basics.table import Field, build
 
@@ -27,7 +27,9 @@ TABLE = build("things", FIELDS, THINGS, NOW, name=lambda thing: thing["name"])
 
 
 def test_columns_follow_the_requested_order_with_paths_into_documents() -> None:
-    table = picked(TABLE, [Pick("labels.zone"), Pick("name", title="WHO"), Pick("labels.rack.row")])
+    table = pick_columns(
+        TABLE, [Pick("labels.zone"), Pick("name", title="WHO"), Pick("labels.rack.row")]
+    )
     assert [column.title for column in table.columns] == ["ZONE", "WHO", "ROW"]
     assert table.rows[0] == ("east", "a", "4")
     assert table.rows[1] == ("-", "b", "-")
@@ -36,22 +38,22 @@ def test_columns_follow_the_requested_order_with_paths_into_documents() -> None:
 
 def test_documents_contain_only_selected_columns() -> None:
     picks = [Pick("name"), Pick("labels.zone")]
-    assert only(picked(TABLE, picks), picks).items[2] == {"name": "c", "labels.zone": "west"}
+    assert only(pick_columns(TABLE, picks), picks).items[2] == {"name": "c", "labels.zone": "west"}
 
 
 def test_unknown_column_is_reported_with_a_suggestion() -> None:
     with pytest.raises(InvalidInput, match=r'things have no column "cpu" .did you mean "cpus"'):
-        picked(TABLE, [Pick("cpu")])
+        pick_columns(TABLE, [Pick("cpu")])
     with pytest.raises(InvalidInput, match="no column"):
-        ordered(TABLE, "-status")
+        sort_table(TABLE, "-status")
 
 
 def test_sorting_keeps_names_rows_and_documents_together() -> None:
-    table = ordered(TABLE, "-cpus")
+    table = sort_table(TABLE, "-cpus")
     assert table.names == ("c", "a", "b")
     assert [item["name"] for item in table.items] == ["c", "a", "b"]
     assert [row[0] for row in table.rows] == ["c", "a", "b"]
-    assert ordered(TABLE, "labels.zone").names == ("a", "c", "b")
+    assert sort_table(TABLE, "labels.zone").names == ("a", "c", "b")
 
 
 VALUES = st.one_of(
@@ -75,14 +77,14 @@ def test_match_context_is_independent_of_line_batching(
 ) -> None:
     numbered = list(enumerate(text))
     hits = [at for at, letter in numbered if letter == "x"]
-    wanted = [at for at, _ in numbered if any(abs(at - hit) <= lines for hit in hits)]
-    around = ContextFilter[tuple[int, str]](lambda each: each[1] == "x", lines)
+    expected = [at for at, _ in numbered if any(abs(at - hit) <= lines for hit in hits)]
+    around = ContextFilter[tuple[int, str]](lambda item: item[1] == "x", lines)
     got: list[tuple[int, str] | None] = []
     rest = numbered
     for size in sizes:
         got += around.take(rest[:size])
         rest = rest[size:]
     got += around.take(rest)
-    assert [each[0] for each in got if each is not None] == wanted
-    gaps = sum(after - before > 1 for before, after in pairwise(wanted))
+    assert [item[0] for item in got if item is not None] == expected
+    gaps = sum(after - before > 1 for before, after in pairwise(expected))
     assert got.count(None) == (gaps if lines else 0)

@@ -12,7 +12,7 @@ TEXT = "parse  running  1.2k  Order 66"
 
 
 @pytest.mark.parametrize(
-    ("wanted", "matches"),
+    ("expected", "matches"),
     [
         ("", True), ("par", True), ("PAR", False), ("order", True), ("Order", True), ("oRder", False),
         ("^parse", True), ("^running", False), ("run.*66", True), ("!parse", False), ("!store", True),
@@ -25,8 +25,8 @@ TEXT = "parse  running  1.2k  Order 66"
         ("!ready>1k", False), ("nothing>3", False),
     ],
 )  # fmt: skip
-def test_filter_matching(wanted: str, matches: bool) -> None:
-    assert parse(wanted, list(ROW)).matches(TEXT, ROW) is matches
+def test_filter_matching(expected: str, matches: bool) -> None:
+    assert parse(expected, list(ROW)).matches(TEXT, ROW) is matches
 
 
 @pytest.mark.parametrize("typed", ["[", "(", "!", "~", "ready>", "a|*", "=", '"', "x>="])

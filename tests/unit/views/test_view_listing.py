@@ -23,28 +23,30 @@ COLUMNS = (
 )  # fmt: skip
 
 
-def made(*rows: tuple[str, str, int | None, str]) -> Board:
+def make_board(*rows: tuple[str, str, int | None, str]) -> Board:
     items = tuple(
-        {"name": name, "network": network, "cpus": cpus, "more": "x", "error": error}
-        for name, network, cpus, error in rows
+        {"name": name, "network": network, "cpus": slots, "more": "x", "error": error}
+        for name, network, slots, error in rows
     )
     texts = tuple((n, w, str(c), "x", e or "-") for n, w, c, e in rows)
     return board(Table("processors", COLUMNS, texts, items, tuple(row[0] for row in rows)))
 
 
 def test_rows_with_the_same_name_are_distinct() -> None:
-    found = made(("parse", "a", 1, ""), ("parse", "b", 1, ""), ("parse", "b", 1, ""))
+    found = make_board(("parse", "a", 1, ""), ("parse", "b", 1, ""), ("parse", "b", 1, ""))
     assert [row.key for row in found.rows] == ["a/parse", "b/parse", "b/parse#2"]
 
 
 def test_recorded_text_cannot_move_the_cursor() -> None:
-    found = made(("par\x1b[2Jse", "a", 1, "line\nline"))
+    found = make_board(("par\x1b[2Jse", "a", 1, "line\nline"))
     assert found.rows[0].cells[0] == "parse"
     assert found.rows[0].cells[4] == "line·line"
 
 
 def test_rows_sort_by_value_with_missing_values_last() -> None:
-    whole = made(("a", "x", 9, ""), ("b", "x", 10, ""), ("c", "x", None, ""), ("d", "x", 1, ""))
+    whole = make_board(
+        ("a", "x", 9, ""), ("b", "x", 10, ""), ("c", "x", None, ""), ("d", "x", 1, "")
+    )
     assert [row.name for row in arrange(whole, order=SortOrder("cpus"))] == ["d", "a", "b", "c"]
     assert [row.name for row in arrange(whole, order=SortOrder("cpus", True))] == [
         "b",
@@ -56,7 +58,7 @@ def test_rows_sort_by_value_with_missing_values_last() -> None:
 
 
 def test_fault_filter_keeps_rows_with_a_problem() -> None:
-    whole = made(("a", "x", 1, ""), ("b", "x", 1, "no module"))
+    whole = make_board(("a", "x", 1, ""), ("b", "x", 1, "no module"))
     assert [row.name for row in arrange(whole, faults=True)] == ["b"]
 
 
@@ -69,13 +71,16 @@ def test_sorting_cycles_through_columns_and_numbers_start_descending() -> None:
 def test_name_of_the_only_network_is_dropped_to_make_room_for_problems() -> None:
     rows = [("a" * 12, "shop", 1, ""), ("b" * 12, "shop", 1, "it broke badly")]
     for last, gone in (("shop", True), ("home", False)):
-        whole = made(*rows, ("c" * 12, last, 1, ""))
+        whole = make_board(*rows, ("c" * 12, last, 1, ""))
         slots = fit(whole, widths(whole, whole.rows, {}), 40)
         assert ("network" not in {slot.key for slot in slots}) is gone
 
 
 def test_empty_columns_are_dropped_first_and_problems_last() -> None:
-    quiet, loud = made(("a" * 20, "net", 1, "")), made(("a" * 20, "net", 1, "it broke badly"))
+    quiet, loud = (
+        make_board(("a" * 20, "net", 1, "")),
+        make_board(("a" * 20, "net", 1, "it broke badly")),
+    )
 
     def titles(whole: Board, width: int) -> list[str]:
         slots = fit(whole, widths(whole, whole.rows, {}), width)
@@ -89,7 +94,7 @@ def test_empty_columns_are_dropped_first_and_problems_last() -> None:
 
 
 def test_widths_never_shrink() -> None:
-    long, short = made(("a-long-name", "x", 1, "")), made(("a", "x", 1, ""))
+    long, short = make_board(("a-long-name", "x", 1, "")), make_board(("a", "x", 1, ""))
     floor = widths(long, long.rows, {})
     assert widths(short, short.rows, floor)["NAME"] == len("a-long-name")
 
@@ -123,7 +128,7 @@ def test_only_changed_cells_are_named() -> None:
 def test_column_appears_once_a_visible_row_has_a_value() -> None:
     columns = (Column("ID", key="id"), Column("FAILURE", key="failure"))
     cells = [("a", "-")] * 600 + [("b", "no price")] + [("c", "-")]
-    rows = tuple(Row(str(n), "", "", each, (), {}) for n, each in enumerate(cells))
+    rows = tuple(Row(str(n), "", "", item, (), {}) for n, item in enumerate(cells))
     whole = Board("calls", columns, rows)
     natural = {"ID": 4, "FAILURE": 10}
     assert [slot.index for slot in fit(whole, natural, 12, shown=rows[600:601])] == [1]

@@ -12,5 +12,5 @@ def test_listing_without_counts_gives_the_reason():
 
 
 def test_listing_with_counts_has_no_note():
-    told = QueueRow("shop.price.total", "shop", "socket", "price.total", 0, 0, 1)
-    assert queues([told], NOW).footer == ""
+    explained = QueueRow("shop.price.total", "shop", "socket", "price.total", 0, 0, 1)
+    assert queues([explained], NOW).footer == ""

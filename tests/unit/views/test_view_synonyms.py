@@ -6,17 +6,17 @@ import pytest
 from msgspec.structs import replace
 
 from flowctl.cli.frame.flags import Flags
-from flowctl.cli.frame.output_filters import shaped
+from flowctl.cli.frame.output_filters import shape_table
 from flowctl.recipe.changes.diff import diff
 from flowctl.recipe.load.parse import parse
-from flowctl.render.basics.table import documented
+from flowctl.render.basics.table import to_document
 from flowctl.render.cluster import fleet
 from flowctl.render.networks import changes, flow_tables
 from tests import fleets
 
-AGENTS = fleet.agents([fleets.agent("h1", cpus=4), fleets.agent("h2", cpus=8)], fleets.START)
+AGENTS = fleet.agents([fleets.agent("h1", slots=4), fleets.agent("h2", slots=8)], fleets.START)
 PROCESSORS = flow_tables.processors(
-    [fleets.processor("a", cpus=2), fleets.processor("b", cpus=5)], fleets.START
+    [fleets.processor("a", concurrency=2), fleets.processor("b", concurrency=5)], fleets.START
 )
 
 
@@ -32,26 +32,26 @@ def test_headers_use_concurrency_slots_and_desired() -> None:
     [(AGENTS, "slots"), (AGENTS, "cpus"), (PROCESSORS, "concurrency"), (PROCESSORS, "cpus")],
 )
 def test_columns_sort_and_filter_take_both_names(table, name) -> None:
-    found = shaped(table, replace(Flags(), columns=f"name,{name}", sort=f"-{name}"))
+    found = shape_table(table, replace(Flags(), columns=f"name,{name}", sort=f"-{name}"))
     values = [item[name] for item in table.items]
     assert [item[name] for item in found.items] == sorted(values, reverse=True)
     assert [row[1] for row in found.rows] == [str(item[name]) for item in found.items]
-    (kept,) = shaped(table, replace(Flags(), filter=f"{name}>4")).items
+    (kept,) = shape_table(table, replace(Flags(), filter=f"{name}>4")).items
     assert kept[name] == max(values)
 
 
 @pytest.mark.parametrize("name", ["desired", "requested_status"])
 def test_the_desired_state_has_two_names(name: str) -> None:
-    assert len(shaped(PROCESSORS, replace(Flags(), filter=f"{name}=running")).items) == 2
-    assert not shaped(PROCESSORS, replace(Flags(), filter=f"{name}=stopped")).items
+    assert len(shape_table(PROCESSORS, replace(Flags(), filter=f"{name}=running")).items) == 2
+    assert not shape_table(PROCESSORS, replace(Flags(), filter=f"{name}=stopped")).items
 
 
 def test_documents_have_both_names_and_hosts_keep_the_number_of_their_cores() -> None:
-    agent = documented(fleets.agent("h1", cpus=4))
+    agent = to_document(fleets.agent("h1", slots=4))
     assert (agent["cpus"], agent["slots"]) == (4, 4)
     assert "slots" not in agent["resources"]
     assert "concurrency" not in agent["resources"]
-    processor = documented([fleets.processor("a", cpus=2)])[0]
+    processor = to_document([fleets.processor("a", concurrency=2)])[0]
     assert (processor["spec"]["cpus"], processor["spec"]["concurrency"]) == (2, 2)
     assert processor["running_concurrency"] == processor["running_cpus"]
 

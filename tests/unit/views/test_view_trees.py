@@ -9,7 +9,7 @@ from flowctl.render.cluster.trees import FIRST_LEVELS, SMALL, CollapsedRows, for
 
 def processor(name: str, *below: TreeItem, **document: object) -> TreeItem:
     return TreeItem(
-        "processor", name, "shop", document={"status": "running", **document}, twigs=below
+        "processor", name, "shop", document={"status": "running", **document}, children=below
     )
 
 
@@ -19,14 +19,14 @@ def socket(name: str, depth: int | None = 0) -> TreeItem:
 
 PARSE = processor("parse", socket("parse.rows", 7), socket("parse.tick"), cpus=1)
 STORE = processor("store", socket("store.save", None), status="error", error="no disk", cpus=4)
-SHOP = TreeItem("network", "shop", document={"status": "error"}, twigs=(PARSE, STORE))
+SHOP = TreeItem("network", "shop", document={"status": "error"}, children=(PARSE, STORE))
 NAMES = ["shop", "parse", "parse.rows", "parse.tick", "store", "store.save"]
 
 
 def names(
-    folds: CollapsedRows, wanted: str = "", order: SortOrder = trees.AS_IT_IS, **more: bool
+    folds: CollapsedRows, expected: str = "", order: SortOrder = trees.AS_IT_IS, **more: bool
 ) -> list[str]:
-    return [row.name for row in visible(forest([SHOP]), folds, parse(wanted), order, **more)]
+    return [row.name for row in visible(forest([SHOP]), folds, parse(expected), order, **more)]
 
 
 def test_tree_lines_show_nesting() -> None:
@@ -54,7 +54,8 @@ def test_unknown_is_a_question_mark_and_absent_is_a_dash() -> None:
 
 def test_a_small_tree_is_open_and_a_large_one_is_not() -> None:
     large = [
-        processor(f"p{n}", TreeItem("socket", f"p{n}.x", twigs=(socket("y"),))) for n in range(30)
+        processor(f"p{n}", TreeItem("socket", f"p{n}.x", children=(socket("y"),)))
+        for n in range(30)
     ]
     assert len(forest(large).board.rows) > SMALL
     assert forest(large).levels == FIRST_LEVELS

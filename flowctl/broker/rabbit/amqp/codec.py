@@ -40,7 +40,7 @@ _SIZE = struct.Struct(">L")
 _INT = struct.Struct(">i")
 _BIG = struct.Struct(">q")
 _FLAGS = struct.Struct(">H")
-_SETTLE = struct.Struct(">BHLLQBB")
+_ACK_FRAME = struct.Struct(">BHLLQBB")
 _BASIC = 60
 _PUBLISH_METHOD = 0x003C0028
 _RETURN_METHOD = 0x003C0032
@@ -140,7 +140,7 @@ def encode_route(channel: int, exchange: str, queue: str, *, mandatory: bool) ->
     return head + place + _SHORTS[mandatory] + END
 
 
-def encode_settled(channel: int, upto: int, alone: Iterable[int], *, requeue: bool) -> bytes:
+def encode_acks(channel: int, upto: int, alone: Iterable[int], *, requeue: bool) -> bytes:
     """Return the frames that acknowledge deliveries, or with `requeue` return them to their queues.
 
     They are all deliveries up to `upto`, if it is not 0, and those in `alone`.
@@ -150,7 +150,7 @@ def encode_settled(channel: int, upto: int, alone: Iterable[int], *, requeue: bo
     chosen += [(number, False) for number in alone]
     return b"".join(
         [
-            _SETTLE.pack(1, channel, 13, method, number, multiple | requeue << 1, END[0])
+            _ACK_FRAME.pack(1, channel, 13, method, number, multiple | requeue << 1, END[0])
             for number, multiple in chosen
         ]
     )
@@ -255,9 +255,9 @@ def _read_body(data: bytes, at: int, channel: int, size: int) -> tuple[bytes, in
 
 def decode_confirm(data: bytes, at: int) -> Confirm | None:
     """Return the confirm in the frame at this offset, which is complete; None if it contains none."""
-    if len(data) < at + _SETTLE.size:
+    if len(data) < at + _ACK_FRAME.size:
         return None
-    kind, channel, _, method, number, flags, _ = _SETTLE.unpack_from(data, at)
+    kind, channel, _, method, number, flags, _ = _ACK_FRAME.unpack_from(data, at)
     if kind != 1 or method not in (_ACK_METHOD, _NACK_METHOD):
         return None
     return Confirm(channel, number, bool(flags & 1), method == _NACK_METHOD)

@@ -50,14 +50,14 @@ _TO_SELECTOR = (
     (select.EPOLLIN, selectors.EVENT_READ),
     (select.EPOLLOUT, selectors.EVENT_WRITE),
 )
-_FROM_SELECTOR = tuple((theirs, ours) for ours, theirs in _TO_SELECTOR)
+_FROM_SELECTOR = tuple((selector_flag, ours) for ours, selector_flag in _TO_SELECTOR)
 
 
 def _convert(events: int, table: tuple[tuple[int, int], ...]) -> int:
     return sum(meaning for event, meaning in table if events & event)
 
 
-class Timer:
+class LoopTimer:
     """A callback for later; None once it ran or was cancelled."""
 
     __slots__ = ("callback",)
@@ -82,7 +82,7 @@ class IOLoop:
         self._handlers: dict[int, tuple[Callable[[int, int], object], int]] = {}
         """Handler and awaited events by descriptor."""
         self._callbacks: deque[Callable[[], object]] = deque()
-        self._timers: list[tuple[float, int, Timer]] = []
+        self._timers: list[tuple[float, int, LoopTimer]] = []
         self._numbers = count()
         self._cancelled = 0
         self._turn = Turn(self._waker.wake)
@@ -145,13 +145,13 @@ class IOLoop:
         self._handlers.clear()  # as in `close`: the child may fork, too
         self._waker.close()
 
-    def call_later(self, delay: float, callback: Callable[[], object]) -> Timer:
+    def call_later(self, delay: float, callback: Callable[[], object]) -> LoopTimer:
         """Run `callback` after `delay` seconds; only in a thread that has the turn."""
-        timer = Timer(callback)
+        timer = LoopTimer(callback)
         heappush(self._timers, (self._clock.monotonic() + delay, next(self._numbers), timer))
         return timer
 
-    def remove_timeout(self, timer: Timer) -> None:
+    def remove_timeout(self, timer: LoopTimer) -> None:
         """Cancel a timer."""
         if timer.callback is None:
             return

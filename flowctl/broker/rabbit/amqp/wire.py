@@ -213,13 +213,13 @@ class Services(SelectorIOServicesAdapter):
             self.stream.socket = None if ssl_context else sock
             return self.stream
 
-        def done(result: Any) -> None:
+        def on_result(result: Any) -> None:
             # The caller expects the protocol that it created.
             failed = isinstance(result, BaseException)
             on_done(result if failed else (result[0], result[1].pika))
 
         return super().create_streaming_connection(
-            between, sock, done, ssl_context=ssl_context, server_hostname=server_hostname
+            between, sock, on_result, ssl_context=ssl_context, server_hostname=server_hostname
         )
 
 

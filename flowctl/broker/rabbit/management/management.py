@@ -49,11 +49,11 @@ class RabbitAccounts:
         if address:
             self._others = []
             self._base = http._replace(netloc=http.netloc.rpartition("@")[2]).geturl().rstrip("/")
-        giver = http if http.username else amqp
-        self._user = unquote(giver.username or "guest")
+        credentials = http if http.username else amqp
+        self._user = unquote(credentials.username or "guest")
         self._timeout = timeout
         self._vhost = unquote(amqp.path[1:]) or "/"
-        login = http_exchange.basic(self._user, unquote(giver.password or "guest"))
+        login = http_exchange.basic(self._user, unquote(credentials.password or "guest"))
         self._headers = {"Authorization": login, "Content-Type": "application/json"}
         self._tls = tls_context(broker) if self._base.startswith("https:") else None
 
@@ -64,8 +64,8 @@ class RabbitAccounts:
             BrokerUnavailable: the API does not answer.
             BrokerDenied: this user is not an administrator.
         """
-        if _ADMINISTRATOR not in _tags(self._ask("GET", "whoami") or {}):
-            raise self._denied("is not an administrator")
+        if _ADMINISTRATOR not in _tags(self._request("GET", "whoami") or {}):
+            raise self._permission_error("is not an administrator")
 
     def save(self, name: str) -> SavedUser | None:
         """Return the present state of a user for `restore`; None if there is none.
@@ -73,7 +73,7 @@ class RabbitAccounts:
         Raises:
             Conflict: flowctl did not create it, or an installation in another virtual host uses it.
         """
-        user = self._ask("GET", "users", name)
+        user = self._request("GET", "users", name)
         if user is None:
             return None
         if _MARK not in _tags(user):
@@ -87,14 +87,18 @@ class RabbitAccounts:
                 remedy="add an account with another name; if that installation is no longer in use: "
                 f"rabbitmqctl clear_permissions -p {other} {name}",
             )
-        return SavedUser(user, self._ask("GET", "permissions", self._vhost, name))
+        return SavedUser(user, self._request("GET", "permissions", self._vhost, name))
 
     def other_installation(self, name: str) -> str:
         """Return the virtual host of another installation of flowctl that a user serves; else empty."""
-        hosts = sorted(row["vhost"] for row in self._ask("GET", "users", name, "permissions") or [])
+        hosts = sorted(
+            row["vhost"] for row in self._request("GET", "users", name, "permissions") or []
+        )
 
         def has_flowctl(host: str) -> bool:
-            exchanges = self._ask("GET", "exchanges", host, columns="name", disable_stats="true")
+            exchanges = self._request(
+                "GET", "exchanges", host, columns="name", disable_stats="true"
+            )
             return any(row["name"].startswith(_OWN) for row in exchanges or [])
 
         # Without permissions here it was created for another, even if that has no network yet.
@@ -108,7 +112,7 @@ class RabbitAccounts:
             Conflict: flowctl did not create it.
         """
         if other := self.other_installation(name):
-            self._ask("DELETE", "permissions", self._vhost, name)
+            self._request("DELETE", "permissions", self._vhost, name)
         elif self.save(name):
             self.delete(name)
         return other
@@ -132,20 +136,20 @@ class RabbitAccounts:
             raise InvalidInput(f"an account cannot be limited to network {min(reserved)}")
         for network in account.networks:
             exchange = network_exchange(network)
-            self._ask("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
+            self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
         granted = permissions_of(account)
         login = (
             {"password": password}
             if password
-            else _login(self._ask("GET", "users", account.name) or {})
+            else _login(self._request("GET", "users", account.name) or {})
         )
         tags = [_MARK, *([_ADMINISTRATOR] if granted.is_administrator else [])]
         self._put_user(account.name, login, tags)
         self._permit(account.name, **{key: getattr(granted, key) for key in _PATTERNS})
 
-    def outdated(self, accounts: Iterable[Account]) -> list[str]:
+    def outdated_accounts(self, accounts: Iterable[Account]) -> list[str]:
         """Return the accounts that have other permissions here than they should; those without any are omitted."""
-        rows = self._ask("GET", "vhosts", self._vhost, "permissions") or []
+        rows = self._request("GET", "vhosts", self._vhost, "permissions") or []
         present = {row["user"]: [row[key] for key in _PATTERNS] for row in rows}
         return [
             account.name
@@ -161,7 +165,7 @@ class RabbitAccounts:
         Raises:
             NotFound: the server does not store it, as with users of LDAP.
         """
-        user = self._ask("GET", "users", name)
+        user = self._request("GET", "users", name)
         if user is None:
             raise NotFound("RabbitMQ user", name, remedy="rabbitmqctl list_users")
         return _tags(user)
@@ -172,21 +176,23 @@ class RabbitAccounts:
 
     def delete(self, name: str) -> None:
         """Delete a user, if there is one; the server closes its connections."""
-        self._ask("DELETE", "users", name)
+        self._request("DELETE", "users", name)
 
     def disconnect(self, name: str) -> None:
         """Close all connections of a user: channels keep the permissions that they have checked."""
-        self._ask("DELETE", "connections", "username", name)
+        self._request("DELETE", "connections", "username", name)
 
     def foreign(self) -> tuple[list[str], list[str]]:
         """Return the queues and the exchanges of other applications in the virtual host."""
 
-        def listed(kind: str, columns: str) -> list[dict[str, str]]:
-            return self._ask("GET", kind, self._vhost, columns=columns, disable_stats="true") or []
+        def list_objects(kind: str, columns: str) -> list[dict[str, str]]:
+            return (
+                self._request("GET", kind, self._vhost, columns=columns, disable_stats="true") or []
+            )
 
-        queues, exchanges = listed("queues", "name"), listed("exchanges", "name")
+        queues, exchanges = list_objects("queues", "name"), list_objects("exchanges", "name")
         # flowctl binds each of its queues to its exchanges; this also finds those of deleted networks.
-        bindings = listed("bindings", "source,destination")
+        bindings = list_objects("bindings", "source,destination")
         own = {row["destination"] for row in bindings if row["source"].startswith(_OWN)}
         names = [row["name"] for row in exchanges if row["name"]]
         return (
@@ -198,27 +204,28 @@ class RabbitAccounts:
         """Return each queue with the policies that apply to it."""
         # The policies that the server reports for a queue are statistics, which may be late or disabled.
         kinds = [
-            self._ask("GET", kind, self._vhost) or [] for kind in ("policies", "operator-policies")
+            self._request("GET", kind, self._vhost) or []
+            for kind in ("policies", "operator-policies")
         ]
         if not any(kinds):
             return []
-        rows = self._ask(
+        rows = self._request(
             "GET", "queues", self._vhost, columns="name,arguments", disable_stats="true"
         )
         return [policy_of(row["name"], row.get("arguments") or {}, *kinds) for row in rows or []]
 
     def limits(self) -> dict[str, int]:
         """Return the limits of the virtual host, such as `max-queues`."""
-        rows = self._ask("GET", "vhost-limits", self._vhost) or []
+        rows = self._request("GET", "vhost-limits", self._vhost) or []
         return {name: value for row in rows for name, value in row["value"].items() if value >= 0}
 
     def _put_user(self, name: str, login: dict[str, str], tags: list[str]) -> None:
-        self._ask("PUT", "users", name, json={**login, "tags": ",".join(tags)})
+        self._request("PUT", "users", name, json={**login, "tags": ",".join(tags)})
 
     def _permit(self, name: str, **patterns: str) -> None:
-        self._ask("PUT", "permissions", self._vhost, name, json=patterns)
+        self._request("PUT", "permissions", self._vhost, name, json=patterns)
 
-    def _ask(
+    def _request(
         self, method: str, *path: str, json: dict[str, Any] | None = None, **query: str
     ) -> Any:
         """Send a request and return the answer; None if the object does not exist."""
@@ -237,7 +244,7 @@ class RabbitAccounts:
                 ) from error
             if self._others:  # all requests may be repeated
                 self._base = self._others.pop(0)
-                return self._ask(method, *path, json=json, **query)
+                return self._request(method, *path, json=json, **query)
             raise BrokerUnavailable(
                 f"the management API of RabbitMQ does not answer at {self._base}",
                 remedy="run `rabbitmq-plugins enable rabbitmq_management` on its host, "
@@ -246,7 +253,7 @@ class RabbitAccounts:
         if answer.status == HTTPStatus.NOT_FOUND and method != "PUT":
             return None
         if answer.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
-            raise self._denied("was refused")
+            raise self._permission_error("was refused")
         text = answer.body.decode(errors="replace")
         if answer.status >= HTTPStatus.MULTIPLE_CHOICES:
             raise BrokerUnavailable(
@@ -255,7 +262,7 @@ class RabbitAccounts:
             )
         return decoding.decode(text, Any) if text else {}
 
-    def _denied(self, why: str) -> BrokerDenied:
+    def _permission_error(self, why: str) -> BrokerDenied:
         return BrokerDenied(
             f"user {self._user} {why} by the management API of RabbitMQ at {self._base}",
             remedy=f"use the URL of an administrator, or: rabbitmqctl set_user_tags {self._user} administrator",

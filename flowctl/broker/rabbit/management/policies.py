@@ -70,12 +70,14 @@ def effects(policy: QueuePolicy) -> Iterator[Effect]:
     if "overflow" in given and not refuses and "x-max-length" in policy.arguments:
         yield Effect("overflow", "the oldest messages are dropped")
     is_kept = "x-dead-letter-routing-key" in policy.arguments
-    fate = "become dead letters" if is_kept else "are dropped"
+    consequence = "become dead letters" if is_kept else "are dropped"
     if "message-ttl" in given:
-        yield Effect("message-ttl", f"older messages {fate}", not is_kept)
+        yield Effect("message-ttl", f"older messages {consequence}", not is_kept)
     if given.get("delivery-limit", -1) >= 0:
         yield Effect(
-            "delivery-limit", f"messages that were often read or returned {fate}", not is_kept
+            "delivery-limit",
+            f"messages that were often read or returned {consequence}",
+            not is_kept,
         )
     if "expires" in given:
         yield Effect("expires", "unused queues are deleted with their messages")

@@ -17,7 +17,7 @@ from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
-from tests.agent_transcript import assigned
+from tests.agent_transcript import make_assignment
 from tests.flows import NOW, item, plug, route, socket
 
 TASK = Task(
@@ -57,7 +57,7 @@ def executors() -> Executors:
 @pytest.fixture
 def admission(executors: Executors) -> Admission:
     made = Admission(executors, SystemClock())
-    made.assign(assigned())
+    made.assign(make_assignment())
     made.tasks = (TASK,)
     return made
 
@@ -133,7 +133,7 @@ def test_a_call_that_is_cancelled_later_never_starts(
 
 
 def test_the_rate_holds_calls(admission: Admission, executors: Executors) -> None:
-    assert admission.assign(assigned(rate=Rate(calls=2, per=1.0)))
+    assert admission.assign(make_assignment(rate=Rate(calls=2, per=1.0)))
     admission.admit([new("c1"), new("c2")], 0.0)
     assert (executors.started, admission.delay(0.0)) == (["c1"], 0.5)
     admission.admit((), 0.5)
@@ -177,7 +177,7 @@ def test_the_start_of_a_suspect_call_is_counted_once_when_an_executor_is_free(
 def test_a_scheduled_call_ends_if_its_schedule_was_removed_while_it_was_queued(
     admission: Admission, executors: Executors
 ) -> None:
-    admission.assign(structs.replace(assigned(), sockets=(socket(),)))  # changed at NOW
+    admission.assign(structs.replace(make_assignment(), sockets=(socket(),)))  # changed at NOW
     before = NOW - timedelta(seconds=1)
     queued = new("queued", scheduled=True, sent_at=before)
     retried = new("retried", scheduled=True, sent_at=before, attempt=2)

@@ -46,41 +46,45 @@ class Away:
 
 def test_error_is_reported_once_and_cleared_on_recovery(control: Control, tmp_path: Path) -> None:
     store: Any = Away(control.store)
-    said: list[str] = []
+    warnings: list[str] = []
     identity = Identity(
         worker="h1.shop.parse.worker.1", deployment="parse.deploy1", network="shop", agent="h1",
         python="", paths=(), status=str(tmp_path / "w" / "status.json"),
     )  # fmt: skip
-    follower = AssignmentWatcher(replace(control, store=store), identity, print, print, said.append)
+    follower = AssignmentWatcher(
+        replace(control, store=store), identity, print, print, warnings.append
+    )
     follower.tick()
-    assert said == []
+    assert warnings == []
     store.is_away = True
     follower.tick()
     follower.tick()
-    assert said == ["the database is away"]
+    assert warnings == ["the database is away"]
     store.is_away = False
     follower.tick()
-    assert said == ["the database is away", ""]
+    assert warnings == ["the database is away", ""]
 
 
 def test_functions_are_recorded_at_the_next_tick(control: Control, tmp_path: Path) -> None:
     store = control.store
     stores.apply(store, stores.shop())
     stores.beat(store, "h1")
-    step = Create(network="shop", processor="parse", agent="h1", deployment="parse.deploy1", cpus=1)
+    step = Create(
+        network="shop", processor="parse", agent="h1", deployment="parse.deploy1", concurrency=1
+    )
     assert store.fleet.place([step], term=None) == []
     identity = Identity(
         worker="h1.shop.parse.worker.1", deployment="parse.deploy1", network="shop", agent="h1",
         python="", paths=(), status=str(tmp_path / "w" / "status.json"),
     )  # fmt: skip
-    told: list[str] = []
-    follower = AssignmentWatcher(control, identity, print, print, told.append)
+    reported: list[str] = []
+    follower = AssignmentWatcher(control, identity, print, print, reported.append)
     follower.tick()
     follower.show_tasks((Task(name="rows", processor="parse", module="m", source="shown"),))
     follower.tick()
     found = [socket.task.source for socket in store.flows.sockets("shop", "parse") if socket.task]
     assert found == ["shown"]
-    assert told == []
+    assert reported == []
 
 
 def test_ended_runs_are_reported_once_before_the_first_assignment(
@@ -90,18 +94,18 @@ def test_ended_runs_are_reported_once_before_the_first_assignment(
         worker="h1.shop.parse.worker.1", deployment="parse.deploy1", network="shop", agent="h1",
         python="", paths=(), status=str(tmp_path / "w" / "status.json"),
     )  # fmt: skip
-    heard: list[Any] = []
+    received: list[Any] = []
 
     def drop(ended: Sequence[str], _position: int, _is_all: bool) -> None:
-        heard.append(ended)
+        received.append(ended)
 
-    follower = AssignmentWatcher(control, identity, heard.append, drop, print)
+    follower = AssignmentWatcher(control, identity, received.append, drop, print)
     control.store.traffic.cancels.cancel_run(RunId("r1"))
     follower.tick()
-    assert heard == [["r1"], None]
+    assert received == [["r1"], None]
     control.store.traffic.cancels.cancel_run(RunId("r2"))
     follower.tick()
-    assert heard[2:] == [["r2"]]
+    assert received[2:] == [["r2"]]
 
 
 def test_watcher_polls_slowly_only_if_a_live_agent_sends_wakeups(
@@ -147,25 +151,27 @@ def test_clock_change_does_not_orphan_a_worker_but_a_dead_agent_does(
 ) -> None:
     stores.apply(control.store, stores.shop())
     stores.beat(control.store, "h1")
-    step = Create(network="shop", processor="parse", agent="h1", deployment="parse.deploy1", cpus=1)
+    step = Create(
+        network="shop", processor="parse", agent="h1", deployment="parse.deploy1", concurrency=1
+    )
     assert control.store.fleet.place([step], term=None) == []
     identity = Identity(
         worker="h1.shop.parse.worker.1", deployment="parse.deploy1", network="shop", agent="h1",
         python="", paths=(), status=str(tmp_path / "agentd-h1" / "w.status"),
     )  # fmt: skip
     (tmp_path / "agentd-h1.alive").touch()
-    heard: list[Any] = []
+    received: list[Any] = []
     clock = Calendar()
     seen = replace(control, clock=clock)
-    follower = AssignmentWatcher(seen, identity, heard.append, print, print)
+    follower = AssignmentWatcher(seen, identity, received.append, print, print)
     follower.tick()
     clock.ahead, clock.seconds = timedelta(days=1), clock.seconds + 2.0
     follower.tick()
-    assert None not in heard
+    assert None not in received
     for _ in range(int(ORPHAN_AFTER)):
         clock.seconds += 2.0
         follower.tick()
-    assert heard[-1] is None
+    assert received[-1] is None
 
 
 def test_leases_of_a_dead_worker_of_this_name_end_and_its_own_are_renewed(
@@ -205,11 +211,11 @@ def test_worker_confirms_cancellations_after_ending_its_held_calls(
     first = traffic.cancels.last_cancellation()
     watcher.tick()
     assert positions == [first]
-    assert control.store.worker_reports.unconfirmed(first) == (["w1"], [])
+    assert control.store.worker_reports.unconfirmed_workers(first) == (["w1"], [])
     watcher.confirm(first)
     watcher.tick()
-    assert control.store.worker_reports.unconfirmed(first) == ([], [])
-    assert control.store.worker_reports.unconfirmed(first + 1) == (["w1"], [])
+    assert control.store.worker_reports.unconfirmed_workers(first) == ([], [])
+    assert control.store.worker_reports.unconfirmed_workers(first + 1) == (["w1"], [])
 
 
 def test_running_call_cancelled_by_an_earlier_release_client_ends(
@@ -256,7 +262,7 @@ def test_a_worker_forgets_cancellations_that_were_deleted(control: Control, tmp_
         traffic.cancels.cancel(CallId(name))
     last = traffic.cancels.last_cancellation()
     watcher.tick()
-    traffic.recorder.commit([stores.finished("c2", status=CallStatus.CANCELLED)])
+    traffic.recorder.commit([stores.finished_commit("c2", status=CallStatus.CANCELLED)])
     assert traffic.calls.expire(datetime.max.replace(tzinfo=UTC), 10, with_cancellations=True) == 1
     watcher.tick()
     messages = [stores.outgoing(name, run_id=f"run of {name}").message for name in ("c1", "c2")]
@@ -289,7 +295,7 @@ def test_workers_rarely_read_all_cancellations_again_and_not_together(
     control.store.traffic.cancels.cancel_run(RunId("r1"))
     for _ in range(12):
         clock.seconds += 3600
-        for each in watchers:
-            each.tick()
+        for item in watchers:
+            item.tick()
     assert [len(times) for times in read.values()] == [2] * 4
     assert len({first for first, _ in read.values()}) > 1

@@ -65,7 +65,7 @@ class Stand(executor_harness.Stand):
     def call(self, form: str) -> object:
         """Return the result of a call, or the type of its failure."""
         self.ended.clear()
-        self.turn_until(self.crew.pool.serving)
+        self.turn_until(self.crew.pool.serving_executors)
         self.give([item(route(), body=json.dumps(form).encode())])
         self.turn_until(lambda: self.ended)
         ((_, outcome),) = self.ended

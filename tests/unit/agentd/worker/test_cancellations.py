@@ -42,15 +42,15 @@ def test_cancellations_are_confirmed_when_the_last_cancelled_call_is_released() 
     held = {key_of(call.message): call for call in (first, second, other)}
     cancellations = Cancellations()
     cancellations.start([alone("c1"), alone("c2")], 7, held)
-    assert cancellations.confirmed(held) == 0
+    assert cancellations.position_to_confirm(held) == 0
     del held[key_of(first.message)]
-    assert cancellations.confirmed(held) == 0
+    assert cancellations.position_to_confirm(held) == 0
     held[key_of(second.message)] = item(route(), call_id="c2")  # delivered again, and dropped
-    assert cancellations.confirmed(held) == 7
+    assert cancellations.position_to_confirm(held) == 7
     assert cancellations.unconfirmed == 0
     held.clear()
     cancellations.start([alone("c4")], 8, held)
-    assert cancellations.confirmed(held) == 8
+    assert cancellations.position_to_confirm(held) == 8
 
 
 def test_a_cancelled_call_behind_a_running_one_never_starts(stand: Stand) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentd.worker.call.routing import settle
+from agentd.worker.call.routing import route_outcome
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.messages import Gather
 from flowctl.model.calls.plug_messages import ABSENT
@@ -13,8 +13,10 @@ from tests.stores import NOON
 def test_an_absence_takes_the_position_of_a_cancelled_value_once() -> None:
     route = flows.route(inbound=flows.plug("a.work", "parse.rows", gather="a.split"))
     value = flows.message(gathers=(Gather("a.split", "s", 1, 2),))
-    (sent,) = settle(route, value, flows.outcome(failure=BY_USER), NOON, 0.0).outgoing
+    (sent,) = route_outcome(route, value, flows.outcome(failure=BY_USER), NOON, 0.0).outgoing
     assert (sent.queue, sent.message.content_type) == (route.queue, ABSENT)
     assert sent.message.gathers == value.gathers
     # In a cancelled run the absence is cancelled, too.
-    assert settle(route, sent.message, flows.outcome(failure=BY_USER), NOON, 0.0).outgoing == ()
+    assert (
+        route_outcome(route, sent.message, flows.outcome(failure=BY_USER), NOON, 0.0).outgoing == ()
+    )

@@ -9,8 +9,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from agentd.worker.call.canvas_steps import bind, reject, settle
-from agentd.worker.call.routing import CallOutput, Route
+from agentd.worker.call.canvas_steps import bind, finish_call, reject
+from agentd.worker.call.routing import CallOutput, CallRoute
 from flowctl.model.calls.canvas import BOUND, FAILURE, Parallel
 from flowctl.model.calls.messages import Failure, run_attributes
 from flowctl.model.calls.values import Value
@@ -26,48 +26,50 @@ SAVE = plug("parse.rows", "store.save")
 
 
 def test_the_result_of_a_step_goes_to_its_canvas_alone() -> None:
-    made = settle(route(SAVE), message(canvas="c:0.1"), outcome(b"[1]"), NOW, 0.5)
+    made = finish_call(route(SAVE), message(canvas="c:0.1"), outcome(b"[1]"), NOW, 0.5)
     assert (made.pointer, made.outgoing, made.result) == ("c:0.1", (), Value(b"[1]"))
-    usual = settle(route(SAVE), message(), outcome(b"[1]"), NOW, 0.5)
+    usual = finish_call(route(SAVE), message(), outcome(b"[1]"), NOW, 0.5)
     assert (usual.pointer, len(usual.outgoing)) == ("", 1)
 
 
 def test_steps_are_recorded_regardless_of_tracking() -> None:
     from flowctl.model.networks.flow import Track
 
-    made = settle(route(track=Track.NONE), message(canvas="c:0"), outcome(), NOW, 0.5)
+    made = finish_call(route(track=Track.NONE), message(canvas="c:0"), outcome(), NOW, 0.5)
     assert made.record
 
 
 def test_generator_output_becomes_one_list() -> None:
     outputs = [CallOutput(b"1"), CallOutput(b'"x"'), CallOutput(b"raw", "text/plain")]
-    made = settle(route(), message(canvas="c:0"), outcome(outputs=outputs, scatter=True), NOW, 0.5)
+    made = finish_call(
+        route(), message(canvas="c:0"), outcome(outputs=outputs, scatter=True), NOW, 0.5
+    )
     assert json.loads(made.result.body) == [1, "x", "raw"]
 
 
 def test_a_step_that_failed_is_a_dead_letter_unless_failures_are_values() -> None:
     error = plug("parse.rows", "alert.send", kind=PlugKind.ERROR)
-    made = settle(route(error), message(canvas="c:0"), outcome(failure=BAD), NOW, 0.5)
-    assert [each.queue for each in made.outgoing] == ["shop.parse.rows.dead"]
+    made = finish_call(route(error), message(canvas="c:0"), outcome(failure=BAD), NOW, 0.5)
+    assert [outgoing.queue for outgoing in made.outgoing] == ["shop.parse.rows.dead"]
     assert made.outgoing[0].message.canvas == "c:0"
-    kept = settle(route(error), message(canvas="c:0?"), outcome(failure=BAD), NOW, 0.5)
+    kept = finish_call(route(error), message(canvas="c:0?"), outcome(failure=BAD), NOW, 0.5)
     assert (kept.outgoing, kept.call.status) == ((), CallStatus.FAILED)
     assert reject(route(error), message(canvas="c:0?"), BAD, NOW).outgoing == ()
 
 
 def test_value_rejected_by_a_gate_fails_the_step_without_retry() -> None:
     gate = route(type=ProcessorType.GATE, retry=Retry(max=1))
-    passed = settle(gate, message(canvas="c:0"), outcome(routes=["pass"]), NOW, 0.5)
+    passed = finish_call(gate, message(canvas="c:0"), outcome(routes=["pass"]), NOW, 0.5)
     assert passed.call.status is CallStatus.FINISHED
-    made = settle(gate, message(canvas="c:0"), outcome(routes=[]), NOW, 0.5)
+    made = finish_call(gate, message(canvas="c:0"), outcome(routes=[]), NOW, 0.5)
     assert made.call.status is CallStatus.FAILED
     assert made.call.failure
     assert made.call.failure.type == "rejected"
-    assert [each.queue for each in made.outgoing] == ["shop.parse.rows.dead"]
+    assert [outgoing.queue for outgoing in made.outgoing] == ["shop.parse.rows.dead"]
 
 
 def test_retried_step_keeps_its_position() -> None:
-    again = settle(
+    again = finish_call(
         route(retry=Retry(max=1)), message(canvas="c:0?"), outcome(failure=BAD), NOW, 0.5
     )
     (out,) = again.outgoing
@@ -98,19 +100,19 @@ def test_bound_values_are_merged_with_the_input(body: Any, given: Any) -> None:
     assert found.input.body == before
 
 
-def canvas_route(name: str) -> Route:
+def canvas_route(name: str) -> CallRoute:
     made = processor("tidy", type=ProcessorType.PARALLEL, canvas='parallel([a.x], errors="keep")')
     return dataclasses.replace(route(), processor=made, socket=socket(f"tidy.{name}", task=""))
 
 
 def test_a_canvas_that_is_a_processor_inherits_the_attributes_of_its_message() -> None:
-    finished = settle(canvas_route("start"), FULL_MESSAGE, outcome(), NOW, 0.5)
+    finished = finish_call(canvas_route("start"), FULL_MESSAGE, outcome(), NOW, 0.5)
     assert run_attributes(finished.launch.canvas) == run_attributes(FULL_MESSAGE) != {}
 
 
 def test_a_canvas_that_is_a_processor_begins_with_a_message() -> None:
-    asked = message(canvas="outer:3", reply_to="me", hops=4)
-    made = settle(canvas_route("start"), asked, outcome(b"7"), NOW, 0.5)
+    request = message(canvas="outer:3", reply_to="me", hops=4)
+    made = finish_call(canvas_route("start"), request, outcome(b"7"), NOW, 0.5)
     assert made.launch
     canvas = made.launch.canvas
     assert isinstance(canvas.program, Parallel)
@@ -126,18 +128,20 @@ def test_canvas_result_is_sent_from_its_end_socket() -> None:
     end = dataclasses.replace(
         canvas_route("complete"), outbound=(plug("tidy.complete", "store.save"),)
     )
-    made = settle(end, message(), outcome(b"[7]"), NOW, 0.5)
-    assert [each.queue for each in made.outgoing] == ["shop.tidy.complete-store.save"]
-    assert settle(end, message(canvas="outer:3"), outcome(b"[7]"), NOW, 0.5).pointer == "outer:3"
+    made = finish_call(end, message(), outcome(b"[7]"), NOW, 0.5)
+    assert [outgoing.queue for outgoing in made.outgoing] == ["shop.tidy.complete-store.save"]
+    assert (
+        finish_call(end, message(canvas="outer:3"), outcome(b"[7]"), NOW, 0.5).pointer == "outer:3"
+    )
 
 
 def test_canvas_failure_goes_to_error_plugs_without_a_dead_letter() -> None:
     error = plug("tidy.complete", "alert.send", kind=PlugKind.ERROR)
-    told = message(body=msgspec.json.encode(BAD), content_type=FAILURE)
+    failure_message = message(body=msgspec.json.encode(BAD), content_type=FAILURE)
     end = canvas_route("complete")
-    assert settle(end, told, outcome(told.body), NOW, 0.5).outgoing == ()
+    assert finish_call(end, failure_message, outcome(failure_message.body), NOW, 0.5).outgoing == ()
     end = dataclasses.replace(end, outbound=(error,))
-    made = settle(end, told, outcome(told.body), NOW, 0.5)
+    made = finish_call(end, failure_message, outcome(failure_message.body), NOW, 0.5)
     assert (made.call.status, len(made.outgoing)) == (CallStatus.FAILED, 1)
     assert json.loads(made.outgoing[0].message.body)["message"] == "bad row"
 

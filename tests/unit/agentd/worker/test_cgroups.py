@@ -34,7 +34,7 @@ def _end_by_kernel(parent: Path, pid: int, events: str) -> None:
 def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder = tmp_path / "unit"
     folder.mkdir()
-    monkeypatch.setattr(cgroups, "_delegated", lambda: folder)
+    monkeypatch.setattr(cgroups, "_delegated_group", lambda: folder)
     return folder
 
 
@@ -52,11 +52,11 @@ def test_call_reports_why_the_kernel_killed_its_executor(
     stand = Stand(tmp_path, 2)
     first, second = stand.crew.pool
     stand.give([item(route(), call_id="a", body=b"60")])
-    (busy,) = [each for each in (first, second) if each.calls]
+    (busy,) = [entry for entry in (first, second) if entry.calls]
     _end_by_kernel(parent, busy.process.pid, events)
     stand.turn_until(lambda: stand.ended)
     ((_, outcome),) = stand.ended
-    others = stand.crew.pool.serving()
+    others = stand.crew.pool.serving_executors()
     stand.crew.close()
     assert outcome.failure is not None
     assert (outcome.failure.type, outcome.failure.message) == (kind, message)
@@ -90,7 +90,7 @@ def test_a_group_has_the_limit_and_the_process(tmp_path: Path) -> None:
         "cgroup.procs": str(os.getpid()),
     }
     (folder / "memory.stat").write_text("anon 500\nfile 90000\nkernel 7\nshmem 20\nanon_thp 9\n")
-    assert group.used() == 520
+    assert group.used_bytes() == 520
 
 
 def test_groups_are_removed_when_their_executors_have_ended(tmp_path: Path) -> None:

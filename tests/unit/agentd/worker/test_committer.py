@@ -18,10 +18,10 @@ from flowctl.model.calls.calls import Event as LogLine
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Outgoing
 from tests.flows import NOW, item, route
-from tests.stores import finished
+from tests.stores import finished_commit
 
 AGES = 3600.0
-PATIENCE = 90.0
+TIMEOUT = 90.0
 
 
 class Traffic:
@@ -29,18 +29,18 @@ class Traffic:
 
     def __init__(self) -> None:
         self.batches: list[list[str]] = []
-        self.is_away, self.asked = False, Event()
-        self.told: SimpleQueue[LogLine] = SimpleQueue()
+        self.is_away, self.attempted = False, Event()
+        self.reported: SimpleQueue[LogLine] = SimpleQueue()
 
     def add(self, events: Sequence[LogLine]) -> None:
-        self.asked.set()
+        self.attempted.set()
         if self.is_away:
             raise StateUnavailable("the database is away")
         for event in events:
-            self.told.put(event)
+            self.reported.put(event)
 
     def commit(self, batch: Sequence[Finished], *, sent: Sequence[Outgoing]) -> Committed:
-        self.batches.append([each.call.id for each in batch])
+        self.batches.append([finished.call.id for finished in batch])
         return Committed({outcome.call.id for outcome in batch})
 
 
@@ -67,18 +67,18 @@ def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[C
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=None)
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     ignore: Any = lambda *_: None  # noqa: E731
-    told = CommitterCallbacks(
-        run=ignore, release=lambda _: done.set(), trouble=ignore, full=ignore, tick=lambda: ticks.put("tick"),
+    callbacks = CommitterCallbacks(
+        run=ignore, release=lambda _: done.set(), on_error=ignore, full=ignore, tick=lambda: ticks.put("tick"),
         pace=lambda: AGES, run_step=ignore,
     )  # fmt: skip
-    made = Committer(control, told, "w1", consumer)
+    made = Committer(control, callbacks, "w1", consumer)
     made.start()
     yield made
-    made.stop(PATIENCE)
+    made.stop(TIMEOUT)
 
 
 def outcome(id_: str) -> Commit:
-    return Commit(item(route(), call_id=id_), finished(id_))
+    return Commit(item(route(), call_id=id_), finished_commit(id_))
 
 
 def test_urgent_commit_includes_delayed_records(
@@ -87,7 +87,7 @@ def test_urgent_commit_includes_delayed_records(
     keeper.commit([outcome("a")], AGES)
     keeper.commit([outcome("b")], AGES)
     keeper.commit([outcome("c")])
-    assert done.wait(PATIENCE)
+    assert done.wait(TIMEOUT)
     assert traffic.batches == [["a", "b", "c"]]
 
 
@@ -95,7 +95,7 @@ def test_delayed_records_are_committed_in_time(
     keeper: Committer, traffic: Traffic, done: Event
 ) -> None:
     keeper.commit([outcome("a")], 0.01)
-    assert done.wait(PATIENCE)
+    assert done.wait(TIMEOUT)
     assert traffic.batches == [["a"]]
 
 
@@ -103,31 +103,31 @@ def test_delayed_records_are_flushed_when_the_worker_stops(
     keeper: Committer, traffic: Traffic
 ) -> None:
     keeper.commit([outcome("a")], AGES)
-    keeper.stop(PATIENCE)
+    keeper.stop(TIMEOUT)
     assert traffic.batches == [["a"]]
 
 
 def test_committer_ticks_periodically_and_on_wakeup(
     keeper: Committer, done: Event, ticks: SimpleQueue[str]
 ) -> None:
-    assert ticks.get(timeout=PATIENCE) == "tick"
+    assert ticks.get(timeout=TIMEOUT) == "tick"
     keeper.commit([outcome("a")])
-    assert done.wait(PATIENCE)
+    assert done.wait(TIMEOUT)
     with pytest.raises(Empty):
         ticks.get_nowait()
     keeper.wake()
-    assert ticks.get(timeout=PATIENCE) == "tick"
+    assert ticks.get(timeout=TIMEOUT) == "tick"
 
 
 def test_committer_lags_until_call_events_are_stored(keeper: Committer, traffic: Traffic) -> None:
     event = LogLine(id=0, at=NOW, kind="call", object="c1", action="log", note="{}")
     traffic.is_away = True
     keeper.begin([], emitted=[event])
-    assert traffic.asked.wait(PATIENCE)
+    assert traffic.attempted.wait(TIMEOUT)
     assert not keeper.is_behind
     keeper.begin([], emitted=[event])
     assert keeper.is_behind
     traffic.is_away = False
     for _ in range(2):
-        assert traffic.told.get(timeout=PATIENCE) == event
+        assert traffic.reported.get(timeout=TIMEOUT) == event
     assert not keeper.is_behind

@@ -57,8 +57,8 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     calls, gathers = broker.made
     assert (calls.queues, calls.prefetch, calls.name) == ({"calls"}, 5, "w1")
     assert (gathers.queues, gathers.prefetch) == ({"values"}, 256)
-    for each in (calls, gathers):
-        each.on_delivery([delivery(7)])
+    for item in (calls, gathers):
+        item.on_delivery([delivery(7)])
     one, other = received
     assert one.tag == (1, 7)
     assert structs.replace(other, tag=one.tag) == one
@@ -72,7 +72,7 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     assert (calls.queues, gathers.queues) == ({"calls", "values"}, set())
 
 
-def consuming(prefetch: int, *queues: str) -> tuple[Consumer, Subscription, StillClock]:
+def start_consumer(prefetch: int, *queues: str) -> tuple[Consumer, Subscription, StillClock]:
     broker, clock = Broker(), StillClock()
     consumer = Consumer(broker, "w1", clock, lambda _: None, lambda *_: None)
     consumer.consume(set(queues), set())
@@ -81,7 +81,7 @@ def consuming(prefetch: int, *queues: str) -> tuple[Consumer, Subscription, Stil
 
 
 def test_delayed_acknowledgements_leave_together_when_the_first_is_due() -> None:
-    consumer, subscription, clock = consuming(100, "calls")
+    consumer, subscription, clock = start_consumer(100, "calls")
     for number in (1, 2):
         consumer.send_due_acks()
         consumer.ack_later([(1, number)])
@@ -97,7 +97,7 @@ def test_delayed_acknowledgements_leave_together_when_the_first_is_due() -> None
 def test_delayed_acknowledgements_never_use_up_the_prefetch(
     prefetch: int, queues: str, held: int
 ) -> None:
-    consumer, subscription, _ = consuming(prefetch, *queues)
+    consumer, subscription, _ = start_consumer(prefetch, *queues)
     for number in range(held + 1):
         assert subscription.acked == []
         consumer.ack_later([(1, number)])
@@ -105,7 +105,7 @@ def test_delayed_acknowledgements_never_use_up_the_prefetch(
 
 
 def test_delayed_acknowledgements_are_sent_before_closing() -> None:
-    consumer, subscription, _ = consuming(100, "calls")
+    consumer, subscription, _ = start_consumer(100, "calls")
     consumer.ack_later([(1, 1)])
     consumer.close()
     assert subscription.acked_before_close == [(1, 1)]

@@ -14,7 +14,7 @@ from agentd.worker.executors.executor_setup import start_process
 from agentd.worker.executors.process import ExecutorProcess
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.reservations import Reservation
-from tests.agent_transcript import assigned
+from tests.agent_transcript import make_assignment
 from tests.inbox import until
 
 ENGINE = """
@@ -52,13 +52,15 @@ class Host:
 
     def start(self, number: int, gpus: int) -> ExecutorProcess:
         """Start an executor that reserves GPUs, and wait until the engine has recorded it."""
-        assignment = assigned(container=Container(image="shop"), resources=Reservation(gpu=gpus))
+        assignment = make_assignment(
+            container=Container(image="shop"), resources=Reservation(gpu=gpus)
+        )
         executor = start_process(assignment, self.identity, number, 0.0)
         assert executor is not None
-        until(lambda: len(self.recorded()) == number)
+        until(lambda: len(self.recorded_runs()) == number)
         return executor
 
-    def recorded(self) -> list[tuple[list[str], dict[str, str]]]:
+    def recorded_runs(self) -> list[tuple[list[str], dict[str, str]]]:
         lines = self.log.read_text().splitlines() if self.log.exists() else []
         return [tuple(json.loads(line)) for line in lines]
 
@@ -81,7 +83,7 @@ def test_a_container_gets_only_the_gpus_of_its_executor(
     executors = [host.start(1, gpus=2), host.start(2, gpus=1)]
     found = [
         ([word for word in command if word.startswith(("--device", "--gpus"))], environment)
-        for command, environment in host.recorded()
+        for command, environment in host.recorded_runs()
     ]
     assert [options for options, _ in found] == [first, second]
     # The devices of a container are counted from 0.
@@ -94,6 +96,6 @@ def test_a_container_gets_only_the_gpus_of_its_executor(
 def test_a_container_without_a_reservation_gets_no_gpu(tmp_path: Path) -> None:
     host = Host(tmp_path, "podman")
     host.start(1, gpus=0).close()
-    command, environment = host.recorded()[0]
+    command, environment = host.recorded_runs()[0]
     assert not [word for word in command if word.startswith(("--device", "--gpus"))]
     assert not [name for name in environment if "VISIBLE" in name]

@@ -13,7 +13,7 @@ from agentd.runtime.console import Capture
 from agentd.runtime.failures import failure_of
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.masking import Mask
-from agentd.worker.executors.outcomes import crashed, handle_frame
+from agentd.worker.executors.outcomes import from_crash, handle_frame
 from flowctl.clock import SystemClock
 from tests.flows import item, route
 
@@ -50,7 +50,7 @@ def test_output_is_masked_where_a_crash_cuts_it() -> None:
     capture = Capture(wire, "1", limit=1000)
     capture.write("stdout", f"key {KEY[:5]}")
     capture.flush()
-    assert crashed(wire.call, 1, CLOCK).printed == "key ***"
+    assert from_crash(wire.call, 1, CLOCK).printed == "key ***"
 
 
 @pytest.mark.parametrize("shift", range(len(KEY)))

@@ -15,7 +15,7 @@ from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.flows import item, route
-from tests.stores import finished, migrate, outgoing
+from tests.stores import finished_commit, migrate, outgoing
 
 
 @pytest.fixture
@@ -31,48 +31,48 @@ def worker(store: Store, name: str) -> Duplicates:
     return Duplicates(control, name)
 
 
-def sent(call_id: str = "c1", **fields: Any) -> ActiveCall:
+def keyed_call(call_id: str = "c1", **fields: Any) -> ActiveCall:
     return item(route(), call_id=call_id, keyed=True, **fields)
 
 
 def test_call_runs_on_one_worker_until_its_outcome_is_recorded(store: Store) -> None:
     one, other = worker(store, "w1"), worker(store, "w2")
-    first, second = sent(), sent()
+    first, second = keyed_call(), keyed_call()
     assert one.judge([first]).run == [first]
     assert other.judge([second]).elsewhere == [second]
-    store.traffic.recorder.commit([finished("c1")])
+    store.traffic.recorder.commit([finished_commit("c1")])
     one.release(["c1"])
     assert other.judge([second]).ended == [second]
-    assert other.judge([third := sent("c2")]).run == [third]
+    assert other.judge([third := keyed_call("c2")]).run == [third]
 
 
 def test_released_call_runs_on_another_worker(store: Store) -> None:
     one, other = worker(store, "w1"), worker(store, "w2")
-    one.judge([sent("c1"), sent("c2")])
+    one.judge([keyed_call("c1"), keyed_call("c2")])
     one.release(["c1"])
-    verdict = other.judge([first := sent("c1"), second := sent("c2")])
+    verdict = other.judge([first := keyed_call("c1"), second := keyed_call("c2")])
     assert (verdict.run, verdict.elsewhere) == ([first], [second])
     one.close()
     assert other.judge([second]).run == [second]
 
 
 def test_a_later_attempt_covers_the_earlier_ones(store: Store) -> None:
-    store.traffic.recorder.begin([finished("c1", attempt=2, status=CallStatus.RUNNING).call])
-    verdict = worker(store, "w1").judge([early := sent(), late := sent(attempt=2)])
+    store.traffic.recorder.begin([finished_commit("c1", attempt=2, status=CallStatus.RUNNING).call])
+    verdict = worker(store, "w1").judge([early := keyed_call(), late := keyed_call(attempt=2)])
     assert (verdict.ended, verdict.run) == ([early], [late])
 
 
 def test_outputs_are_resent_only_for_redelivered_messages(store: Store) -> None:
     """The sender's repeat of a message has nothing to do with whether its outputs were sent."""
-    store.traffic.recorder.commit([finished("c1", outgoing("d1"))])
+    store.traffic.recorder.commit([finished_commit("c1", outgoing("d1"))])
     judge = worker(store, "w1").judge
-    assert judge([sent()]).unsent == []
-    (output,) = judge([sent(redelivered=True)]).unsent
+    assert judge([keyed_call()]).unsent == []
+    (output,) = judge([keyed_call(redelivered=True)]).unsent
     assert (output.message.id, output.message.again) == ("d1", True)
 
 
 def test_a_postponed_message_comes_back_as_a_repeat(store: Store) -> None:
-    (message,) = worker(store, "w1").postponed([one := sent()])
+    (message,) = worker(store, "w1").delayed_copies([one := keyed_call()])
     assert (message.queue, message.message.id) == (one.route.queue, "c1")
     assert message.message.again
     assert message.delay > 0

@@ -14,10 +14,10 @@ PLACE = ("shop", "parse.rows")
 
 def test_a_value_becomes_a_document_of_its_channel() -> None:
     event = emission(message(attempt=2), PLACE, "data", b'{"rows": 7}', NOW)
-    ((_, told),) = documents(Mark(0, 9), event)
-    assert (told["channel"], told["id"]) == ("parse.data", "0.9.1")
-    assert (told["name"], told["run"], told["attempt"]) == ("c1", "r1", 2)
-    assert told["data"] == {"rows": 7}
+    ((_, document),) = documents(Mark(0, 9), event)
+    assert (document["channel"], document["id"]) == ("parse.data", "0.9.1")
+    assert (document["name"], document["run"], document["attempt"]) == ("c1", "r1", 2)
+    assert document["data"] == {"rows": 7}
 
 
 def test_oversized_value_is_reported() -> None:
@@ -30,7 +30,7 @@ def test_events_over_the_limit_are_counted() -> None:
     for number in range(MAX_EVENTS + 3):
         emitted.take(emission(message(), PLACE, "data", str(number).encode(), NOW))
     held = [json.loads(event.note) for event in emitted.give()]
-    assert [each["data"] for each in held] == list(range(MAX_EVENTS))
+    assert [item["data"] for item in held] == list(range(MAX_EVENTS))
     assert held[-1]["dropped"] == 3
     assert emitted.give() == []
 

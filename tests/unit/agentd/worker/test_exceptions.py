@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from agentd.execution.frames import Frame, Kind
-from agentd.worker.call.routing import CallEnd, settle
-from agentd.worker.executors.outcomes import crashed, handle_frame, timed_out
+from agentd.worker.call.routing import CallEnd, route_outcome
+from agentd.worker.executors.outcomes import from_crash, from_timeout, handle_frame
 from flowctl.clock import SystemClock
 from flowctl.model.networks.limits import Retry
 from flowctl.model.states import CallStatus
@@ -42,7 +42,7 @@ def raising(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Raising]:
 
 def is_retried(outcome: CallEnd | None, on: str) -> bool:
     assert outcome is not None
-    done = settle(route(retry=Retry(max=2, on=(on,))), message(), outcome, NOW, 0.5)
+    done = route_outcome(route(retry=Retry(max=2, on=(on,))), message(), outcome, NOW, 0.5)
     return done.call.status is CallStatus.RETRYING
 
 
@@ -98,11 +98,13 @@ def test_an_executor_that_reports_no_classes_is_understood(kind: str, on: str, a
     [("timeout", True), ("TimeoutError", True), ("OSError", True), ("ConnectionError", False)],
 )
 def test_the_time_limit_of_a_call_is_a_timeout_error(on: str, again: bool) -> None:
-    assert is_retried(timed_out(item(route()), 4.0, SystemClock()), on) is again
+    assert is_retried(from_timeout(item(route()), 4.0, SystemClock()), on) is again
 
 
 def test_an_executor_that_was_killed_raised_nothing() -> None:
     for attempt, status in ((1, CallStatus.RETRYING), (3, CallStatus.FAILED)):
-        outcome = crashed(item(route()), -9, SystemClock())
+        outcome = from_crash(item(route()), -9, SystemClock())
         there = route(retry=Retry(max=5, on=("Exception",)))
-        assert settle(there, message(attempt=attempt), outcome, NOW, 0.5).call.status is status
+        assert (
+            route_outcome(there, message(attempt=attempt), outcome, NOW, 0.5).call.status is status
+        )

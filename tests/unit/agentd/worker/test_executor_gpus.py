@@ -18,7 +18,7 @@ from agentd.worker.status_report import WAITS_FOR_GPUS, StatusReporter, WorkerSn
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import WorkerStatus
 from tests import executor_harness
-from tests.agent_transcript import SITE, Playbook, assigned
+from tests.agent_transcript import SITE, Playbook, make_assignment
 
 
 class Stand(executor_harness.Stand):
@@ -29,7 +29,7 @@ class Stand(executor_harness.Stand):
         agent.mkdir()
         gpus = tuple(Gpu(id=f"GPU-{index}", visible=str(index)) for index in range(2))
         offer(agent, OfferedGpus(gpus=gpus))
-        self.assignment = assigned(
+        self.assignment = make_assignment(
             resources=Reservation(gpu=1), env={"CUDA_VISIBLE_DEVICES": "0,1", "LEVEL": "debug"}
         )
         self.identity = Identity(
@@ -111,8 +111,8 @@ def test_a_worker_of_an_earlier_release_is_replaced_when_gpus_are_reserved(
     *, assigns_gpus: bool
 ) -> None:
     play, name = Playbook(), "parse.deploy1"
-    play.runs(assigned())
+    play.runs(make_assignment())
     report = {"executor_generation": 1, "assigns_gpus": assigns_gpus}
     play.writes(name, WorkerStatus.RUNNING, generation=1, **report)
-    play.lists(assigned(generation=2, resources=Reservation(gpu=1)))
+    play.lists(make_assignment(generation=2, resources=Reservation(gpu=1)))
     assert (f"drain {name}" in play.builds(name, SITE)) != assigns_gpus

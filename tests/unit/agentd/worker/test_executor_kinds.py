@@ -41,7 +41,7 @@ class ConcurrentExecutor:
         self._calls: dict[str, ActiveCall] = {}
         self.calls = self._calls.values()
 
-    def running(self) -> Sequence[ActiveCall]:
+    def running_calls(self) -> Sequence[ActiveCall]:
         return list(self.calls)
 
     def rank(self, _now: float, _ahead: int, _packed: int) -> int | None:
@@ -58,7 +58,7 @@ class ConcurrentExecutor:
     def handle_frame(self, frame: Frame) -> EndedCall:
         call = self._calls.pop(frame.head["id"])
         call.move(CallState.ENDED)
-        return call, outcomes.done(call, frame, self._clock)
+        return call, outcomes.from_done_frame(call, frame, self._clock)
 
     def handle_output(self, stream: str, text: str) -> None:
         self.process.log_output(stream, text)
@@ -72,7 +72,7 @@ class ConcurrentExecutor:
     def end_late(self, now: float, limit: float) -> None:
         self.cancel(
             lambda message: 0 < limit <= now - self._calls[message.id].started,
-            lambda call, clock: outcomes.timed_out(call, limit, clock),
+            lambda call, clock: outcomes.from_timeout(call, limit, clock),
         )
 
     def cancel(self, matches: Callable[[Message], bool], outcome: MakeOutcome) -> None:
@@ -81,7 +81,7 @@ class ConcurrentExecutor:
             self._callbacks.ended([(call, outcome(call, self._clock))])
 
     def handle_exit(self, status: int) -> None:
-        self.cancel(lambda _: True, lambda call, clock: outcomes.crashed(call, status, clock))
+        self.cancel(lambda _: True, lambda call, clock: outcomes.from_crash(call, status, clock))
 
     def abandon(self) -> None:
         self._calls.clear()
@@ -127,7 +127,7 @@ def test_prefetch_and_room_count_calls_instead_of_processes(stand: Stand) -> Non
     assert (manager.has_room(), manager.is_stuck()) == (False, False)
     stand.clock.seconds += 10
     assert manager.is_stuck()
-    assert [call.message.id for call in manager.running()] == ["c1", "c2", "c3"]
+    assert [call.message.id for call in manager.running_calls()] == ["c1", "c2", "c3"]
 
 
 def test_each_call_has_its_own_outcome(stand: Stand) -> None:

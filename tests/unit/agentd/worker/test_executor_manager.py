@@ -19,7 +19,7 @@ from agentd.worker.intake.prefetch import MAX_LINGER, MeanDuration
 from flowctl.model.calls.messages import Outgoing
 from tests import executor_harness
 from tests.flows import item, message, route
-from tests.stores import finished
+from tests.stores import finished_commit
 
 CODE = """
 import pathlib, threading, time
@@ -64,13 +64,13 @@ def test_call_queued_behind_a_long_call_is_recalled_and_runs_once(stand: Stand) 
     stand.clock.seconds += 1.0
     assert stand.crew.supervise() == stand.clock.seconds
     assert stand.returned == items[1:]
-    assert stand.crew.running() == items[:1]
+    assert stand.crew.running_calls() == items[:1]
     assert not stand.crew.take(items[1])
     (stand.folder / "gate").touch()
     stand.turn_until(lambda: stand.ended)
     stand.give(stand.returned)
     stand.turn_until(lambda: len(stand.ended) == 6)
-    assert [each.message.id for each, _ in stand.ended] == [each.message.id for each in items]
+    assert [call.message.id for call, _ in stand.ended] == [call.message.id for call in items]
     assert stand.journal() == ["0", "1", "2", "3", "4", "5"]
     assert [outcome.result.body for _, outcome in stand.ended] == [
         call.input.body for call in items
@@ -149,7 +149,7 @@ def test_scaling_up_keeps_existing_executors(tmp_path: Path) -> None:
     stand.crew.pool.size = 3
     for _ in range(3):
         stand.crew.pool.adjust(0.0)
-    after = {executor.process.pid for executor in stand.crew.pool.serving()}
+    after = {executor.process.pid for executor in stand.crew.pool.serving_executors()}
     count = len(list(stand.crew.pool))
     stand.crew.close()
     assert after == before
@@ -172,7 +172,7 @@ def test_failure_to_spawn_a_process_affects_no_other_executor(
         stand.clock.seconds += 1.0
         stand.crew.maintain(0.0)
         assert len(list(Path("/proc/self/fd").iterdir())) == before
-        assert stand.crew.pool.serving() == [second]
+        assert stand.crew.pool.serving_executors() == [second]
         second.process.kill()
         stand.turn_until(lambda: not list(stand.crew.pool))
     stand.clock.seconds += 60.0
@@ -211,11 +211,12 @@ def test_the_prefetch_ignores_small_changes_of_short_calls_only(stand: Stand) ->
 def test_outcomes_wait_longest_if_nothing_depends_on_them(stand: Stand) -> None:
     stand.give([call(0)])
     stand.crew.set_pace(MeanDuration(mean=0.005, seen=50))
-    last = Commit(call(1), finished("c1"))
+    last = Commit(call(1), finished_commit("c1"))
     sending = Commit(
-        call(2), replace(finished("c2"), outgoing=(Outgoing(queue="next", message=message()),))
+        call(2),
+        replace(finished_commit("c2"), outgoing=(Outgoing(queue="next", message=message()),)),
     )
-    awaited = Commit(replace(call(3), message=message(reply_to="sender")), finished("c3"))
+    awaited = Commit(replace(call(3), message=message(reply_to="sender")), finished_commit("c3"))
     waits = [stand.crew.linger(ended, []) for ended in ([last], [last, sending], [last, awaited])]
     assert waits == [pytest.approx(0.1225), MAX_LINGER, 0.0]
 
@@ -226,7 +227,7 @@ def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) 
     stand.give([call(0)])
     crew.pool.replace_all()
     crew.pool.adjust(0.0)
-    stand.turn_until(lambda: len(crew.pool.serving()) == 2)
+    stand.turn_until(lambda: len(crew.pool.serving_executors()) == 2)
     crew.set_pace(MeanDuration(mean=2.0, seen=50))
     assert crew.take(call(1))
     crew.flush()
@@ -237,7 +238,7 @@ def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) 
     stand.turn_until(lambda: len(stand.ended) == 2)
     assert crew.take(call(2))
     assert crew.take(call(3))
-    assert len(crew.running()) == 2
+    assert len(crew.running_calls()) == 2
     crew.close()
 
 

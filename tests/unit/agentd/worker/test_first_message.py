@@ -22,7 +22,7 @@ from flowctl.model.cluster.placement import Create
 from flowctl.model.networks.reservations import Reservation
 from flowctl.services.control import Control
 from tests import stores
-from tests.agent_transcript import assigned
+from tests.agent_transcript import make_assignment
 from tests.cluster import has_ended, until
 from tests.unit.schedulerd.conftest import HandClock
 
@@ -49,7 +49,7 @@ def spare(identity: Identity) -> Iterator[psutil.Process]:
 def test_the_spare_executor_serves_once_and_in_the_folder_of_its_worker(
     identity: Identity, spare: psutil.Process
 ) -> None:
-    first, second = (start_process(assigned(), identity, number, 5.0) for number in (1, 2))
+    first, second = (start_process(make_assignment(), identity, number, 5.0) for number in (1, 2))
     assert first is not None
     assert second is not None
     try:
@@ -68,13 +68,13 @@ def test_another_executor_starts_if_the_spare_does_not_suit(
     identity: Identity, spare: psutil.Process, reason: str
 ) -> None:
     changes: dict[str, Any] = {"variables": {"env": {"A": "b"}}, "memory": {"memory": 1 << 30}}
-    wanted = assigned(**changes.get(reason, {}))
+    desired = make_assignment(**changes.get(reason, {}))
     if reason == "interpreter":
         identity = structs.replace(identity, python=str(Path(sys.executable).with_name("python3")))
     if reason == "ended":
         spare.kill()
         until(lambda: has_ended(spare), "it ends")
-    executor = start_process(wanted, identity, 1, 0.0)
+    executor = start_process(desired, identity, 1, 0.0)
     assert executor is not None
     try:
         assert executor.pid != spare.pid
@@ -84,7 +84,7 @@ def test_another_executor_starts_if_the_spare_does_not_suit(
 
 
 def test_no_spare_executor_serves_a_processor_that_restricts_its_process() -> None:
-    spec = assigned().processor.spec
+    spec = make_assignment().processor.spec
     assert allows_spare(spec)
     changes: dict[str, Any] = {
         "env": {"A": "b"}, "run_as": "nobody", "memory": 1 << 30, "resources": Reservation(gpu=1),
@@ -100,7 +100,9 @@ def test_existing_queues_are_declared_later_and_missing_ones_at_once(
     parse = stores.processor("parse", "rows", idle_after=60.0)
     stores.apply(control.store, stores.shop(processors=(parse,), plugs=()))
     stores.beat(control.store, "h1")
-    step = Create(network="shop", processor="parse", agent="h1", deployment="parse.deploy1", cpus=1)
+    step = Create(
+        network="shop", processor="parse", agent="h1", deployment="parse.deploy1", concurrency=1
+    )
     assert control.store.fleet.place([step], term=None) == []
     clock, did = HandClock(), list[str]()
     declare, read = control.broker.declare, control.store.fleet.assignment

@@ -13,7 +13,7 @@ from agentd.runtime.outputs import Emitter
 from agentd.runtime.values import Fault
 from agentd.runtime.wire import Wire
 from agentd.worker.call.builtin_processors import call_extras
-from agentd.worker.call.routing import CallOutput, Route, settle
+from agentd.worker.call.routing import CallOutput, CallRoute, route_outcome
 from agentd.worker.executors.executor import call_head
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.flow import PlugKind
@@ -28,7 +28,7 @@ RECEIPT = structs.replace(
 ALARM = structs.replace(plug("parse.rows", "desk/alarm.note", kind=PlugKind.ERROR), network="desk")
 
 
-def write(through: Route, name: str) -> None:
+def write(through: CallRoute, name: str) -> None:
     """Let a function of a socket write a value to `plugs[name]`."""
     ours, theirs = socket.socketpair()
     with ours, theirs:
@@ -37,7 +37,7 @@ def write(through: Route, name: str) -> None:
 
 
 @pytest.fixture
-def through() -> Route:
+def through() -> CallRoute:
     made = route(SAVE, LINK, RECEIPT)
     return replace(made, extras=call_extras(made.processor.spec, made.socket, made.outbound))
 
@@ -53,26 +53,28 @@ def through() -> Route:
         (SAVE.name, SAVE.queue),
     ],
 )
-def test_a_function_sends_by_the_name_of_a_target(through: Route, name: str, queue: str) -> None:
+def test_a_function_sends_by_the_name_of_a_target(
+    through: CallRoute, name: str, queue: str
+) -> None:
     write(through, name)
     for fields in ({"outputs": [CallOutput(b"5", plug=name)]}, {"routes": [name]}):
-        sent = settle(through, message(), outcome(**fields), NOW, 0.5)
+        sent = route_outcome(through, message(), outcome(**fields), NOW, 0.5)
         assert [out.queue for out in sent.outgoing] == [queue]
 
 
 @pytest.mark.parametrize("name", ["billing", "billing.price", "receipt", "desk/receipt.line"])
-def test_names_that_would_lose_the_value_are_refused(through: Route, name: str) -> None:
+def test_names_that_would_lose_the_value_are_refused(through: CallRoute, name: str) -> None:
     with pytest.raises(Fault, match=f'there is no plug "{name}"'):
         write(through, name)
 
 
 def test_other_network_receives_failures_and_the_message_is_kept() -> None:
     failed = outcome(failure=Failure(type="ValueError", message="boom"))
-    sent = settle(route(ALARM), message(), failed, NOW, 0.5)
+    sent = route_outcome(route(ALARM), message(), failed, NOW, 0.5)
     assert [out.queue for out in sent.outgoing] == ["desk.alarm.note", "shop.parse.rows.dead"]
     assert sent.call.outputs == 1
     failed.finished_at += timedelta(seconds=9)
-    again = settle(route(ALARM), message(), failed, NOW, 0.5)
+    again = route_outcome(route(ALARM), message(), failed, NOW, 0.5)
     ids = [[out.message.id for out in outcome.outgoing] for outcome in (sent, again)]
     assert ids[0][0] != ids[1][0], "a call that is retried and fails again is reported again"
     assert ids[0][1] == ids[1][1] == "c1"

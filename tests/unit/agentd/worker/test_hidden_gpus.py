@@ -36,7 +36,11 @@ class Host:
         stores.beat(self.control.store, agent, resources=Resources(offer=Offer(gpus=2)))
         steps = [
             Create(
-                network="shop", processor=name, agent=agent, deployment=f"{name}.deploy1", cpus=1
+                network="shop",
+                processor=name,
+                agent=agent,
+                deployment=f"{name}.deploy1",
+                concurrency=1,
             )
             for name in processors
         ]

@@ -58,7 +58,7 @@ def test_join_by_run_combines_only_values_of_the_same_run() -> None:
     assert (found.mode, found.slot.key) == ("latest", "r1")
 
 
-def sent(argument: str, together: str = "", **join: Any) -> ActiveCall:
+def argument_call(argument: str, together: str = "", **join: Any) -> ActiveCall:
     """Return a value as a program sends it to an argument."""
     through = route(join=Join(**join)) if join else route()
     return item(through, call_id=argument, argument=argument, together=together)
@@ -67,18 +67,20 @@ def sent(argument: str, together: str = "", **join: Any) -> ActiveCall:
 @pytest.mark.parametrize("join", [{}, {"mode": JoinMode.LATEST}, {"by_run": True}])
 def test_arguments_of_one_call_are_joined_only_with_each_other(join: dict[str, Any]) -> None:
     names = "scale,right,left"
-    found = [arrival(sent(name, names, **join), SIGNATURE) for name in names.split(",")]
-    assert {(each.mode, each.slot.key, each.needs) for each in found} == {
+    found = [arrival(argument_call(name, names, **join), SIGNATURE) for name in names.split(",")]
+    assert {(entry.mode, entry.slot.key, entry.needs) for entry in found} == {
         ("zip", "r1", ("left", "right", "scale"))
     }
 
 
 def test_partial_arguments_are_joined_with_values_from_other_sources() -> None:
-    found = arrival(sent("left", "left,scale"), SIGNATURE)
+    found = arrival(argument_call("left", "left,scale"), SIGNATURE)
     assert (found.slot.key, found.needs) == ("", ("left", "right"))
 
 
-@pytest.mark.parametrize("made", [sent("lef"), sent("left", "left,lef"), sent("rest")])
+@pytest.mark.parametrize(
+    "made", [argument_call("lef"), argument_call("left", "left,lef"), argument_call("rest")]
+)
 def test_unknown_argument_is_rejected_before_joining(made: ActiveCall) -> None:
     with pytest.raises(Malformed, match="has no argument"):
         arrival(made, SIGNATURE)
@@ -86,7 +88,7 @@ def test_unknown_argument_is_rejected_before_joining(made: ActiveCall) -> None:
 
 def test_function_with_kwargs_accepts_any_argument_name() -> None:
     anything = [*SIGNATURE, Argument(name="more", position=5, kind="VAR_KEYWORD")]
-    assert arrival(sent("colour"), anything).slot.argument == "colour"
+    assert arrival(argument_call("colour"), anything).slot.argument == "colour"
 
 
 def test_gather_takes_its_position_from_the_scatter() -> None:

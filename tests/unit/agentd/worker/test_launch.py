@@ -12,7 +12,7 @@ import pytest
 from agentd.execution.frames import Kind, Reader, pack
 from agentd.execution.launch import Launched, clean_environment, find_group, kill_group, spawn
 from agentd.system import linux
-from tests.inbox import PATIENCE, until
+from tests.inbox import TIMEOUT, until
 
 pytestmark = pytest.mark.process
 
@@ -25,7 +25,7 @@ def test_only_allowed_variables_are_inherited() -> None:
 
 
 def close(launched: Launched) -> None:
-    launched.process.wait(PATIENCE)
+    launched.process.wait(TIMEOUT)
     launched.link.close()
     os.close(launched.stdout)
     os.close(launched.stderr)
@@ -34,7 +34,7 @@ def close(launched: Launched) -> None:
 def start(code: str, folder: Path) -> tuple[Launched, str]:
     """Start an executor and return it with what its one call returned."""
     launched = spawn(BASE, env={}, cwd=folder)
-    launched.link.settimeout(PATIENCE)
+    launched.link.settimeout(TIMEOUT)
     setup = {"kind": "code", "code": code, "tasks": ["f"]}
     launched.link.sendall(pack(Kind.SETUP, setup) + pack(Kind.CALL, {"id": "c", "task": "f"}, b"1"))
     reader = Reader()
@@ -57,7 +57,7 @@ def test_the_program_runs_as_a_script_does_but_from_its_bytecode(tmp_path: Path)
     program = tmp_path / "program.py"
     program.write_text("import sys\nprint(__name__, __file__, sys.argv[0], '' in sys.path)\n")
     launched = spawn(BASE, env={}, cwd=tmp_path, program=program)
-    launched.process.wait(PATIENCE)
+    launched.process.wait(TIMEOUT)
     seen = os.read(launched.stdout, 4096).decode()
     assert seen.split() == ["__main__", str(program), str(program), "False"]
     assert list(tmp_path.glob("__pycache__/program.*.pyc"))
@@ -90,13 +90,13 @@ def f(x):
     return [plain.pid, away.pid, daemon]
 """
     launched, answer = start(code, tmp_path)
-    pids = [int(each) for each in answer.strip("[]").split(",")]
+    pids = [int(item) for item in answer.strip("[]").split(",")]
     # For a moment after it has become another program, a process shows no environment.
     until(lambda: set(pids) < find_group(launched.process.pid, launched.token), "all are seen")
     handles = [linux.pidfd_open(pid) for pid in pids]
     assert kill_group(launched.process.pid, launched.token)
     for handle in handles:
-        assert select.select([handle], [], [], PATIENCE)[0]
+        assert select.select([handle], [], [], TIMEOUT)[0]
         os.close(handle)
     close(launched)
 

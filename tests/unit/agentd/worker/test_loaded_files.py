@@ -29,7 +29,7 @@ class Executors:
     def __iter__(self) -> Iterator[SimpleNamespace]:
         return iter(list(self.alive.values()))
 
-    def serving(self) -> list[SimpleNamespace]:
+    def serving_executors(self) -> list[SimpleNamespace]:
         return [self.alive[number] for number in self.ready]
 
     def retire(self, executor: SimpleNamespace) -> None:
@@ -61,19 +61,19 @@ class Worker:
     def begin(self, number: int, text: str = "") -> None:
         if text:
             self.module.write_text(text)
-        self.code.starting(number, self.assignment)
+        self.code.record_start(number, self.assignment)
         self.pool.alive[number] = SimpleNamespace(process=SimpleNamespace(number=number))
 
     def serve(self, number: int) -> None:
         self.pool.ready.append(number)
         self.code.ready()
 
-    def edited(self) -> tuple[str, ...]:
+    def edited_paths(self) -> tuple[str, ...]:
         """Return what an agent finds edited since it was loaded."""
         (record,) = codefiles.read_loaded(self.status.parent)
         present = codefiles.read(record.source)
         assert present is not None
-        return present.changed(record.code)
+        return present.changed_paths(record.code)
 
 
 @pytest.fixture
@@ -88,11 +88,11 @@ def worker(tmp_path: Path) -> Worker:
 
 def test_first_executor_with_edited_files_replaces_the_others(worker: Worker) -> None:
     worker.begin(3, "a = 2")
-    assert worker.edited() == (str(worker.module),)
+    assert worker.edited_paths() == (str(worker.module),)
     assert worker.pool.retired == []  # it may turn out to be broken
     worker.serve(3)
     assert worker.pool.retired == [1, 2]
-    assert worker.edited() == ()
+    assert worker.edited_paths() == ()
 
 
 def test_executor_started_before_the_edit_is_replaced(worker: Worker) -> None:
@@ -111,10 +111,10 @@ def test_unchanged_file_replaces_no_executor(worker: Worker) -> None:
 
 def test_broken_files_are_reported_if_no_other_executor_serves(worker: Worker) -> None:
     worker.begin(3, "a = ")
-    assert worker.edited() == (str(worker.module),)  # the others hold what was there before
+    assert worker.edited_paths() == (str(worker.module),)  # the others hold what was there before
     worker.pool.ready.clear()
     worker.begin(4)
-    assert worker.edited() == ()
+    assert worker.edited_paths() == ()
 
 
 def test_self_modifying_code_causes_no_restart_loop(worker: Worker) -> None:

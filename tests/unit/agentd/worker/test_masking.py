@@ -17,7 +17,7 @@ KEY = "sk_live_51H8"
 PEM = "-----BEGIN KEY-----\nMIIEvQIBADAN\nq2f5Lx0Wz9aB\n-----END KEY-----\n"
 
 
-def shown(mask: Mask, pieces: list[str]) -> str:
+def recorded_output(mask: Mask, pieces: list[str]) -> str:
     """Return what the record of a call contains after these writes."""
     transcript = Transcript(mask)
     for piece in pieces:
@@ -33,31 +33,31 @@ def test_a_value_is_masked_wherever_writes_divide_it(cuts: list[int], value: str
     text = f"aa begin {value} and {value}{value} end, a\n"
     places = sorted({min(cut, len(text)) for cut in cuts} | {0, len(text)})
     pieces = [text[begin:end] for begin, end in pairwise(places)]
-    assert shown(mask, pieces) == "aa begin *** and ****** end, a\n"
+    assert recorded_output(mask, pieces) == "aa begin *** and ****** end, a\n"
 
 
 @pytest.mark.parametrize("value", ["pass\rx", "\x1b[31m", "\x1b[31mab"])
 def test_short_remainder_of_a_value_after_control_sequences_is_not_masked(value: str) -> None:
-    assert shown(Mask([value]), ["abx 31m\n"]) == "abx 31m\n"
+    assert recorded_output(Mask([value]), ["abx 31m\n"]) == "abx 31m\n"
 
 
 @given(st.lists(st.text("abc\n", max_size=4), max_size=12))
 def test_text_without_a_value_is_unchanged(pieces: list[str]) -> None:
-    assert shown(Mask(["abcabcx", "bb\nbbx"]), pieces) == shown(Mask(), pieces)
+    assert recorded_output(Mask(["abcabcx", "bb\nbbx"]), pieces) == recorded_output(Mask(), pieces)
 
 
 def test_a_value_that_begins_another_is_masked_as_far_as_it_is_printed() -> None:
     mask = Mask(["pass", "password1"])
-    assert shown(mask, ["pass", "word1 pass", "word2"]) == "*** ***word2"
+    assert recorded_output(mask, ["pass", "word1 pass", "word2"]) == "*** ***word2"
 
 
 def test_each_line_of_a_value_with_several_lines_is_masked() -> None:
     text = "".join(f"  {line}\n" for line in PEM.splitlines())
-    assert shown(Mask([PEM]), [text]) == "  ***\n" * 4
+    assert recorded_output(Mask([PEM]), [text]) == "  ***\n" * 4
 
 
 def test_colours_within_a_value_do_not_reveal_it() -> None:
-    assert shown(Mask([KEY]), [f"{KEY[:4]}\x1b[31m{KEY[4:]}\x1b[0m\n"]) == "***\n"
+    assert recorded_output(Mask([KEY]), [f"{KEY[:4]}\x1b[31m{KEY[4:]}\x1b[0m\n"]) == "***\n"
 
 
 def test_errors_and_json_that_quote_a_value_are_masked() -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from agentd.worker.call.routing import CallEnd, settle
+from agentd.worker.call.routing import CallEnd, route_outcome
 from flowctl.clock import SystemClock
 from flowctl.model.states import CallStatus
 from tests import executor_harness
@@ -109,7 +109,7 @@ def test_memory_left_by_earlier_calls_does_not_fail_a_later_call(stand: Stand) -
     assert outcome.failure is not None
     assert outcome.failure.type == "memory"
     assert "earlier calls had left" in outcome.failure.message
-    done = settle(route(), message(), outcome, NOW, 0.5)
+    done = route_outcome(route(), message(), outcome, NOW, 0.5)
     assert (done.call.status, done.outgoing[0].delay) == (CallStatus.RETRYING, 0.0)
 
 

@@ -23,7 +23,9 @@ def test_executors_and_cancellations_do_not_wait_for_queues(
     monkeypatch.setattr(control.store.accounts, "current", lambda: account)
     stores.apply(control.store, stores.shop())
     stores.beat(control.store, "h1")
-    step = Create(network="shop", processor="parse", agent="h1", deployment="parse.deploy1", cpus=1)
+    step = Create(
+        network="shop", processor="parse", agent="h1", deployment="parse.deploy1", concurrency=1
+    )
     assert control.store.fleet.place([step], term=None) == []
     identity = Identity(
         worker="h1.shop.parse.worker.1", deployment="parse.deploy1", network="shop", agent="h1",

@@ -29,7 +29,7 @@ HEAD = "import pathlib\ndef write(): pathlib.Path('out').write_text('kept')\n"
 PROGRAM = "import sys\nfor line in sys.stdin: print(1)\nopen('out', 'w').write('kept')"
 
 
-def written_at_exit(folder: Path, **source: object) -> str:
+def output_at_exit(folder: Path, **source: object) -> str:
     stand = type("Stand", (executor_harness.Stand,), source)(folder)
     try:
         stand.give([item(route())])
@@ -42,8 +42,8 @@ def written_at_exit(folder: Path, **source: object) -> str:
 
 @pytest.mark.parametrize("writer", WRITERS)
 def test_nothing_that_the_code_holds_is_lost(tmp_path: Path, writer: str) -> None:
-    assert written_at_exit(tmp_path, code=HEAD + WRITERS[writer]) == "kept"
+    assert output_at_exit(tmp_path, code=HEAD + WRITERS[writer]) == "kept"
 
 
 def test_a_program_reads_the_end_of_its_input(tmp_path: Path) -> None:
-    assert written_at_exit(tmp_path, command=(sys.executable, "-c", PROGRAM)) == "kept"
+    assert output_at_exit(tmp_path, command=(sys.executable, "-c", PROGRAM)) == "kept"

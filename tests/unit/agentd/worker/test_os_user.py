@@ -29,7 +29,7 @@ from agentd.execution.os_user import (
 )
 from flowctl.errors import Denied
 from flowctl.process.hardening import keep_capabilities
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 pytestmark = pytest.mark.process
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user")
@@ -54,7 +54,7 @@ def executor(user: OsUser, code: str) -> Iterator[tuple[Launched, Any]]:
     scratch = make_scratch(user, "test")
     launched = spawn(reachable_python(user), env={"SHOP": "1"}, cwd=scratch, user=user)
     try:
-        launched.link.settimeout(PATIENCE)
+        launched.link.settimeout(TIMEOUT)
         setup = {"kind": "code", "code": code, "tasks": ["f"], "scratch": str(scratch)}
         call = pack(Kind.CALL, {"id": "c", "task": "f"}, str(os.getpid()).encode())
         launched.link.sendall(pack(Kind.SETUP, setup) + call)
@@ -68,7 +68,7 @@ def executor(user: OsUser, code: str) -> Iterator[tuple[Launched, Any]]:
         yield launched, answer
     finally:
         assert kill_group(launched.process.pid, launched.token)
-        launched.process.wait(PATIENCE)
+        launched.process.wait(TIMEOUT)
         launched.link.close()
         os.close(launched.stdout)
         os.close(launched.stderr)
@@ -123,7 +123,7 @@ def test_code_runs_as_the_user_and_sees_nothing_of_the_worker() -> None:
     assert [path for path in answer["files"] if not path.startswith("/proc/")] == []
 
 
-def seen_from(user: str, *options: str) -> Any:
+def run_from(user: str, *options: str) -> Any:
     """Run code as nobody, started by a process of another user with these capabilities."""
     own = pwd.getpwnam(user)
     nobody = OsUser(NOBODY, 0, 0, (), "/", "")
@@ -159,13 +159,13 @@ def main() -> None:
 def test_an_agent_with_capabilities_passes_none_of_them_on() -> None:
     names = ["chown", "dac_override", "kill", "setgid", "setuid", "sys_ptrace"]
     given = ",".join(f"+{name}" for name in names)
-    answer, others = seen_from("daemon", f"--inh-caps={given}", f"--ambient-caps={given}")
+    answer, others = run_from("daemon", f"--inh-caps={given}", f"--ambient-caps={given}")
     assert answer["ids"][0] == [pwd.getpwnam(NOBODY).pw_uid] * 3
     assert answer["capabilities"][1:3] == [0, 0]
     assert "CapEff:\t0000000000000000" in others
     assert answer["memory of the worker"] == "PermissionError"
-    said = seen_from("daemon")
-    assert said.startswith('run_as: the agent may not run code as "nobody": it lacks CAP_CHOWN, ')
+    report = run_from("daemon")
+    assert report.startswith('run_as: the agent may not run code as "nobody": it lacks CAP_CHOWN, ')
 
 
 @needs_root

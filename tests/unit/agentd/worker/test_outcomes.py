@@ -5,7 +5,12 @@ import signal
 import pytest
 
 from agentd.execution.frames import Frame, Kind
-from agentd.worker.executors.outcomes import cancelled, crashed, handle_frame, timed_out
+from agentd.worker.executors.outcomes import (
+    from_cancellation,
+    from_crash,
+    from_timeout,
+    handle_frame,
+)
 from flowctl.clock import SystemClock
 from tests.flows import item, route
 
@@ -70,14 +75,14 @@ def test_printed_output_is_recorded_and_logged(
     [(-signal.SIGSEGV, "SIGSEGV"), (-signal.SIGKILL, "SIGKILL"), (3, "exited with 3")],
 )
 def test_crash_reports_how_the_executor_exited(status: int, words: str) -> None:
-    found = crashed(item(route()), status, CLOCK)
+    found = from_crash(item(route()), status, CLOCK)
     assert found.failure is not None
     assert found.failure.type == "killed"
     assert words in found.failure.message
 
 
 def test_timed_out_and_cancelled_calls_have_distinct_failure_kinds() -> None:
-    late, ended = timed_out(item(route()), 2.5, CLOCK), cancelled(item(route()), CLOCK)
+    late, ended = from_timeout(item(route()), 2.5, CLOCK), from_cancellation(item(route()), CLOCK)
     assert late.failure is not None
     assert ended.failure is not None
     assert (late.failure.type, ended.failure.type) == ("timeout", "cancelled")

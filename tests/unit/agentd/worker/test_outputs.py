@@ -11,13 +11,13 @@ from typing import Any
 
 import pytest
 
-from agentd.worker.commit.outputs import Batch, Outputs
+from agentd.worker.commit.outputs import OutputBatch, Outputs
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
 from tests.flows import message
 
-PATIENCE = 90.0
+TIMEOUT = 90.0
 
 
 class Broker:
@@ -45,15 +45,15 @@ class Broker:
             future.set_result(None)
         return future
 
-    def _take(self, each: Outgoing) -> tuple[str, str] | None:
-        if each.message.body == b"large":
-            return each.message.id, "too large"
-        if each.queue not in self.room:
-            return each.message.id, "unroutable"
-        if not self.room[each.queue]:
-            return each.message.id, "full"
-        self.room[each.queue] -= 1
-        self.taken.put(each)
+    def _take(self, outgoing: Outgoing) -> tuple[str, str] | None:
+        if outgoing.message.body == b"large":
+            return outgoing.message.id, "too large"
+        if outgoing.queue not in self.room:
+            return outgoing.message.id, "unroutable"
+        if not self.room[outgoing.queue]:
+            return outgoing.message.id, "full"
+        self.room[outgoing.queue] -= 1
+        self.taken.put(outgoing)
         return None
 
     def make_room(self, queue: str, count: int) -> None:
@@ -62,30 +62,30 @@ class Broker:
 
     def next(self, count: int) -> list[str]:
         """Return the next ids that queues took."""
-        return [self.taken.get(timeout=PATIENCE).message.id for _ in range(count)]
+        return [self.taken.get(timeout=TIMEOUT).message.id for _ in range(count)]
 
     def try_again(self) -> None:
         """Wait until something is published once more."""
         self.tried.clear()
-        assert self.tried.wait(PATIENCE)
+        assert self.tried.wait(TIMEOUT)
 
 
 @pytest.fixture
-def done() -> SimpleQueue[Batch]:
+def done() -> SimpleQueue[OutputBatch]:
     return SimpleQueue()
 
 
-def outputs(broker: Broker, done: SimpleQueue[Batch]) -> Outputs:
+def outputs(broker: Broker, done: SimpleQueue[OutputBatch]) -> Outputs:
     control: Any = SimpleNamespace(broker=broker, clock=SystemClock())
-    return Outputs(control, done=done.put, trouble=lambda _: None, full=lambda _: None)
+    return Outputs(control, done=done.put, on_error=lambda _: None, full=lambda _: None)
 
 
-def batch(*ids: str, queue: str = "q", body: bytes = b"1") -> Batch:
-    return Batch([], [Outgoing(queue=queue, message=message(i, body)) for i in ids])
+def batch(*ids: str, queue: str = "q", body: bytes = b"1") -> OutputBatch:
+    return OutputBatch([], [Outgoing(queue=queue, message=message(i, body)) for i in ids])
 
 
 def test_a_full_queue_gets_the_rest_in_order_as_soon_as_it_has_room(
-    done: SimpleQueue[Batch],
+    done: SimpleQueue[OutputBatch],
 ) -> None:
     broker = Broker(q=2, other=9)
     sender = outputs(broker, done)
@@ -93,7 +93,7 @@ def test_a_full_queue_gets_the_rest_in_order_as_soon_as_it_has_room(
     sender.publish(first)
     sender.publish(second)
     sender.publish(beside := batch("x", queue="other"))
-    assert done.get(timeout=PATIENCE) is beside, "other queues do not wait"
+    assert done.get(timeout=TIMEOUT) is beside, "other queues do not wait"
     assert sorted(broker.next(3)) == ["a", "b", "x"]
     broker.try_again()
     assert broker.taken.empty()
@@ -101,12 +101,12 @@ def test_a_full_queue_gets_the_rest_in_order_as_soon_as_it_has_room(
     assert broker.next(1) == ["c"]
     broker.make_room("q", 9)
     assert broker.next(3) == ["d", "e", "f"]
-    assert [done.get(timeout=PATIENCE) for _ in range(2)] == [first, second]
-    assert [each.message.again for each in first.outgoing] == [False] * 4
+    assert [done.get(timeout=TIMEOUT) for _ in range(2)] == [first, second]
+    assert [outgoing.message.again for outgoing in first.outgoing] == [False] * 4
 
 
 def test_after_a_lost_connection_all_is_published_again_as_repeats(
-    done: SimpleQueue[Batch],
+    done: SimpleQueue[OutputBatch],
 ) -> None:
     broker = Broker(q=9)
     broker.is_away = True
@@ -114,23 +114,23 @@ def test_after_a_lost_connection_all_is_published_again_as_repeats(
     sender.publish(made := batch("a", "b"))
     broker.try_again()
     broker.is_away = False
-    found = [broker.taken.get(timeout=PATIENCE) for _ in range(2)]
-    assert [(each.message.id, each.message.again) for each in found] == [("a", True), ("b", True)]
-    assert done.get(timeout=PATIENCE) is made
+    found = [broker.taken.get(timeout=TIMEOUT) for _ in range(2)]
+    assert [(item.message.id, item.message.again) for item in found] == [("a", True), ("b", True)]
+    assert done.get(timeout=TIMEOUT) is made
 
 
-def test_message_that_no_queue_accepts_stays_in_the_outbox(done: SimpleQueue[Batch]) -> None:
+def test_message_that_no_queue_accepts_stays_in_the_outbox(done: SimpleQueue[OutputBatch]) -> None:
     """Its calls are done nevertheless: the scheduler knows what to do with it."""
     broker = Broker(q=9)
     sender = outputs(broker, done)
     made = batch("a", "b")
     made.outgoing += batch("c", "d", queue="gone").outgoing + batch("e", body=b"large").outgoing
     sender.publish(made)
-    assert done.get(timeout=PATIENCE) is made
-    assert [each.message.id for each in made.outgoing] == ["a", "b"]
+    assert done.get(timeout=TIMEOUT) is made
+    assert [outgoing.message.id for outgoing in made.outgoing] == ["a", "b"]
 
 
-def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[Batch]) -> None:
+def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[OutputBatch]) -> None:
     broker = Broker(q=0)
     sender = outputs(broker, done)
     sender.publish(made := batch("a"))
@@ -140,4 +140,4 @@ def test_long_blocked_output_is_reported_until_leased(done: SimpleQueue[Batch]) 
     made.is_leased = True
     assert sender.late() == []
     broker.make_room("q", 1)
-    assert done.get(timeout=PATIENCE) is made
+    assert done.get(timeout=TIMEOUT) is made

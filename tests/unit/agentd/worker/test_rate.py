@@ -6,7 +6,7 @@ from agentd.worker.intake.rate import TokenBucket
 from flowctl.model.networks.limits import Rate, RateScope
 
 
-def started(bucket: TokenBucket, until: float, step: float = 0.01) -> int:
+def count_starts(bucket: TokenBucket, until: float, step: float = 0.01) -> int:
     """Return how many calls start until then, when there is always one waiting."""
     count, now = 0, 0.0
     while now < until:
@@ -28,7 +28,7 @@ def test_unlimited_rate_never_waits() -> None:
 def test_rate_is_shared_according_to_its_scope(
     scope: RateScope, workers: int, expected: int
 ) -> None:
-    count = started(TokenBucket(Rate(calls=600, per=60, scope=scope), workers), until=10)
+    count = count_starts(TokenBucket(Rate(calls=600, per=60, scope=scope), workers), until=10)
     assert count == pytest.approx(expected, abs=3)
 
 

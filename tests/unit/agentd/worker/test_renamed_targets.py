@@ -12,7 +12,7 @@ from agentd.runtime.outputs import Emitter
 from agentd.runtime.values import Fault
 from agentd.runtime.wire import Wire
 from agentd.worker.call.builtin_processors import call_extras
-from agentd.worker.call.routing import CallOutput, settle
+from agentd.worker.call.routing import CallOutput, route_outcome
 from agentd.worker.executors.executor import call_head
 from flowctl.model.networks.flow import PlugSpec
 from flowctl.model.networks.naming import kept_name
@@ -40,9 +40,11 @@ def test_the_former_and_the_present_name_lead_to_the_target(name: str) -> None:
             Emitter(Wire(ours), call_head(item(through)), {"plugs": {"rep": 5}}, 1000).finish(
                 None, generator=False
             )
-    sent = settle(through, message(), outcome(outputs=[CallOutput(b"5", plug=name)]), NOW, 0.5)
+    sent = route_outcome(
+        through, message(), outcome(outputs=[CallOutput(b"5", plug=name)]), NOW, 0.5
+    )
     assert [out.queue for out in sent.outgoing] == [RENAMED.queue]
-    chosen = settle(through, message(), outcome(routes=[name]), NOW, 0.5)
+    chosen = route_outcome(through, message(), outcome(routes=[name]), NOW, 0.5)
     assert [out.queue for out in chosen.outgoing] == [RENAMED.queue]
 
 
@@ -65,5 +67,7 @@ def test_a_name_with_a_former_source_leads_to_the_former_target() -> None:
         joined = structs.replace(after, name=kept_name(joined, after, is_argument=True))
     assert joined.name == "parse.rows-report.sessions"
     through = route(plug(joined.source, joined.target, name=joined.name))
-    sent = settle(through, message(), outcome(outputs=[CallOutput(b"5", plug="report")]), NOW, 0.5)
+    sent = route_outcome(
+        through, message(), outcome(outputs=[CallOutput(b"5", plug="report")]), NOW, 0.5
+    )
     assert len(sent.outgoing) == 1

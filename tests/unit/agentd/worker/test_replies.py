@@ -10,7 +10,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.states import CallStatus
 from flowctl.services.calls.replies import is_whole
 from tests.flows import message, route
-from tests.stores import NOON, finished
+from tests.stores import NOON, finished_commit
 
 
 def item(reply_to: str = "here") -> ActiveCall:
@@ -19,31 +19,31 @@ def item(reply_to: str = "here") -> ActiveCall:
 
 def test_requester_receives_the_return_value() -> None:
     mine = item()
-    ((asked, answer),) = replies_of(mine, finished("c1", result=b"[1]"))
-    assert asked is mine.message
+    ((request, answer),) = replies_of(mine, finished_commit("c1", result=b"[1]"))
+    assert request is mine.message
     assert (answer.id, answer.status, answer.result.body) == ("c1", CallStatus.FINISHED, b"[1]")
-    assert replies_of(item(""), finished("c1")) == []
+    assert replies_of(item(""), finished_commit("c1")) == []
 
 
 def test_failure_sends_a_reply_and_retry_does_not() -> None:
-    failed = finished("c1", result=None, status=CallStatus.FAILED)
+    failed = finished_commit("c1", result=None, status=CallStatus.FAILED)
     failed.call = replace(failed.call, failure=Failure(type="E", message="no"))
     ((_, answer),) = replies_of(item(), failed)
     assert answer.failure == failed.call.failure
     assert answer.result is None
-    again = finished("c1", result=None, status=CallStatus.RETRYING)
+    again = finished_commit("c1", result=None, status=CallStatus.RETRYING)
     assert replies_of(item(), again) == []
 
 
 def test_all_senders_of_joined_values_get_a_reply() -> None:
     mine = item()
     mine.joined = (message("c0", reply_to="there"), message("c9"))
-    told = replies_of(mine, finished("c1", result=b"1"))
-    assert [asked.id for asked, _ in told] == ["c1", "c0"]
+    answers = replies_of(mine, finished_commit("c1", result=b"1"))
+    assert [request.id for request, _ in answers] == ["c1", "c0"]
 
 
 def test_already_finished_call_sends_a_hint() -> None:
-    ((asked, hint),) = replies_from_record([item()])
-    assert asked.reply_to == "here"
+    ((request, hint),) = replies_from_record([item()])
+    assert request.reply_to == "here"
     assert not is_whole(hint)
     assert replies_from_record([item("")]) == []

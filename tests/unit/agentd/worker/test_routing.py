@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from agentd.worker.call.routing import CallOutput, reject, settle, skip
+from agentd.worker.call.routing import CallOutput, reject, route_outcome, skip
 from flowctl.model.calls.messages import Failure, Gather
 from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.calls.values import MAX_SENT, Value
@@ -20,7 +20,7 @@ BOOM = Failure(type="ValueError", message="boom")
 
 
 def test_a_result_goes_to_every_result_plug_and_to_no_error_plug() -> None:
-    done = settle(route(SAVE, COUNT, ALARM), message(), outcome(b"[1]"), NOW, 0.5)
+    done = route_outcome(route(SAVE, COUNT, ALARM), message(), outcome(b"[1]"), NOW, 0.5)
     assert [(o.queue, o.message.body) for o in done.outgoing] == [
         (SAVE.queue, b"[1]"),
         (COUNT.queue, b"[1]"),
@@ -30,13 +30,17 @@ def test_a_result_goes_to_every_result_plug_and_to_no_error_plug() -> None:
 
 
 def test_output_ids_are_deterministic() -> None:
-    first, second = (settle(route(SAVE), message(), outcome(), NOW, luck) for luck in (0.1, 0.9))
+    first, second = (
+        route_outcome(route(SAVE), message(), outcome(), NOW, luck) for luck in (0.1, 0.9)
+    )
     assert [o.message.id for o in first.outgoing] == [o.message.id for o in second.outgoing]
     assert first.outgoing[0].message.id == child_call_id(message().id, SAVE.name, 0)
 
 
 def test_a_failure_goes_only_to_error_plugs_as_a_document() -> None:
-    done = settle(route(SAVE, ALARM), message(body=b'{"a": 1}'), outcome(failure=BOOM), NOW, 0.5)
+    done = route_outcome(
+        route(SAVE, ALARM), message(body=b'{"a": 1}'), outcome(failure=BOOM), NOW, 0.5
+    )
     assert [o.queue for o in done.outgoing] == [ALARM.queue]
     document = msgspec.json.decode(done.outgoing[0].message.body)
     assert (document["type"], document["input"], document["socket"]) == (
@@ -48,7 +52,7 @@ def test_a_failure_goes_only_to_error_plugs_as_a_document() -> None:
 
 
 def test_a_failure_without_an_error_plug_goes_to_the_dead_letters_with_its_reason() -> None:
-    done = settle(route(SAVE), message(), outcome(failure=BOOM), NOW, 0.5)
+    done = route_outcome(route(SAVE), message(), outcome(failure=BOOM), NOW, 0.5)
     (dead,) = done.outgoing
     assert (dead.queue, dead.message.reason, dead.message.origin, dead.message.body) == (
         "shop.parse.rows.dead",
@@ -61,16 +65,16 @@ def test_a_failure_without_an_error_plug_goes_to_the_dead_letters_with_its_reaso
 
 def test_unpublishable_output_fails_with_the_reason() -> None:
     large = b"x" * (MAX_SENT + 1)
-    done = settle(route(SAVE, ALARM), message(), outcome(large), NOW, 0.5)
+    done = route_outcome(route(SAVE, ALARM), message(), outcome(large), NOW, 0.5)
     assert [o.queue for o in done.outgoing] == [ALARM.queue]
     assert done.call.failure is not None
     assert done.call.failure.type == "TooLarge"
-    assert settle(route(), message(), outcome(large), NOW, 0.5).result == Value(large)
+    assert route_outcome(route(), message(), outcome(large), NOW, 0.5).result == Value(large)
 
 
 def test_a_retry_goes_back_to_the_queue_it_came_from_with_its_next_attempt() -> None:
     through = route(SAVE, inbound=plug("read.file", "parse.rows"), retry=Retry(max=2, backoff=4))
-    done = settle(through, message(attempt=2), outcome(failure=BOOM), NOW, 0.5)
+    done = route_outcome(through, message(attempt=2), outcome(failure=BOOM), NOW, 0.5)
     (again,) = done.outgoing
     assert (again.queue, again.message.id, again.message.attempt) == (through.queue, "c1", 3)
     assert again.delay == pytest.approx(8.25), "4 s doubled once, and half of the jitter"
@@ -90,13 +94,15 @@ def test_a_retry_goes_back_to_the_queue_it_came_from_with_its_next_attempt() -> 
 )
 def test_retry_eligibility(rule: Retry, kind: str, attempt: int, status: CallStatus) -> None:
     failure = Failure(type=kind, message="")
-    done = settle(route(retry=rule), message(attempt=attempt), outcome(failure=failure), NOW, 0.5)
+    done = route_outcome(
+        route(retry=rule), message(attempt=attempt), outcome(failure=failure), NOW, 0.5
+    )
     assert done.call.status is status
 
 
 def test_generator_scatters_outputs_with_their_positions() -> None:
     made = outcome(outputs=[CallOutput(b"1"), CallOutput(b"2")], scatter=True)
-    done = settle(route(SAVE), message(), made, NOW, 0.5)
+    done = route_outcome(route(SAVE), message(), made, NOW, 0.5)
     assert [o.message.gathers for o in done.outgoing] == [
         (Gather("parse.rows", "c1", 0, 2, "id-parse.rows"),),
         (Gather("parse.rows", "c1", 1, 2, "id-parse.rows"),),
@@ -104,7 +110,7 @@ def test_generator_scatters_outputs_with_their_positions() -> None:
 
 
 def test_empty_generator_notifies_the_gathers() -> None:
-    done = settle(route(SAVE), message(), outcome(outputs=[], scatter=True), NOW, 0.5)
+    done = route_outcome(route(SAVE), message(), outcome(outputs=[], scatter=True), NOW, 0.5)
     (only,) = done.outgoing
     assert (only.message.content_type, only.message.gathers) == (
         ABSENT,
@@ -114,30 +120,32 @@ def test_empty_generator_notifies_the_gathers() -> None:
 
 def test_named_outputs_go_to_their_plug_only() -> None:
     made = outcome(outputs=[CallOutput(b"7", plug="store.save")])
-    done = settle(route(SAVE, COUNT), message(), made, NOW, 0.5)
+    done = route_outcome(route(SAVE, COUNT), message(), made, NOW, 0.5)
     assert [(o.queue, o.message.body) for o in done.outgoing] == [(SAVE.queue, b"7")]
 
 
 def test_routes_choose_the_plugs_of_the_result() -> None:
-    done = settle(route(SAVE, COUNT), message(), outcome(routes=["count"]), NOW, 0.5)
+    done = route_outcome(route(SAVE, COUNT), message(), outcome(routes=["count"]), NOW, 0.5)
     assert [o.queue for o in done.outgoing] == [COUNT.queue]
 
 
 def test_a_failure_inside_a_scatter_still_completes_the_gather() -> None:
     inside = message(gathers=(Gather("read.file", "p", 3, 9),))
-    done = settle(route(SAVE, ALARM), inside, outcome(failure=BOOM), NOW, 0.5)
+    done = route_outcome(route(SAVE, ALARM), inside, outcome(failure=BOOM), NOW, 0.5)
     kinds = {o.queue: o.message.content_type for o in done.outgoing}
     assert kinds == {ALARM.queue: "application/json", SAVE.queue: ABSENT}
 
 
 def test_cancelled_call_creates_no_dead_letter_or_alert() -> None:
     ended = Failure(type="cancelled", message="a person cancelled it")
-    done = settle(route(ALARM, retry=Retry(max=9)), message(), outcome(failure=ended), NOW, 0.5)
+    done = route_outcome(
+        route(ALARM, retry=Retry(max=9)), message(), outcome(failure=ended), NOW, 0.5
+    )
     assert (done.call.status, done.outgoing) == (CallStatus.CANCELLED, ())
     assert done.call.failure is not None
     assert [event.action for event in done.events] == ["cancelled"]
     inside = message(gathers=(Gather("read.file", "p", 3, 9),))
-    done = settle(route(SAVE, ALARM), inside, outcome(failure=ended), NOW, 0.5)
+    done = route_outcome(route(SAVE, ALARM), inside, outcome(failure=ended), NOW, 0.5)
     assert [(o.queue, o.message.content_type) for o in done.outgoing] == [(SAVE.queue, ABSENT)]
 
 
@@ -167,5 +175,5 @@ def test_rejected_message_is_recorded_as_never_run() -> None:
 def test_track_controls_what_is_recorded(
     track: Track, failure: Failure | None, record: bool
 ) -> None:
-    done = settle(route(track=track), message(), outcome(failure=failure), NOW, 0.5)
+    done = route_outcome(route(track=track), message(), outcome(failure=failure), NOW, 0.5)
     assert done.record is record

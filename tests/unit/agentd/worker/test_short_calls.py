@@ -22,7 +22,7 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON
 from tests import executor_harness, first_release
 from tests.flows import NOW, item, plug, route
-from tests.stores import finished
+from tests.stores import finished_commit
 
 CODE = """
 import time
@@ -62,7 +62,7 @@ def kinds(monkeypatch: pytest.MonkeyPatch) -> list[Kind]:
     return sent
 
 
-def mixed() -> list[ActiveCall]:
+def mixed_calls() -> list[ActiveCall]:
     return [
         item(ROUTE, call_id="c1", body=b"1"),
         item(ROUTE, call_id="c2", body=b"2", attempt=3, parent="c1"),
@@ -82,12 +82,12 @@ def mixed() -> list[ActiveCall]:
 def test_short_frames_mean_the_same_as_those_for_older_executors(
     stand: Stand, kinds: list[Kind]
 ) -> None:
-    short = stand.run(*mixed())
+    short = stand.run(*mixed_calls())
     assert kinds[:3] == [Kind.ROUTE, Kind.SHORT_CALL, Kind.SHORT_CALL]
     kinds.clear()
     (executor,) = stand.crew.pool
     executor.process.reads_short_calls = False
-    assert stand.run(*mixed()) == short
+    assert stand.run(*mixed_calls()) == short
     assert set(kinds) == {Kind.CALL}
     assert short[1][1].items() >= {"call_id": "c2", "attempt": 3, "parent": "c1"}.items()
 
@@ -95,18 +95,18 @@ def test_short_frames_mean_the_same_as_those_for_older_executors(
 def test_an_executor_of_the_first_release_gets_frames_that_it_knows(
     stand: Stand, kinds: list[Kind], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    expected = stand.run(*mixed()[:5])
+    expected = stand.run(*mixed_calls()[:5])
     released = first_release.extract(tmp_path / "released")
     monkeypatch.setattr(Stand, "program", released / "agentd/executor.py")
     with closing((older := Stand(tmp_path)).crew):
         kinds.clear()
-        assert older.run(*mixed()[:5]) == expected
+        assert older.run(*mixed_calls()[:5]) == expected
         assert set(kinds) == {Kind.CALL}
 
 
 def finish_one_of_two(stand: Stand) -> None:
     stand.give([item(ROUTE, call_id="c1", body=b"1"), item(ROUTE, call_id="c2", body=b'"hang"')])
-    stand.turn_until(lambda: stand.crew.running()[0].message.id == "c2")
+    stand.turn_until(lambda: stand.crew.running_calls()[0].message.id == "c2")
     assert not stand.ended
 
 
@@ -144,7 +144,7 @@ def test_only_short_calls_that_nothing_waits_for_are_collected() -> None:
 
 
 def test_executor_left_idle_by_packing_does_not_end_the_commit_delay(tmp_path: Path) -> None:
-    stand, ended = Stand(tmp_path, executors=2), [Commit(item(ROUTE), finished("c1"))]
+    stand, ended = Stand(tmp_path, executors=2), [Commit(item(ROUTE), finished_commit("c1"))]
     try:
         stand.crew.set_pace(MeanDuration(mean=0.00001, seen=50))
         assert stand.crew.linger(ended, []) == 0.0

@@ -20,7 +20,7 @@ from flowctl.state.store import Store, open_store
 from tests.flows import NOW, item, route
 from tests.stores import migrate
 
-PATIENCE = 90.0
+TIMEOUT = 90.0
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def store(tmp_path: Any) -> Iterator[Store]:
 
 
 @pytest.fixture
-def told() -> SimpleQueue[list[ActiveCall]]:
+def runnable() -> SimpleQueue[list[ActiveCall]]:
     """What the core is to run."""
     return SimpleQueue()
 
@@ -44,18 +44,18 @@ def released() -> SimpleQueue[list[ActiveCall]]:
 
 @pytest.fixture
 def keeper(
-    store: Store, told: SimpleQueue[list[ActiveCall]], released: SimpleQueue[list[ActiveCall]]
+    store: Store, runnable: SimpleQueue[list[ActiveCall]], released: SimpleQueue[list[ActiveCall]]
 ) -> Iterator[Committer]:
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=Broker())
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     answers = CommitterCallbacks(
-        run=told.put, release=released.put, trouble=lambda _: None, full=lambda _: None, tick=lambda: None,
+        run=runnable.put, release=released.put, on_error=lambda _: None, full=lambda _: None, tick=lambda: None,
         pace=lambda: 3600.0, run_step=lambda *_: False,
     )  # fmt: skip
     made = Committer(control, answers, "w1", consumer)
     made.start()
     yield made
-    made.stop(PATIENCE)
+    made.stop(TIMEOUT)
 
 
 class Broker:
@@ -72,28 +72,28 @@ def came_back(times: int) -> ActiveCall:
 
 
 def test_suspect_call_starts_after_its_start_is_recorded(
-    keeper: Committer, store: Store, told: SimpleQueue[list[ActiveCall]]
+    keeper: Committer, store: Store, runnable: SimpleQueue[list[ActiveCall]]
 ) -> None:
     one = came_back(DOUBTED_AFTER + 1)
     keeper.count_starts([one])
-    assert told.get(timeout=PATIENCE) == [one]
+    assert runnable.get(timeout=TIMEOUT) == [one]
     assert store.events.lost_starts("c1", 9) == 1
 
 
 def test_call_that_always_loses_its_worker_is_abandoned(
     keeper: Committer,
     store: Store,
-    told: SimpleQueue[list[ActiveCall]],
+    runnable: SimpleQueue[list[ActiveCall]],
     released: SimpleQueue[list[ActiveCall]],
 ) -> None:
     events = [start_event(came_back(9), NOW) for _ in range(MAX_STARTS - 1)]
     store.events.add(events)
     keeper.look([one := came_back(99)])
-    assert told.get(timeout=PATIENCE) == [one]
+    assert runnable.get(timeout=TIMEOUT) == [one]
     store.events.add(events[:1])
     keeper.look([one])
-    assert told.get(timeout=PATIENCE) == []
-    assert released.get(timeout=PATIENCE) == [one]
+    assert runnable.get(timeout=TIMEOUT) == []
+    assert released.get(timeout=TIMEOUT) == [one]
     call = store.traffic.calls.get("c1")
     assert call.status is CallStatus.FAILED
     assert call.failure is not None

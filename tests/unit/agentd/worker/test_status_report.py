@@ -33,11 +33,11 @@ def test_status_is_the_most_severe_condition(
     tmp_path: Path, change: dict[str, object], reason: str, trouble: str, status: WorkerStatus
 ) -> None:
     reporter = StatusReporter(str(tmp_path / "status"))
-    reporter.reason, reporter.trouble = reason, trouble
+    reporter.reason, reporter.outage = reason, trouble
     reporter.write(WorkerSnapshot(**{**VIEW, **change}))  # type: ignore[arg-type]
-    said = read_status(str(tmp_path / "status"))
-    assert said is not None
-    assert (said.status, said.reason) == (status, reason or trouble)
+    written = read_status(str(tmp_path / "status"))
+    assert written is not None
+    assert (written.status, written.reason) == (status, reason or trouble)
 
 
 def test_unchanged_status_is_rewritten_only_as_a_heartbeat(tmp_path: Path) -> None:
@@ -53,9 +53,9 @@ def test_status_changes_are_written_immediately(tmp_path: Path) -> None:
     reporter.write(WorkerSnapshot(**VIEW))  # type: ignore[arg-type]
     reporter.count(1, failed=1)
     reporter.write(WorkerSnapshot(**{**VIEW, "at": 100.1}))  # type: ignore[arg-type]
-    said = read_status(str(tmp_path / "status"))
-    assert said is not None
-    assert (said.calls, said.failed) == (1, 1)
+    status = read_status(str(tmp_path / "status"))
+    assert status is not None
+    assert (status.calls, status.failed) == (1, 1)
 
 
 def test_agent_is_notified_of_changes_but_not_of_every_call(tmp_path: Path) -> None:
@@ -63,13 +63,13 @@ def test_agent_is_notified_of_changes_but_not_of_every_call(tmp_path: Path) -> N
     os.mkfifo(tmp_path / "agentd-a1.bell")
     bell = os.open(tmp_path / "agentd-a1.bell", os.O_RDWR | os.O_NONBLOCK)
     reporter = StatusReporter(str(tmp_path / "agentd-a1" / "w.status"))
-    heard = []
+    notifications = []
     for change in ({}, {"busy": 1}, {"busy": 2}, {}, {"serving": 2}, {"serving": 2, "at": 999.0}):
         reporter.write(WorkerSnapshot(**{**VIEW, **change}))  # type: ignore[arg-type]
         with contextlib.suppress(BlockingIOError):
-            heard.append((change, os.read(bell, 10)))
+            notifications.append((change, os.read(bell, 10)))
     os.close(bell)
-    assert heard == [({}, b"."), ({"busy": 1}, b"."), ({"serving": 2}, b".")]
+    assert notifications == [({}, b"."), ({"busy": 1}, b"."), ({"serving": 2}, b".")]
 
 
 def test_missing_folder_does_not_stop_the_worker(tmp_path: Path) -> None:

@@ -20,7 +20,7 @@ from tests.flows import NET, RECORD, delivery, item, plug, processor, route, soc
 INBOUND = plug("read.file", "parse.rows")
 FILL = plug("read.left", "parse.rows", argument="left")
 DEPLOYMENT = Deployment(
-    id="d", name="parse.deploy1", network=NET, processor="parse", agent="h1", cpus=1,
+    id="d", name="parse.deploy1", network=NET, processor="parse", agent="h1", concurrency=1,
     requested_status=Desired.RUNNING, status=DeploymentStatus.RUNNING, **RECORD,
 )  # fmt: skip
 
@@ -57,14 +57,14 @@ def test_the_same_call_twice_in_one_batch_runs_once() -> None:
 
 def test_with_accounts_a_reply_is_not_run_as_a_call() -> None:
     """Else a sender could name the queue of a socket that it may not call as the address for replies."""
-    asked = delivery(3, reply_to="shop.parse.rows")
+    request = delivery(3, reply_to="shop.parse.rows")
     answer = Answer(
-        id=asked.message.id, socket="other.echo", status=CallStatus.FINISHED, result=Value(b"1")
+        id=request.message.id, socket="other.echo", status=CallStatus.FINISHED, result=Value(b"1")
     )
-    sent = reply_message(asked.message, answer)
-    assert sent.queue == asked.queue
+    sent = reply_message(request.message, answer)
+    assert sent.queue == request.queue
     received = from_properties(to_properties(sent.message), sent.message.body)
-    batch = [msgspec.structs.replace(asked, message=received)]
+    batch = [msgspec.structs.replace(request, message=received)]
     assert len(intake().sort(batch, {}).calls) == 1  # as in clusters without accounts
     found = intake(has_accounts=True).sort(batch, {})
     assert not found.calls

@@ -14,7 +14,7 @@ from flowctl.errors import Misconfigured, Refused
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.secret import Secret, SecretReference
 from flowctl.services.access import secret_keys
-from tests.agent_transcript import assigned
+from tests.agent_transcript import make_assignment
 
 PRIVATE = encryption.new_private_key()
 ENV = {"LEVEL": "debug", "API_KEY": SecretReference("api-key")}
@@ -22,7 +22,7 @@ ENV = {"LEVEL": "debug", "API_KEY": SecretReference("api-key")}
 
 def assignment(name: str = "api-key", private: str = PRIVATE) -> Assignment:
     public = encryption.public_key_of(private)
-    found = assigned(env=ENV)
+    found = make_assignment(env=ENV)
     network = found.processor.network
     secret = Secret(
         network=network, name=name, key_id=encryption.id_of(public), version=1,
@@ -51,7 +51,7 @@ def test_the_key_file_is_private(file: Path) -> None:
 
 
 def test_keys_stay_known_while_the_file_is_missing(file: Path) -> None:
-    plain = msgspec.structs.replace(assignment(), processor=assigned().processor)
+    plain = msgspec.structs.replace(assignment(), processor=make_assignment().processor)
     executor_variables(plain, str(file))
     file.unlink()
     assert executor_variables(assignment(), str(file)).secrets == ("s3cret",)

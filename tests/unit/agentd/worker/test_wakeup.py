@@ -5,29 +5,31 @@ from pathlib import Path
 
 from agentd.worker.wakeup import Wakeup
 from flowctl.process import wakeup
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 def test_main_loop_wakes_for_its_threads_and_for_the_agent(tmp_path: Path) -> None:
     rung: list[str] = []
     with selectors.DefaultSelector() as selector:
-        heard = Wakeup(selector, str(tmp_path / "w.bell"), lambda: rung.append("agent"))
-        _wake(heard, selector, tmp_path, rung)
-        heard.close()
-        heard.ring()
+        listener = Wakeup(selector, str(tmp_path / "w.bell"), lambda: rung.append("agent"))
+        _wake(listener, selector, tmp_path, rung)
+        listener.close()
+        listener.ring()
 
 
-def _wake(heard: Wakeup, selector: selectors.BaseSelector, tmp_path: Path, rung: list[str]) -> None:
-    assert heard.is_connected
+def _wake(
+    listener: Wakeup, selector: selectors.BaseSelector, tmp_path: Path, rung: list[str]
+) -> None:
+    assert listener.is_connected
     assert selector.select(0) == []
-    heard.ring()
-    ((key, _),) = selector.select(PATIENCE)
-    heard.handle_events(key.fd)
+    listener.ring()
+    ((key, _),) = selector.select(TIMEOUT)
+    listener.handle_events(key.fd)
     assert rung == []
     for _ in range(3):
         wakeup.notify(tmp_path / "w.bell")
-    ((key, _),) = selector.select(PATIENCE)
-    heard.handle_events(key.fd)
+    ((key, _),) = selector.select(TIMEOUT)
+    listener.handle_events(key.fd)
     assert rung == ["agent"]
     assert selector.select(0) == []
 

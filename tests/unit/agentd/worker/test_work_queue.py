@@ -6,9 +6,9 @@ from agentd.worker.commit.batches import Commit
 from agentd.worker.commit.work_queue import MAX_BATCH, Round, WorkQueue
 from flowctl.clock import SystemClock
 from tests.flows import item, route
-from tests.stores import finished, outgoing
+from tests.stores import finished_commit, outgoing
 
-OUTCOME = Commit(item(route()), finished("c1"))
+OUTCOME = Commit(item(route()), finished_commit("c1"))
 
 
 class FrozenClock(SystemClock):

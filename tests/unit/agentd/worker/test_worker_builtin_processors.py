@@ -11,7 +11,7 @@ import pytest
 
 from agentd.worker.call.builtin_processors import BuiltinProcessors, call_extras, overrides
 from agentd.worker.call.joins import arrival, complete, is_join
-from agentd.worker.call.routing import Route, settle
+from agentd.worker.call.routing import CallRoute, route_outcome
 from flowctl.clock import SystemClock
 from flowctl.model.calls.joining import Slot
 from flowctl.model.networks.flow import Argument, PlugKind, Socket
@@ -26,14 +26,14 @@ REJECTED = plug("parse.rows", "bin.take", kind=PlugKind.REJECT)
 ROW = Argument(name="row", position=0, kind="POSITIONAL_OR_KEYWORD")
 
 
-def node(type_: ProcessorType, *outbound: Any, **spec: Any) -> Route:
+def node(type_: ProcessorType, *outbound: Any, **spec: Any) -> CallRoute:
     through = route(*outbound, type=type_)
     return replaced(through, socket=socket("parse.rows", **spec))
 
 
-def sent(through: Route, **fields: Any) -> list[str]:
-    finished = settle(through, message(), outcome(**fields), NOW, 0.5)
-    return [each.message.plug for each in finished.outgoing]
+def output_plugs(through: CallRoute, **fields: Any) -> list[str]:
+    finished = route_outcome(through, message(), outcome(**fields), NOW, 0.5)
+    return [outgoing.message.plug for outgoing in finished.outgoing]
 
 
 @pytest.mark.parametrize(
@@ -42,19 +42,19 @@ def sent(through: Route, **fields: Any) -> list[str]:
 )
 def test_a_router_sends_over_the_plugs_of_the_routes(routes: Any, plugs: list[Any]) -> None:
     through = node(ProcessorType.ROUTER, BIG, BIG2, REST)
-    assert sent(through, routes=routes) == [each.name for each in plugs]
+    assert output_plugs(through, routes=routes) == [entry.name for entry in plugs]
 
 
 @pytest.mark.parametrize(("routes", "way"), [(["pass"], PASSED), ([], REJECTED)])
 def test_a_gate_sends_one_way_or_the_other(routes: list[str], way: Any) -> None:
-    assert sent(node(ProcessorType.GATE, PASSED, REJECTED), routes=routes) == [way.name]
+    assert output_plugs(node(ProcessorType.GATE, PASSED, REJECTED), routes=routes) == [way.name]
 
 
 def test_task_return_value_is_never_rejected() -> None:
-    assert sent(node(ProcessorType.TASK, PASSED, REJECTED)) == [PASSED.name]
+    assert output_plugs(node(ProcessorType.TASK, PASSED, REJECTED)) == [PASSED.name]
 
 
-def desk(through: Route) -> BuiltinProcessors:
+def desk(through: CallRoute) -> BuiltinProcessors:
     made = BuiltinProcessors(SystemClock())
     made.assign(through.processor.spec, [through.socket])
     return made

@@ -12,22 +12,22 @@ from flowctl.errors import BrokerUnavailable
 
 
 def test_rejected_due_work_waits_for_the_next_tick(tmp_path: Path) -> None:
-    asked: list[Future[None]] = []
+    requests: list[Future[None]] = []
 
     def submit(*_work: object) -> Future[None]:
-        asked.append(Future())
-        return asked[-1]
+        requests.append(Future())
+        return requests[-1]
 
     writer: Any = SimpleNamespace(submit=submit)
     path = tmp_path / "broker.db"
     keeper = DeliveryThread(path, writer, Reader(path), SystemClock(), "test")
     keeper.consumers.due = 1.0
     keeper._process_due()
-    asked[0].set_exception(BrokerUnavailable("the disk is full"))
+    requests[0].set_exception(BrokerUnavailable("the disk is full"))
     keeper._check_due = lambda: setattr(keeper.consumers, "due", 1.0)  # type: ignore[method-assign]
     keeper._process_due()
-    assert len(asked) == 1
+    assert len(requests) == 1
     keeper._check_due()
     keeper._process_due()
-    assert len(asked) == 2
+    assert len(requests) == 2
     keeper.close()

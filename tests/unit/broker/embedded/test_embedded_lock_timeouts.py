@@ -13,7 +13,7 @@ from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.clock import LEAST, within
 from flowctl.errors import BrokerUnavailable
 from tests.earlier_delays import delay_in_broker
-from tests.inbox import PATIENCE, outgoing
+from tests.inbox import TIMEOUT, outgoing
 
 
 @pytest.fixture
@@ -33,22 +33,22 @@ def locked(tmp_path: Path) -> Iterator[Path]:
 
 
 def test_locked_file_can_be_read_but_blocks_senders(locked: Path) -> None:
-    broker = EmbeddedBroker(locked, patience=0.1)
+    broker = EmbeddedBroker(locked, connect_timeout=0.1)
     try:
         assert broker.depth(["q"])["q"].ready == 1
         assert [one.body for one in broker.peek("q")] == [b"ready"]
         with pytest.raises(BrokerUnavailable):
-            broker.blocked()
+            broker.block_reason()
     finally:
         broker.close()
 
 
 def test_the_deadline_of_the_caller_ends_a_wait_for_the_file(locked: Path) -> None:
-    broker = EmbeddedBroker(locked, patience=10 * PATIENCE)
+    broker = EmbeddedBroker(locked, connect_timeout=10 * TIMEOUT)
     began = broker._clock.monotonic()
     try:
         with within(0.1), pytest.raises(BrokerUnavailable):
-            broker.publish([outgoing("q")], timeout=10 * PATIENCE)
-        assert LEAST <= broker._clock.monotonic() - began < PATIENCE
+            broker.publish([outgoing("q")], timeout=10 * TIMEOUT)
+        assert LEAST <= broker._clock.monotonic() - began < TIMEOUT
     finally:
         broker.close()

@@ -13,7 +13,7 @@ from flowctl.broker.embedded.writer import Writer
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable
 from tests.cluster import until
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 class Disk:
@@ -42,39 +42,39 @@ def writer(tmp_path: Path, disk: Disk) -> Iterator[Writer]:
 
 
 def test_durable_write_returns_only_after_sync(writer: Writer, disk: Disk) -> None:
-    assert writer.submit(lambda tx: tx.now > 0).result(PATIENCE)
+    assert writer.submit(lambda tx: tx.now > 0).result(TIMEOUT)
     assert disk.count == 1
 
 
 def test_unawaited_write_is_synced_soon_without_further_work(writer: Writer, disk: Disk) -> None:
-    writer.submit(lambda _tx: None, sync=False).result(PATIENCE)
-    assert disk.synced.acquire(timeout=PATIENCE)
+    writer.submit(lambda _tx: None, sync=False).result(TIMEOUT)
+    assert disk.synced.acquire(timeout=TIMEOUT)
     assert disk.count == 1
 
 
 def test_an_idle_writer_lets_the_caller_write_and_syncs_later(writer: Writer, disk: Disk) -> None:
     writer.call(lambda _tx: None)
-    assert disk.synced.acquire(timeout=PATIENCE)
+    assert disk.synced.acquire(timeout=TIMEOUT)
     threads: list[threading.Thread] = []
 
     def is_run_here() -> bool:  # the thread of the writer may not have finished its turn yet
         ran = threading.Event()
         writer.run_if_idle(lambda _tx: (threads.append(threading.current_thread()), ran.set()))
-        assert ran.wait(PATIENCE)
+        assert ran.wait(TIMEOUT)
         return threads[-1] is threading.current_thread()
 
     until(is_run_here, "the caller writes")
-    assert disk.synced.acquire(timeout=PATIENCE)
+    assert disk.synced.acquire(timeout=TIMEOUT)
 
 
 def test_a_busy_writer_does_the_work_itself_afterwards(writer: Writer) -> None:
     began, go_on, done = threading.Event(), threading.Event(), threading.Event()
-    writer.submit(lambda _tx: began.set() or go_on.wait(PATIENCE))
-    assert began.wait(PATIENCE)
+    writer.submit(lambda _tx: began.set() or go_on.wait(TIMEOUT))
+    assert began.wait(TIMEOUT)
     writer.run_if_idle(lambda _tx: done.set())
     assert not done.is_set()
     go_on.set()
-    assert done.wait(PATIENCE)
+    assert done.wait(TIMEOUT)
 
 
 class Ahead(SystemClock):
@@ -90,20 +90,20 @@ def test_abandoned_write_is_skipped(tmp_path: Path, disk: Disk) -> None:
     clock, done = Ahead(), list[str]()
     began, go_on = threading.Event(), threading.Event()
     writer = Writer(tmp_path / "late.db", clock, "test")
-    first = writer.submit(lambda _tx: began.set() or go_on.wait(PATIENCE))
-    assert began.wait(PATIENCE)  # so that the next is done in a transaction of its own
+    first = writer.submit(lambda _tx: began.set() or go_on.wait(TIMEOUT))
+    assert began.wait(TIMEOUT)  # so that the next is done in a transaction of its own
     late = writer.submit(lambda _tx: done.append("late"), timeout=600)
     clock.seconds = 601
     go_on.set()
-    assert first.result(PATIENCE)
+    assert first.result(TIMEOUT)
     with pytest.raises(BrokerUnavailable, match="is busy"):
-        late.result(PATIENCE)
+        late.result(TIMEOUT)
     writer.close()
     assert done == []
 
 
 def test_a_writer_that_closes_leaves_nothing_unsynced(tmp_path: Path, disk: Disk) -> None:
     writer = Writer(tmp_path / "other.db", SystemClock(), "test")
-    writer.submit(lambda _tx: None, sync=False).result(PATIENCE)
+    writer.submit(lambda _tx: None, sync=False).result(TIMEOUT)
     writer.close()
     assert disk.count == 1

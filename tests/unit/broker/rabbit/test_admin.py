@@ -23,7 +23,7 @@ def counts(ready: int, consumers: int = 0) -> tuple[Any, ...]:
 
 def test_requeue_batches_are_split_by_consumer() -> None:
     line = [raw(1, "a"), raw(2, "a"), raw(5, "b"), raw(6, "c"), raw(9, "c")]
-    assert [[each.number for each in run] for run in runs_of(line)] == [[1, 2], [5], [6, 9]]
+    assert [[message.number for message in run] for run in runs_of(line)] == [[1, 2], [5], [6, 9]]
     assert runs_of([]) == []
 
 

@@ -8,7 +8,7 @@ from pika import URLParameters, exceptions
 from flowctl.broker.rabbit import connection
 from flowctl.broker.rabbit.connection import RabbitConnection, read_loss
 from flowctl.broker.rabbit.loop import Loop
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 CLOSED = "ConnectionClosedByBroker:"
 
@@ -61,6 +61,6 @@ def test_an_attempt_that_an_error_ended_is_repeated(monkeypatch: pytest.MonkeyPa
     link = RabbitConnection(loop, [URLParameters("amqp://127.0.0.1")], "the broker")
     loop.call(link.open)
     try:
-        assert repeated.wait(PATIENCE)
+        assert repeated.wait(TIMEOUT)
     finally:
         loop.close()

@@ -12,7 +12,7 @@ from threading import Event, Thread, get_ident
 import pytest
 
 from flowctl.broker.rabbit.amqp.io_loop import MAX_CANCELLED, IOLoop
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def loop() -> Iterator[IOLoop]:
     thread.start()
     yield made
     made.call(made.stop)
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     assert not thread.is_alive()
     made.close()
 
@@ -53,16 +53,16 @@ def test_one_thread_runs_at_a_time_and_calls_keep_their_order(loop: IOLoop) -> N
 
     def hold() -> None:
         entered.set()
-        leave.wait(PATIENCE)
+        leave.wait(TIMEOUT)
         acts.append("first")
 
     loop.add_callback(hold)
-    assert entered.wait(PATIENCE)
+    assert entered.wait(TIMEOUT)
     loop.call(lambda: acts.append("second"))
     loop.call(done.set)
     assert acts == []
     leave.set()
-    assert done.wait(PATIENCE)
+    assert done.wait(TIMEOUT)
     assert acts == ["first", "second"]
 
 
@@ -76,7 +76,7 @@ def test_calls_made_by_an_action_run_after_it(loop: IOLoop) -> None:
         acts.append("first")
 
     loop.call(act)
-    assert done.wait(PATIENCE)
+    assert done.wait(TIMEOUT)
     assert acts == ["first", "then"]
 
 
@@ -84,7 +84,7 @@ def test_a_timer_of_another_thread_wakes_the_loop(loop: IOLoop) -> None:
     idle(loop)
     fired, threads = Event(), []
     loop.call(lambda: loop.call_later(0.01, lambda: (threads.append(get_ident()), fired.set())))
-    assert fired.wait(PATIENCE)
+    assert fired.wait(TIMEOUT)
     assert threads != [get_ident()]
 
 
@@ -109,7 +109,7 @@ def test_handlers_get_only_what_they_await(loop: IOLoop) -> None:
 
         loop.call(lambda: loop.add_handler(here.fileno(), handle, loop.READ))
         there.send(b"1")
-        assert came.wait(PATIENCE)
+        assert came.wait(TIMEOUT)
         assert got == [(here.fileno(), loop.READ, b"1")]
         assert loop.descriptors == {here.fileno()}
         loop.call(lambda: loop.remove_handler(here.fileno()))
@@ -128,7 +128,7 @@ def test_the_end_of_a_connection_is_an_event_for_its_reader(loop: IOLoop) -> Non
 
         loop.call(lambda: loop.add_handler(here.fileno(), handle, loop.READ))
         there.close()
-        assert ended.wait(PATIENCE)
+        assert ended.wait(TIMEOUT)
 
 
 def test_interrupted_action_ends_the_loop_and_releases_the_turn() -> None:
@@ -145,7 +145,7 @@ def test_interrupted_action_ends_the_loop_and_releases_the_turn() -> None:
     idle(loop)
     with pytest.raises(KeyboardInterrupt):
         loop.call(_interrupt)
-    thread.join(PATIENCE)
+    thread.join(TIMEOUT)
     assert len(raised) == 1
     loop.close()
 
@@ -177,7 +177,7 @@ def test_a_program_patched_by_gevent_has_its_events_and_calls(loop: IOLoop) -> N
             loop.add_handler(there.fileno(), write, loop.WRITE | loop.ERROR)
 
         loop.call(begin)
-        assert came.wait(PATIENCE)
+        assert came.wait(TIMEOUT)
         (thread,) = {one[3] for one in got}
         assert thread != get_ident()
         assert got == [

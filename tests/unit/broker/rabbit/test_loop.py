@@ -11,7 +11,7 @@ import pytest
 
 from flowctl.broker.rabbit.loop import Loop, wait_for
 from flowctl.errors import BrokerUnavailable
-from tests.inbox import PATIENCE
+from tests.inbox import TIMEOUT
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def loop() -> Iterator[Loop]:
 
 def test_actions_run_in_the_loop_and_return_results(loop: Loop) -> None:
     assert not loop.inside
-    assert loop.ask(lambda: loop.inside, PATIENCE)
+    assert loop.call_and_wait(lambda: loop.inside, TIMEOUT)
 
 
 def test_action_exceptions_propagate_to_the_caller(loop: Loop) -> None:
@@ -31,29 +31,29 @@ def test_action_exceptions_propagate_to_the_caller(loop: Loop) -> None:
         raise ValueError("mine")
 
     with pytest.raises(ValueError, match="mine"):
-        loop.ask(fail, PATIENCE)
+        loop.call_and_wait(fail, TIMEOUT)
 
 
 def test_raising_callback_does_not_stop_the_loop(loop: Loop) -> None:
-    told: list[str] = []
-    heard = Event()
+    reported: list[str] = []
+    notified = Event()
 
-    def hear(why: str) -> None:
-        told.append(why)
-        heard.set()
+    def on_crash(why: str) -> None:
+        reported.append(why)
+        notified.set()
 
-    loop.on_crash.append(hear)
+    loop.on_crash.append(on_crash)
     loop.call(lambda: [][0])
-    assert heard.wait(PATIENCE)
-    assert told == ["IndexError: list index out of range"]
-    assert loop.ask(lambda: 7, PATIENCE) == 7
+    assert notified.wait(TIMEOUT)
+    assert reported == ["IndexError: list index out of range"]
+    assert loop.call_and_wait(lambda: 7, TIMEOUT) == 7
 
 
 def test_timers_fire_unless_cancelled(loop: Loop) -> None:
     fired, wrong = Event(), Event()
     loop.call(lambda: loop.forget(loop.later(0.0, wrong.set)))
     loop.call(lambda: loop.later(0.01, fired.set))
-    assert fired.wait(PATIENCE)
+    assert fired.wait(TIMEOUT)
     assert not wrong.is_set()
 
 
@@ -63,13 +63,13 @@ def test_timeout_raises_unavailable() -> None:
 
 
 def test_a_forked_child_does_not_act_for_the_loop_of_its_parent(loop: Loop) -> None:
-    loop.ask(lambda: 7, PATIENCE)
+    loop.call_and_wait(lambda: 7, TIMEOUT)
     if (child := os.fork()) == 0:
         acts: list[int] = []
         loop.call(lambda: acts.append(7))
         os._exit(len(acts))
     assert os.waitpid(child, 0)[1] == 0
-    assert loop.ask(lambda: 7, PATIENCE) == 7
+    assert loop.call_and_wait(lambda: 7, TIMEOUT) == 7
 
 
 def test_closing_twice_ends_the_thread_once() -> None:
@@ -81,7 +81,7 @@ def test_closing_twice_ends_the_thread_once() -> None:
     assert not thread.is_alive()
 
 
-def _forked(act: Callable[[], None]) -> int:
+def _run_forked(act: Callable[[], None]) -> int:
     """Run `act` in a forked child, and return its exit code."""
     if (child := os.fork()) == 0:
         code = 1
@@ -101,7 +101,7 @@ def _write_to_new_files_in_a_child() -> None:
         for _, end in pipes:
             os.write(end, b"x")
 
-    assert _forked(write) == 0
+    assert _run_forked(write) == 0
     for reading, writing in pipes:
         os.close(writing)
         assert os.read(reading, 2) == b"x"
@@ -117,14 +117,16 @@ def test_a_fork_after_the_end_leaves_new_files_alone() -> None:
 
 def test_a_fork_of_a_forked_child_leaves_new_files_alone(loop: Loop) -> None:
     here, there = socket.socketpair()
-    loop.ask(lambda: loop.io.add_handler(here.fileno(), lambda *_: None, loop.io.READ), PATIENCE)
+    loop.call_and_wait(
+        lambda: loop.io.add_handler(here.fileno(), lambda *_: None, loop.io.READ), TIMEOUT
+    )
 
     def close_and_fork() -> None:
         here.close()
         there.close()
         _write_to_new_files_in_a_child()
 
-    assert _forked(close_and_fork) == 0
-    loop.ask(lambda: loop.io.remove_handler(here.fileno()), PATIENCE)
+    assert _run_forked(close_and_fork) == 0
+    loop.call_and_wait(lambda: loop.io.remove_handler(here.fileno()), TIMEOUT)
     here.close()
     there.close()

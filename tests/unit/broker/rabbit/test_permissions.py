@@ -23,7 +23,7 @@ NAMES = (
 )  # fmt: skip
 
 
-def permitted(role: Role, **options: Any) -> dict[str, set[str]]:
+def permitted_names(role: Role, **options: Any) -> dict[str, set[str]]:
     """Return the names that each permission of an account includes, as the server matches them."""
     account = Account(
         name="ana", role=role, created_by="x", created_at=datetime.now(UTC), **options
@@ -39,12 +39,12 @@ def permitted(role: Role, **options: Any) -> dict[str, set[str]]:
 @pytest.mark.parametrize("role", [Role.OPERATOR, Role.DEVELOPER, Role.ADMIN])
 def test_users_only_publish_to_their_networks(role: Role) -> None:
     own = {OWN, TRASH, "flowctl.network.shop", "flowctl.probe"}
-    found = permitted(role, networks=("shop",))
+    found = permitted_names(role, networks=("shop",))
     assert found == {"configure": set(), "write": own, "read": set()}
 
 
 def test_a_developer_of_all_networks_cannot_use_the_exchanges_of_daemons() -> None:
-    found = permitted(Role.DEVELOPER)
+    found = permitted_names(Role.DEVELOPER)
     assert found["write"] >= {OWN, OTHER, "flowctl.network.orders"}
     assert not found["write"] & {
         "amq.default",
@@ -56,7 +56,7 @@ def test_a_developer_of_all_networks_cannot_use_the_exchanges_of_daemons() -> No
 
 
 def test_a_viewer_neither_sends_nor_reads_messages() -> None:
-    assert permitted(Role.VIEWER, networks=("shop",)) == {
+    assert permitted_names(Role.VIEWER, networks=("shop",)) == {
         "configure": set(),
         "write": {OWN, TRASH},
         "read": set(),
@@ -64,26 +64,26 @@ def test_a_viewer_neither_sends_nor_reads_messages() -> None:
 
 
 def test_single_rights_count() -> None:
-    granted = permitted(Role.VIEWER, networks=("shop",), granted=(Right.SEND,))
+    granted = permitted_names(Role.VIEWER, networks=("shop",), granted=(Right.SEND,))
     assert granted["write"] == {OWN, TRASH, "flowctl.network.shop", "flowctl.probe"}
-    revoked = permitted(Role.OPERATOR, networks=("shop",), revoked=(Right.SEND,))
+    revoked = permitted_names(Role.OPERATOR, networks=("shop",), revoked=(Right.SEND,))
     assert revoked["write"] == {OWN, TRASH}
 
 
 def test_administrators_use_everything() -> None:
-    assert set(map(frozenset, permitted(Role.ADMIN).values())) == {frozenset(NAMES)}
+    assert set(map(frozenset, permitted_names(Role.ADMIN).values())) == {frozenset(NAMES)}
 
 
 def test_daemons_use_only_what_flowctl_declares() -> None:
     own = set(NAMES) - {"amq.default", *FOREIGN}
     used = {"write": own | {"amq.default"}, "read": own}
-    assert permitted(Role.SCHEDULER) == {"configure": own, **used}
+    assert permitted_names(Role.SCHEDULER) == {"configure": own, **used}
     delays = {"flowctl.due", "flowctl.lost", "flowctl.delay.1024ms"}
-    assert permitted(Role.AGENT) == {"configure": delays, **used}
+    assert permitted_names(Role.AGENT) == {"configure": delays, **used}
 
 
 def test_the_http_api_only_publishes_to_networks() -> None:
-    assert permitted(Role.API) == permitted(Role.DEVELOPER)
+    assert permitted_names(Role.API) == permitted_names(Role.DEVELOPER)
 
 
 def test_special_characters_in_names_have_no_meaning() -> None:

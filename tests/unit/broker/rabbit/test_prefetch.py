@@ -70,7 +70,7 @@ class Queue:
             self.per_queue["q"] += size - self.per_consumer[tag]
             self.per_consumer[tag] = size
 
-    def settle(self, count: int) -> None:
+    def acknowledge(self, count: int) -> None:
         for tag in list(self.per_consumer):
             done = min(count, self.per_consumer[tag])
             self.per_consumer[tag] -= done
@@ -94,22 +94,22 @@ def test_in_flight_messages_never_exceed_the_widest_window(
     flows, flow, queue = SubscriptionConsumers("w"), QueueConsumers("q"), Queue()
     flows.by_queue["q"] = flow
     widest = 0
-    for share, settled, eager in steps:
+    for share, acknowledged, eager in steps:
         widest = max(widest, share)
         flows.grant(queue, flow, share, queue, least=1 if eager else 5)
         assert queue.live == flow.parts
         assert len(flow.parts) <= MAX_CONSUMERS
         queue.deliver()
         assert queue.per_queue["q"] <= widest
-        queue.settle(settled)
+        queue.acknowledge(acknowledged)
         if eager:
             confirm(flows, queue)
-    queue.settle(10_000)
+    queue.acknowledge(10_000)
     for _ in range(3):
         confirm(flows, queue)
         flows.grant(queue, flow, 7, queue)
         queue.deliver()
-        queue.settle(10_000)
+        queue.acknowledge(10_000)
     assert flow.granted == 7
 
 
@@ -120,6 +120,6 @@ def test_a_consumer_that_the_broker_ended_is_forgotten_and_its_queue_known() -> 
     (tag,) = flows.tags()
     assert tag == "w:1"
     assert flows.queue_of(tag) == "q"
-    assert flows.ended(tag) is flow
+    assert flows.end_consumer(tag) is flow
     assert flow.granted == 0
-    assert flows.ended("unknown") is None
+    assert flows.end_consumer("unknown") is None

@@ -4,7 +4,7 @@ import pytest
 from pika import BasicProperties
 
 from flowctl.broker.rabbit.broker import RabbitBroker
-from flowctl.broker.rabbit.publish import Batch, PendingMessage, encode_messages
+from flowctl.broker.rabbit.publish import PendingMessage, PublishBatch, encode_messages
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.values import MAX_SENT
@@ -48,36 +48,36 @@ def test_a_repeat_is_flagged_and_touches_no_other_copy() -> None:
     (raw,) = (PendingMessage("q", "m", BasicProperties(headers={"mine": "x"}), b""),)
     assert isinstance(item.properties, dict)
     before = item.properties["headers"]
-    for each in (item, raw):
-        each.repeat()
+    for entry in (item, raw):
+        entry.repeat()
         sent = BasicProperties()
-        sent.decode(each.header)
+        sent.decode(entry.header)
         assert sent.headers["x-fc-again"] is True
     assert before == {}
 
 
 def test_a_batch_ends_with_its_last_message() -> None:
-    batch = Batch(2)
-    batch.settle("a")
+    batch = PublishBatch(2)
+    batch.record_result("a")
     assert not batch.future.done()
-    batch.settle("b")
+    batch.record_result("b")
     assert batch.future.result(0) is None
 
 
 def test_batch_reports_all_reasons() -> None:
-    batch = Batch(3)
-    batch.settle("a", "full")
-    batch.settle("b")
-    batch.settle("c", "unroutable")
+    batch = PublishBatch(3)
+    batch.record_result("a", "full")
+    batch.record_result("b")
+    batch.record_result("c", "unroutable")
     with pytest.raises(PublishFailed) as failure:
         batch.future.result(0)
     assert failure.value.reasons == {"a": "full", "c": "unroutable"}
 
 
 def test_a_batch_that_ended_stays_ended() -> None:
-    batch = Batch(1)
+    batch = PublishBatch(1)
     batch.end(BrokerUnavailable("late"))
-    batch.settle("a")
+    batch.record_result("a")
     batch.end(None)
     with pytest.raises(BrokerUnavailable, match="late"):
         batch.future.result(0)
@@ -89,6 +89,6 @@ def test_abandoned_publishes_do_not_accumulate_during_an_outage() -> None:
         for _ in range(3):
             with pytest.raises(BrokerUnavailable):
                 broker.publish([outgoing("q"), outgoing("q")], timeout=0.01)
-        assert broker._loop.ask(lambda: broker._publisher.idle, 60.0)
+        assert broker._loop.call_and_wait(lambda: broker._publisher.idle, 60.0)
     finally:
         broker.close()

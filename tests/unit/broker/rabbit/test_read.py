@@ -10,11 +10,11 @@ from flowctl.model.calls.messages import Message, Outgoing
 from tests.inbox import message
 
 
-def delivered(properties: dict[str, Any], body: bytes = b"1") -> Delivery | Broken:
+def parse_delivered(properties: dict[str, Any], body: bytes = b"1") -> Delivery | Broken:
     return parse_delivery(3, "q", Delivered(1, "tag", 7, True, properties, body))
 
 
-def sent(one: Message) -> dict[str, Any]:
+def sent_properties(one: Message) -> dict[str, Any]:
     (item,), _ = encode_messages([Outgoing(queue="q", message=one)])
     assert isinstance(item.properties, dict)
     return item.properties
@@ -22,20 +22,20 @@ def sent(one: Message) -> dict[str, Any]:
 
 def test_messages_round_trip() -> None:
     one = message(attempt=2, hops=1, extra={"mine": "x"})
-    found = delivered(sent(one))
+    found = parse_delivered(sent_properties(one))
     assert isinstance(found, Delivery)
     assert found.message == one
     assert (found.tag, found.queue, found.redelivered) == ((3, 7), "q", True)
 
 
 def test_deliveries_are_counted_as_the_broker_counts_them() -> None:
-    found = delivered({"headers": {"x-delivery-count": 4}})
+    found = parse_delivered({"headers": {"x-delivery-count": 4}})
     assert isinstance(found, Delivery)
     assert found.deliveries == 4
 
 
 def test_foreign_message_stays_raw() -> None:
-    found = delivered({"headers": {"x-fc-hops": "many"}}, b"{")
+    found = parse_delivered({"headers": {"x-fc-hops": "many"}}, b"{")
     assert isinstance(found, Broken)
     assert (found.body, found.tag) == (b"{", (3, 7))
     assert "x-fc-hops" in found.reason

@@ -12,6 +12,6 @@ def test_only_a_queue_that_never_accepted_anything_replaces_the_channel() -> Non
     assert [renewal.holds(queue, "message") for queue in ("full", "leaderless")] == [False, False]
     times.append(INTERVAL)
     assert not renewal.holds("full", "message")
-    assert not renewal.is_wanted
+    assert not renewal.is_requested
     assert not renewal.holds("leaderless", "message")
-    assert renewal.is_wanted
+    assert renewal.is_requested

@@ -29,7 +29,7 @@ def steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(topology, "_network_exchange", lambda _name, **_options: iter(()))
 
 
-def asked(script: Any, answers: Iterator[Any]) -> tuple[list[str], Any]:
+def run_script(script: Any, answers: Iterator[Any]) -> tuple[list[str], Any]:
     """Run a script with these answers to `passive` and `declare`; return its steps and its result."""
     steps = [next(script)]
     try:
@@ -43,32 +43,32 @@ def asked(script: Any, answers: Iterator[Any]) -> tuple[list[str], Any]:
 
 def test_a_queue_that_is_being_deleted_is_not_taken_for_an_existing_one() -> None:
     answers = iter([PRESENT, PRESENT, MISSING, MISSING])
-    steps, exists = asked(ensure("q", None, cancelled=True), answers)
+    steps, exists = run_script(ensure("q", None, cancelled=True), answers)
     assert exists is False
     assert steps == ["exists q?", "pause 0.1", "exists q?", "pause 0.1", "exists q?", "exists q?"]
 
 
 def test_a_queue_that_outlives_its_consumers_is_used_again() -> None:
-    steps, exists = asked(ensure("q", None, cancelled=True), iter([PRESENT] * 100))
+    steps, exists = run_script(ensure("q", None, cancelled=True), iter([PRESENT] * 100))
     assert exists is True
     assert steps.count("pause 0.1") == DELETION_CHECKS
 
 
 def test_an_existing_queue_is_used_at_once() -> None:
-    assert asked(ensure("q", None), iter([PRESENT])) == (["exists q?"], True)
+    assert run_script(ensure("q", None), iter([PRESENT])) == (["exists q?"], True)
 
 
 def test_rejected_check_leaves_the_decision_to_the_consumer() -> None:
-    assert asked(ensure("q", None), iter([REFUSED]))[1] is True
+    assert run_script(ensure("q", None), iter([REFUSED]))[1] is True
 
 
 def test_a_user_who_may_not_declare_a_queue_waits_for_the_scheduler() -> None:
     answers = iter([MISSING, REFUSED, MISSING, PRESENT])
-    steps, _ = asked(declare([QueueSpec(name="q")], by_network=True), answers)
+    steps, _ = run_script(declare([QueueSpec(name="q")], by_network=True), answers)
     assert steps == ["exists q?", "declare q", "exists q?", "pause 0.1", "exists q?"]
 
 
 def test_undeclared_queue_is_rejected() -> None:
     answers = iter([MISSING, REFUSED, *[MISSING] * topology.APPEARANCE_CHECKS])
     with pytest.raises(BrokerDenied):
-        asked(declare([QueueSpec(name="q")], by_network=True), answers)
+        run_script(declare([QueueSpec(name="q")], by_network=True), answers)

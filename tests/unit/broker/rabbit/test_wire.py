@@ -56,14 +56,14 @@ def deliver(body: bytes = b"1", headers: bytes = b"", most: int = 100_000) -> by
     return content(body, method, headers, most)
 
 
-def delivered(body: bytes = b"1") -> Delivered:
+def make_delivered(body: bytes = b"1") -> Delivered:
     return Delivered(5, "w:1", 7, True, {"headers": {}}, body, b"\0\1q")
 
 
 def test_contents_and_other_frames_keep_their_order() -> None:
     wire, got = stream()
     wire.data_received(OK + BEAT + deliver() + deliver(b"") + OK)
-    assert got == [OK + BEAT, delivered(), delivered(b""), OK]
+    assert got == [OK + BEAT, make_delivered(), make_delivered(b""), OK]
     assert got[1].routing_key == "q"
 
 
@@ -73,7 +73,7 @@ def test_parsing_is_independent_of_chunk_boundaries(size: int) -> None:
     data = OK + deliver() + BEAT + deliver(b"2" * 50, most=9) + OK
     for at in range(0, len(data), size):
         wire.data_received(data[at : at + size])
-    assert got == [OK, delivered(), BEAT, delivered(b"2" * 50), OK]
+    assert got == [OK, make_delivered(), BEAT, make_delivered(b"2" * 50), OK]
 
 
 @pytest.mark.parametrize("size", [48, SMALL * 3])
@@ -85,8 +85,8 @@ def test_frames_of_other_channels_may_come_between_those_of_a_content(size: int)
         data, at = data + whole[at:end] + OK, end
     for at in range(0, len(data), 10_000):
         wire.data_received(data[at : at + 10_000])
-    assert delivered(body) in got
-    got.remove(delivered(body))
+    assert make_delivered(body) in got
+    got.remove(make_delivered(body))
     assert b"".join(got) == OK * 6
 
 
@@ -97,7 +97,7 @@ def test_a_return_names_its_queue() -> None:
     assert got == [Returned(5, "gone", {"headers": {}})]
 
 
-def nested(depth: int) -> bytes:
+def nested_table(depth: int) -> bytes:
     table = b""
     for _ in range(depth):
         table = b"\x01hF" + struct.pack(">I", len(table)) + table
@@ -106,20 +106,21 @@ def nested(depth: int) -> bytes:
 
 @pytest.mark.parametrize(
     "headers",
-    [b"\x01h?1", nested(2000), b"\x01hS\xff\xff\xff\xff"],
+    [b"\x01h?1", nested_table(2000), b"\x01hS\xff\xff\xff\xff"],
     ids=["a type that nobody knows", "far too deep", "longer than the frame"],
 )
 def test_headers_that_cannot_be_read_make_a_malformed_message(headers: bytes) -> None:
     wire, got = stream()
     wire.data_received(deliver(headers=headers) + deliver())
     assert got[0].properties == UNREADABLE
-    assert got[1] == delivered()
+    assert got[1] == make_delivered()
     with pytest.raises(Malformed):
         from_properties(got[0].properties, b"")
 
 
 @pytest.mark.parametrize(
-    "headers", [b"\x01hT" + b"\xff" * 8, b"\x01hd\x7f\xf8" + b"\0" * 6, nested(9), b"\x01\xffV"]
+    "headers",
+    [b"\x01hT" + b"\xff" * 8, b"\x01hd\x7f\xf8" + b"\0" * 6, nested_table(9), b"\x01\xffV"],
 )
 def test_unusual_foreign_headers_are_harmless(headers: bytes) -> None:
     wire, got = stream()
