@@ -15,7 +15,7 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.naming import DEAD, parked_queue
 from flowctl.services.control import Control
-from flowctl.services.networks import renames
+from flowctl.services.networks import renamed_queues
 from schedulerd.flow_cache import FlowCache
 
 log = logging.getLogger(__name__)
@@ -127,7 +127,7 @@ def _park(
     ]
     if not lost:
         return set()
-    names = renames.present_names(control, sorted({message.queue for message in lost}))
+    names = renamed_queues.present_names(control, sorted({message.queue for message in lost}))
     moved = [
         msgspec.structs.replace(message, queue=names[message.queue])
         if names.get(message.queue, "").removesuffix(DEAD) in known

@@ -12,7 +12,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.errors import ForeignQueue, QueueMismatch
 from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
-from flowctl.services.networks import renames
+from flowctl.services.networks import renamed_queues
 from schedulerd.flow_cache import CachedFlows, FlowCache
 from schedulerd.queues.queue_replacement import (
     in_use,
@@ -66,12 +66,14 @@ class QueueSync:
             self._full_at, self._revision = now, -1
         desired, fresh = self._declared, []
         if model.revision != self._revision:
-            self._was_renamed = renames.are_recent(self._control)
+            self._was_renamed = renamed_queues.are_recent(self._control)
             desired = {spec.name: spec for spec in model.queues}
             fresh = [spec for name, spec in desired.items() if self._declared.get(name) != spec]
         self._declare(fresh, now)
         # Canvases that were started before a renaming send their steps to the former names.
-        self._has_late = (bool(fresh) or self._was_renamed) and renames.follow(self._control) > 0
+        self._has_late = (bool(fresh) or self._was_renamed) and renamed_queues.follow(
+            self._control
+        ) > 0
         self._declared, self._revision = desired, model.revision
         self._finish_moves(desired)
         self._retry(model, desired, now)

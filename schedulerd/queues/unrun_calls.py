@@ -15,7 +15,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import ProcessorStatus
 from flowctl.services.control import Control
-from flowctl.services.networks import renames
+from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import orphaned_queues, queue_contents, queues, unrun_calls
 from schedulerd.flow_cache import CachedFlows, FlowCache
 
@@ -119,7 +119,7 @@ class UnrunCalls:
         is_changed = model.revision != self._revision
         if is_changed or now >= self._search_at:
             names = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
-            self._orphans = set(names) - renames.present_names(control, names).keys()
+            self._orphans = set(names) - renamed_queues.present_names(control, names).keys()
             # Workers return the messages of a removed socket a moment later.
             self._search_at = now + (COMMAND_PAUSE if is_changed else ORPHANS_INTERVAL)
             self._revision = model.revision

@@ -18,7 +18,7 @@ from flowctl.model.states import Desired
 from flowctl.services import change_log
 from flowctl.services.cluster import locks, processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import renames, renaming, undo
+from flowctl.services.networks import renamed_queues, renaming, undo
 from flowctl.services.queues import queues
 from tests.stores import apply, outgoing, processor
 
@@ -120,9 +120,11 @@ def test_messages_sent_to_an_old_name_are_moved_later(control: Control, shop: st
     renaming.rename_network(control, shop, f"{shop}new")
     late = f"{shop}.price.total"
     control.broker.publish([outgoing("late", late)])
-    assert renames.follow(control) == 1
+    assert renamed_queues.follow(control) == 1
     assert count_waiting(control, f"{shop}new") == {"cost.total": COUNT + 1}
-    present = renames.present_names(control, [late, f"{shop}.price.total-till.sum", "other.a.b"])
+    present = renamed_queues.present_names(
+        control, [late, f"{shop}.price.total-till.sum", "other.a.b"]
+    )
     assert present == {
         late: f"{shop}new.cost.total",
         f"{shop}.price.total-till.sum": f"{shop}new.cost.total-till.sum",

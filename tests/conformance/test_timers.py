@@ -25,7 +25,7 @@ from flowctl.presenters import kinds
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.monitoring import status
-from flowctl.services.networks import networks, renames, sockets, undo
+from flowctl.services.networks import networks, renamed_queues, sockets, undo
 from flowctl.services.queues import queues, trash
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
 from flowctl.state.calls.outbox import outbox_rows
@@ -261,7 +261,7 @@ def test_timers_follow_a_renaming_and_keep_a_network_from_being_deleted(
 ) -> None:
     send(control, save, 1, delay=YEAR)
     control.store.renaming.processor("shop", "store", "keep")
-    assert renames.follow(control) == 1
+    assert renamed_queues.follow(control) == 1
     assert counts(control, "shop.keep.save") == (0, 1)
     with pytest.raises(Refused, match="1 message waits"):
         networks.delete(control, "shop")

@@ -30,11 +30,11 @@ def long_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a deadline of the caller ends a wait for the database."""
     monkeypatch.setattr("flowctl.state.backends.statement_timeout.LIMIT", FOR_EVER)
     for place in ("db.database", "backends.sqlite"):
-        monkeypatch.setattr(f"flowctl.state.{place}.PATIENCE", FOR_EVER)
+        monkeypatch.setattr(f"flowctl.state.{place}.DATABASE_TIMEOUT", FOR_EVER)
 
 
 def in_time(act: Callable[[], object]) -> None:
-    """Run an act that has half a second; it must fail long before its own patience ends."""
+    """Run an act that has half a second; it must fail long before its own timeout."""
 
     def run() -> None:
         with within(0.5):

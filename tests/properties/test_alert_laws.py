@@ -1,4 +1,4 @@
-"""Alerts: patience before each of them, no flapping within the band, nothing about what is gone."""
+"""Alerts: a delay before each of them, no flapping within the band, nothing about what is gone."""
 
 from itertools import pairwise
 

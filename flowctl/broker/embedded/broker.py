@@ -50,7 +50,7 @@ _PAGE = 200
 
 
 class EmbeddedBroker:
-    """The interface `Broker`, which documents the methods; a request waits `patience` seconds."""
+    """The interface `Broker`, which documents the methods; a request waits `connect_timeout` seconds."""
 
     def __init__(
         self,

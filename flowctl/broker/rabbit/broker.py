@@ -61,7 +61,7 @@ logging.getLogger("flowctl").addHandler(logging.NullHandler())
 class RabbitBroker:
     """The interface `Broker`, which documents the methods, for a RabbitMQ server or cluster.
 
-    An administrative question waits `patience` seconds for a connection, then longer for an answer.
+    An administrative request waits `connect_timeout` seconds for a connection, then for the answer.
     """
 
     def __init__(

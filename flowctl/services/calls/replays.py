@@ -28,7 +28,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
 from flowctl.services.calls import schedules
 from flowctl.services.control import Control
-from flowctl.services.networks import renames
+from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import queues
 from flowctl.services.records import call_changes, call_pages
@@ -146,7 +146,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     """
     control.refuse_readonly()
     old = control.store.traffic.calls.get(name)
-    network, place = renames.present_sockets(control, [old])[old.id]
+    network, place = renamed_queues.present_sockets(control, [old])[old.id]
     control.may_write(Right.SEND, network)
     if _is_pattern(old):
         raise _not_in_recipe(old)
@@ -168,7 +168,7 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
             (retry their steps instead).
         TimedOut: the dead letter of one has not reached its queue.
     """
-    present = renames.present_sockets(control, calls)
+    present = renamed_queues.present_sockets(control, calls)
     control.may_write(Right.SEND, *{network for network, _ in present.values()})
     calls = list({call.id: call for call in calls}.values())  # without duplicates
     if calls and all(_is_pattern(call) for call in calls):
@@ -210,7 +210,7 @@ def _retry(control: Control, calls: Sequence[Call], edited: Payload | None) -> I
 
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
     """Return the calls that can be retried, and those that cannot because they or their runs were cancelled."""
-    places = renames.present_sockets(control, calls)
+    places = renamed_queues.present_sockets(control, calls)
     keys = defaultdict[str, set[str]](set)
     for call in calls:
         # A call may fail just before its worker learns that it was cancelled.
@@ -296,7 +296,7 @@ def _not_in_recipe(call: Call) -> Refused:
 def _by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str], list[Call]]:
     """Return calls by the present network and name of their socket, which may be removed."""
     grouped: dict[tuple[str, str], list[Call]] = {}
-    present = renames.present_sockets(control, calls)
+    present = renamed_queues.present_sockets(control, calls)
     for call in calls:
         if not _is_pattern(call):
             grouped.setdefault(present[call.id], []).append(call)

@@ -23,7 +23,7 @@ from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.stalled_calls import Places, StallWatch
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.networks import renames
+from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import queues
 from flowctl.services.waiting import ConditionState
 from flowctl.text.formatting import plural
@@ -123,7 +123,7 @@ def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> 
 def _next_queues(control: Control, found: Sequence[Call]) -> set[str]:
     """Return the queues in which outputs of these calls can wait to be recorded."""
     flows = control.store.flows
-    senders = set(renames.present_sockets(control, [c for c in found if c.outputs]).values())
+    senders = set(renamed_queues.present_sockets(control, [c for c in found if c.outputs]).values())
     specs = {
         (processor.network, processor.name): processor.spec for processor in flows.processors()
     }

@@ -30,7 +30,7 @@ from flowctl.services.monitoring.flow_graphs import (
     depths_at,
     queue_samples,
 )
-from flowctl.services.networks import renames, versions
+from flowctl.services.networks import renamed_queues, versions
 from flowctl.services.records import retention
 from flowctl.text.formatting import clock_time, duration
 
@@ -95,7 +95,7 @@ class _Name:
 def _names_since(control: Control, network: str, moment: datetime) -> tuple[_Name, ...]:
     """Return the names of a network since a moment, in order: records keep the name of their time."""
     events = control.store.events.list(
-        kind="queue", action=renames.ACTION, since=moment, newest=True, limit=_PAGE
+        kind="queue", action=renamed_queues.ACTION, since=moment, newest=True, limit=_PAGE
     )
     found, until = [], control.clock.now()
     for event in reversed(events):

@@ -21,7 +21,13 @@ from flowctl.recipe.changes.diff import Changes, with_edited
 from flowctl.services import change_log
 from flowctl.services.cluster import connections, health
 from flowctl.services.control import Control
-from flowctl.services.networks import comments, edited_files, outdated_copies, recipes, renames
+from flowctl.services.networks import (
+    comments,
+    edited_files,
+    outdated_copies,
+    recipes,
+    renamed_queues,
+)
 from flowctl.services.networks.recipes import Plan, Recipe
 from flowctl.services.sources.planned_code import Origin
 from flowctl.text.formatting import first_of, plural
@@ -155,7 +161,7 @@ def _apply_with_new_names(control: Control, planned: Plan) -> None:
         comments.write(control, spec)
 
     change_log.on_renamed(control, "flowctl apply -", act, changes)
-    renames.follow_soon(control)
+    renamed_queues.follow_soon(control)
 
 
 def _refresh(control: Control, planned: Plan, action: str) -> Applied:

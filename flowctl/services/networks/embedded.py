@@ -17,7 +17,7 @@ from flowctl.model.networks.flow import NetworkSpec, Processor, Socket
 from flowctl.model.states import CallStatus
 from flowctl.recipe.load import embedding
 from flowctl.services.control import Control
-from flowctl.services.networks import renames
+from flowctl.services.networks import renamed_queues
 
 _FAILED = (CallStatus.FAILED, CallStatus.CANCELLED)
 _MOST_FAILURES = 100
@@ -53,7 +53,7 @@ def find_entry_socket(control: Control, call: Call) -> EntrySocket | None:
     if call.parent or call.plug:
         return None
     flows = control.store.flows
-    network, name = renames.present_sockets(control, [call])[call.id]
+    network, name = renamed_queues.present_sockets(control, [call])[call.id]
     try:
         if flows.processor(owner(name), network).spec.original is None:
             return None
@@ -63,7 +63,7 @@ def find_entry_socket(control: Control, call: Call) -> EntrySocket | None:
     exits = embedding.exits(_with_copies(control, network), name)
     if exits is None or exits == (name,):
         return None
-    exits = renames.with_former(control, network, exits)
+    exits = renamed_queues.with_former(control, network, exits)
     return EntrySocket(**structs.asdict(socket), exits=exits)
 
 
@@ -87,7 +87,7 @@ def outcome(control: Control, socket: EntrySocket, ids: Sequence[CallId]) -> Ans
         return Answer(id=call.id, socket=call.socket, status=call.status, result=found)
     if not count.is_quiet(len(ids)):
         return None
-    exits = renames.with_present(control, socket.network, socket.exits)
+    exits = renamed_queues.with_present(control, socket.network, socket.exits)
     if exits != socket.exits:  # they were renamed in the meantime
         return outcome(control, structs.replace(socket, exits=exits), ids)
     call_filter = CallFilter(run_id=run_id, status=_FAILED, limit=_MOST_FAILURES, ascending=True)

@@ -28,7 +28,7 @@ from flowctl.recipe.changes.renames import renames as renames_in
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
-from flowctl.services.networks import affected, comments, operating_state, renames
+from flowctl.services.networks import affected, comments, operating_state, renamed_queues
 from flowctl.services.networks.pinned_containers import check_engines
 from flowctl.services.queues import foreign_queues
 from flowctl.services.sources.planned_code import Origin, PlannedCode
@@ -287,7 +287,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
     """
     check(control, planned)
     names = renames_in(planned.changes, planned.recipe.spec)
-    renames.announce(control, planned.changes.network, names)
+    renamed_queues.announce(control, planned.changes.network, names)
 
     def act() -> Network:
         network = control.store.flows.apply(
@@ -309,7 +309,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
         restarted=next((change.name for change in planned.changes.changes if change.edited), ""),
     )
     if names:
-        renames.follow_soon(control)
+        renamed_queues.follow_soon(control)
     return applied
 
 

@@ -24,7 +24,7 @@ from flowctl.services import change_log
 from flowctl.services.access import accounts
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
-from flowctl.services.networks import network_edits, renamed_uses, renames
+from flowctl.services.networks import network_edits, renamed_queues, renamed_uses
 
 KIND = "name"
 """The kind of the difference that the change log stores for a new name."""
@@ -120,7 +120,7 @@ def _rename(control: Control, change: Difference, entry: Entry) -> None:
         return None, written if control.author else None
 
     store.journal.keep(work)
-    renames.follow_soon(control)
+    renamed_queues.follow_soon(control)
 
 
 def _new_name(old: str, spec: NetworkSpec) -> tuple[Difference, ...]:
@@ -161,7 +161,7 @@ def change_renamed(control: Control, names: Mapping[str, str], spec: NetworkSpec
     for old, new in names.items():
         renamed_uses.rename_processor(control, network, old, new)
     changes = diff(flows.spec(network), spec)
-    renames.announce(control, network, renames_in(changes, spec))
+    renamed_queues.announce(control, network, renames_in(changes, spec))
     flows.apply(changes, expect=None)
 
 

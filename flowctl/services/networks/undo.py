@@ -29,7 +29,7 @@ from flowctl.recipe.editing.draft_edits import with_new_names
 from flowctl.recipe.load.new_names import in_turn
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.networks import affected, recipes, renames, renaming
+from flowctl.services.networks import affected, recipes, renamed_queues, renaming
 from flowctl.services.networks.networks import refuse_while_waiting
 from flowctl.services.queues import queue_contents, queues, trash
 from flowctl.text.formatting import plural
@@ -260,7 +260,7 @@ def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
     _refuse_invalid(control, entry, planned, verb="redo" if again else "undo", force=force)
     plugs = renames_in(planned.changes, planned.spec)
     if not planned.changes.names:  # else plugs are renamed after their processors
-        renames.announce(control, entry.network, plugs)
+        renamed_queues.announce(control, entry.network, plugs)
 
     def work() -> tuple[None, Entry]:
         _refuse_concurrent(control, entry)
@@ -274,7 +274,7 @@ def _network(control: Control, entry: Entry, *, again: bool, force: bool) -> Non
 
     control.store.journal.keep(work)
     if planned.changes.names or plugs:
-        renames.follow_soon(control)
+        renamed_queues.follow_soon(control)
 
 
 def _plan(control: Control, entry: Entry, *, again: bool) -> _UndoPlan:

@@ -9,7 +9,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.access import Right
 from flowctl.services import change_log
 from flowctl.services.control import Control
-from flowctl.services.networks import renames
+from flowctl.services.networks import renamed_queues
 from flowctl.text.formatting import plural
 
 MOST_NAMED = 20
@@ -39,7 +39,7 @@ def check_locks_of(control: Control, call_filter: CallFilter) -> None:
     if control.store.journal.locks():  # of all networks: records keep former names
         check_locks(
             control,
-            control.store.traffic.calls.representatives(call_filter, renames.times(control)),
+            control.store.traffic.calls.representatives(call_filter, renamed_queues.times(control)),
         )
 
 
@@ -78,7 +78,7 @@ def record(
 def _by_network(control: Control, calls: Sequence[Call]) -> dict[str, tuple[list[Call], list[str]]]:
     """Return calls and their processors (`processor/NAME`) by network, under the present names."""
     found: dict[str, tuple[list[Call], list[str]]] = {}
-    present = renames.present_sockets(control, calls)
+    present = renamed_queues.present_sockets(control, calls)
     for call in calls:
         network, socket = present[call.id]
         some, processors = found.setdefault(network, ([], []))

@@ -12,7 +12,7 @@ from flowctl.recipe.load.parse import parse
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.editing import copies
-from flowctl.services.networks import recipes, renames, renaming
+from flowctl.services.networks import recipes, renamed_queues, renaming
 from tests.stores import apply, call, message, processor, shop
 
 CANVAS = """\
@@ -70,7 +70,7 @@ def test_values_that_arrive_under_the_former_name_return_to_their_queue(me: Cont
     )
     me.store.traffic.joins.arrive([arrival])
     assert [pile.socket for pile in me.store.traffic.joins.piles("shop")] == ["shop.store.save"]
-    assert renames.follow(me) == 1
+    assert renamed_queues.follow(me) == 1
     assert me.store.traffic.joins.piles("shop") == []
 
 
