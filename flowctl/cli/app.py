@@ -12,6 +12,7 @@ import typer
 
 from flowctl import exit_codes
 from flowctl.cli.frame.flags import Color, Flags, OutputFormat, hoist, rewrite_help_command
+from flowctl.cli.frame.interrupts import reliable_interrupts
 from flowctl.cli.frame.lazy import CommandPlace, LazyGroup
 from flowctl.cli.frame.report import report_crash, report_error, report_usage
 from flowctl.cli.frame.session import Session
@@ -395,7 +396,7 @@ def run(line: Sequence[str] | None = None) -> NoReturn:
 
 def _run_guarded(command: Any, words: list[str]) -> int:
     try:
-        with command.make_context("flowctl", hoist(words)) as ctx:
+        with reliable_interrupts(), command.make_context("flowctl", hoist(words)) as ctx:
             command.invoke(ctx)
         sys.stdout.flush()
     except KeyboardInterrupt:

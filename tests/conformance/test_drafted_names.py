@@ -40,7 +40,7 @@ def test_drafted_renames_are_atomic(control: Control, monkeypatch: pytest.Monkey
         raise Conflict("interrupted")
 
     with monkeypatch.context() as patched:  # called after the processor was renamed
-        patched.setattr(renaming.renames, "announce", refuse)
+        patched.setattr(renaming.renamed_queues, "announce", refuse)
         with pytest.raises(Conflict, match="interrupted"):
             drafts.apply(control, drafts.plan(control, draft))
     assert recipes.present(control, "shop")[0] == before
