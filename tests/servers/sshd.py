@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import os
 import pwd
-import shutil
 import socket
 import subprocess
 import sysconfig
@@ -79,9 +78,10 @@ class SshServer:
         self._gather_packages()
         config = _CONFIG.format(port=self.port, folder=folder, key=self.key)
         (folder / "config").write_text(config)
-        self._made = os.getuid() == 0 and not _PRIVILEGES.exists()
-        if self._made:
-            _PRIVILEGES.mkdir(mode=0o755)
+        if (
+            os.getuid() == 0
+        ):  # it is never removed: servers of parallel tests need it for each login
+            _PRIVILEGES.mkdir(mode=0o755, exist_ok=True)
         rename = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', hostname]
         self.process = subprocess.Popen(
             [*(rename if hostname else ()), SERVER, "-D", "-f", folder / "config", "-E", self.log],
@@ -117,8 +117,6 @@ class SshServer:
         """End it."""
         self.process.terminate()
         self.process.wait()
-        if self._made:
-            shutil.rmtree(_PRIVILEGES, ignore_errors=True)
 
     def _gather_packages(self) -> None:
         """Link what flowctl needs, and not flowctl itself: that is what is to be installed."""
