@@ -22,6 +22,8 @@ DEAD_LETTERS = "dead letters"
 """The name of the check."""
 WAITING = "{0} waiting in {1}"
 """The text for a number of messages and their queue."""
+NO_CONSUMER, ALL_BUSY = "no consumer", "all executors are busy"
+"""Why no worker consumes a queue, if its processor has no obstacle."""
 _SILENCE = timedelta(seconds=10)
 """Time without a heartbeat after which an agent counts as absent, while no scheduler monitors it."""
 _RENEWAL = timedelta(days=30)

@@ -10,7 +10,7 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.states import AgentStatus
 from flowctl.model.summaries import Overview, QueueRates, Values
-from flowctl.planning.findings import DEAD_LETTERS
+from flowctl.planning.findings import ALL_BUSY, DEAD_LETTERS, NO_CONSUMER
 from flowctl.render.basics.charts import gauge, sparkline
 from flowctl.render.basics.lines import EMPTY, Line, line
 from flowctl.render.basics.listing import cut, elide
@@ -224,7 +224,8 @@ def _queues(overview: Overview, width: int) -> Iterator[Item]:
 def _queue(queue: QueueRates, size: int, width: int) -> Line:
     dead = queue.role == "dead"
     tone = Tone.BAD if dead else Tone.WARN if queue.status else Tone.NOTE
-    why = "  dead letters" if dead else f"  {queue.reason}" if queue.status else ""
+    unread = ALL_BUSY if queue.reason.startswith(ALL_BUSY) else NO_CONSUMER
+    why = "  dead letters" if dead else f"  {unread}" if queue.status else ""
     rates = ""
     if not dead and queue.in_rate is not None and queue.out_rate is not None:
         rates = f"  {_rate(queue.in_rate):>7} in {_rate(queue.out_rate):>7} out"

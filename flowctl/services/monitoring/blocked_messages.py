@@ -17,8 +17,6 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.queues.orphaned_queues import LEFT
 
-UNREAD = "no consumer"
-_BUSY = "all executors are busy"
 _ORPHAN = "its socket or plug was removed"
 
 
@@ -119,6 +117,6 @@ def _reason(row: QueueRow, reader: Processor | None, limit: int, busy: set[tuple
         else ""
     )
     cause = obstacle(reader)
-    unread = _BUSY if (reader.network, reader.name) in busy else UNREAD
+    unread = findings.ALL_BUSY if (reader.network, reader.name) in busy else findings.NO_CONSUMER
     why = cause.text if cause else "" if row.consumers else unread
     return "; ".join(filter(None, (why, full)))

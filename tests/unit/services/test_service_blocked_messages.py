@@ -84,8 +84,8 @@ LIMITED = (SocketSpec(name="do", task="do", queue=QueueLimits(max_length=2)),)
         (lambda control: declare(control, concurrency=0), "p is scaled to concurrency 0"),
         (lambda control: declare(control, concurrency=2), "p is running, concurrency 1 of 2"),
         (lambda control: declare(control, rate=Rate(calls=1)), "the rate limit of p allows 1/s"),
-        (lambda control: declare(control, sockets=LIMITED), f"{blocked_messages.UNREAD}; the queue is full (2 messages)"),
-        (lambda control: None, blocked_messages.UNREAD),
+        (lambda control: declare(control, sockets=LIMITED), "no consumer; the queue is full (2 messages)"),
+        (lambda control: None, "no consumer"),
         (lambda control: stores.apply(control.store, NetworkSpec(name="shop")), "socket or plug was"),
     ],
 )  # fmt: skip
