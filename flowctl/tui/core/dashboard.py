@@ -1,0 +1,263 @@
+"""Base class of views that consist of framed panels, which the code calls tiles.
+
+A subclass creates its tiles and returns their places from `arrange`. Tiles with the same place are tabs, and
+tiles without one are hidden. Focus, tabs, enlarging and the mouse work the same way in all dashboards.
+
+    self.set_tiles(left := Tile("calls", Sheet(lambda width, height: lines)), right := Tile("log", ...))
+
+    def arrange(self, area): return dict(zip((left, right), columns(area, 40, 1.0)))
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from textual import events
+from textual.geometry import Region
+from textual.widget import Widget
+
+from flowctl.render.basics.boxes import box
+from flowctl.render.basics.lines import Line, Span, cut_off
+from flowctl.render.basics.text_width import size
+from flowctl.render.basics.tones import Tone
+from flowctl.tui.core.actions import Action, Group, on
+from flowctl.tui.core.view import View, moves
+from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.canvas import Canvas, Scrollable
+
+_BETWEEN = " · "
+
+
+class Sheet(Scrollable):
+    """Shows the lines that a function returns for its width and height; more lines can be scrolled."""
+
+    def __init__(self, content: Callable[[int, int], Sequence[Line]]) -> None:
+        super().__init__()
+        self.content = content
+        self.top = 0
+
+    def draw(self) -> None:
+        """Paint the content again, unless it is hidden."""
+        width, height = self.size
+        if self.display and width and height:
+            lines = self.content(width, height)
+            self.top = max(0, min(self.top, len(lines) - height))
+            self.paint([cut_off(line, width) for line in lines[self.top : self.top + height]])
+
+    def move(self, step: int) -> None:
+        """Scroll by some lines."""
+        self.top += step
+        self.draw()
+
+    def on_resize(self) -> None:
+        """Paint for the new size."""
+        self.draw()
+
+
+@dataclass(eq=False)
+class Tile:
+    """A framed panel. After changing `title` or `note`, call `Dashboard.draw_frames`."""
+
+    name: str
+    """Unique in its dashboard; the label of its tab, and its title unless it has another."""
+    body: Scrollable
+    title: Sequence[Span] = field(default_factory=tuple)
+    note: Sequence[Span] = field(default_factory=tuple)
+    """Text at the right end of the top border."""
+
+
+class Dashboard(View):
+    """Framed panels that fill the screen; `body` is the content of the focused one."""
+
+    DEFAULT_CSS = "Dashboard > Canvas { position: absolute; }"
+    scopes = frozenset({"dashboard", "panel"})
+    """`panel` has the keys that scroll; omit it while the focused tile has other keys for that."""
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self.tiles: tuple[Tile, ...] = ()
+        self.enlarged = False
+        self._frames = Canvas()
+        self._places: Mapping[Tile, Region] = {}
+        self._recent: list[str] = []
+        """Names of the tiles that were in front, the latest first."""
+        self._focused = ""
+        self._drawn: object = None
+
+    def arrange(self, area: Region) -> Mapping[Tile, Region]:
+        """Return the places of the tiles, with their frames, in the order of Tab; use `rows` and `columns`."""
+        raise NotImplementedError
+
+    def tiles_changed(self) -> None:
+        """React to another focus, or to other visible tiles."""
+
+    def set_tiles(self, *tiles: Tile) -> None:
+        """Use these tiles, at least one; may be called again at any time."""
+        before, self.tiles = self.tiles, tiles
+        self._places = {}
+        self.body = self.focused_tile.body
+        if self._frames.is_attached:
+            self.remove_children([tile.body for tile in before if tile not in tiles])
+            self.mount_all(tile.body for tile in tiles if tile not in before)
+            self.lay_out()
+
+    def compose(self) -> Iterator[Widget]:
+        """Create the frames, and the contents above them."""
+        yield self._frames
+        for tile in self.tiles:
+            tile.body.display = False
+            yield tile.body
+
+    @property
+    def focused_tile(self) -> Tile:
+        """The tile that receives the keys."""
+        known = self._places or self.tiles
+        return next((tile for tile in known if tile.name == self._focused), next(iter(known)))
+
+    @property
+    def shown(self) -> dict[Tile, Region]:
+        """The visible tiles with their places."""
+        if self.enlarged:
+            return {self.focused_tile: self.size.region}
+        order = {name: n for n, name in enumerate((self._focused, *self._recent))}
+        order[self._focused] = 0
+        front: dict[Region, Tile] = {}
+        for tile in sorted(self._places, key=lambda tile: order.get(tile.name, len(order) + 1)):
+            front.setdefault(self._places[tile], tile)
+        return {tile: place for place, tile in front.items()}
+
+    def tabs(self, tile: Tile) -> list[Tile]:
+        """Return the tiles that share the place of a tile."""
+        return [other for other, place in self._places.items() if place == self._places[tile]]
+
+    def lay_out(self) -> None:
+        """Place the tiles again; call it when the result of `arrange` may have changed."""
+        if not self.size.area:
+            return
+        self._places = self.arrange(self.size.region)
+        self.body, shown = self.focused_tile.body, self.shown
+        for tile in self.tiles:
+            tile.body.display = tile in shown
+            if tile in shown:
+                x, y, width, height = shown[tile].shrink((1, 2, 1, 2))
+                styles = tile.body.styles
+                styles.offset, styles.width, styles.height = (x, y), width, height
+        self.draw_frames()
+        self.tiles_changed()
+
+    def draw_frames(self) -> None:
+        """Paint the frames with their titles and notes."""
+        focused = self.focused_tile
+        frames = [
+            (place, self._title(tile), tuple(tile.note), tile is focused)
+            for tile, place in sorted(self.shown.items(), key=lambda item: item[1].x)
+            if tile in self._places
+        ]
+        if frames == self._drawn:
+            return
+        self._drawn = frames
+        spans: list[list[Span]] = [[] for _ in range(self.size.height)]
+        ends = [0] * len(spans)
+        for place, title, note, is_focused in frames:
+            lines = box((), place.width, place.height, title, note, focused=is_focused)
+            for y, line in zip(range(place.y, len(spans)), lines, strict=False):
+                spans[y] += [Span(" " * (place.x - ends[y])), *line.spans]
+                ends[y] = place.right
+        self._frames.paint([Line(tuple(row)) for row in spans])
+
+    def _title(self, tile: Tile) -> tuple[Span, ...]:
+        tabs = self.tabs(tile)
+        if len(tabs) == 1:
+            return tuple(tile.title) or (Span(tile.name),)
+        labels = [Span(f"[{t.name}]") if t is tile else Span(t.name, Tone.DIM) for t in tabs]
+        return tuple(span for label in labels for span in (Span(_BETWEEN, Tone.DIM), label))[1:]
+
+    def bring_to_front(self, tile: Tile) -> None:
+        """Show a tab without moving the focus."""
+        self._recent = [tile.name, *(name for name in self._recent if name != tile.name)]
+        self.lay_out()
+
+    def focus_tile(self, tile: Tile) -> None:
+        """Show a tile and give it the keys."""
+        self._focused = tile.name
+        self.bring_to_front(tile)
+        self.main_screen.repaint_bars()
+
+    def do_next_tile(self, step: int) -> None:
+        """Focus the next or the previous tile."""
+        order = list(self._places or self.tiles)
+        self.focus_tile(order[(order.index(self.focused_tile) + step) % len(order)])
+
+    def do_enlarge(self) -> None:
+        """Show only the focused tile, or all again."""
+        self.enlarged = not self.enlarged
+        self.lay_out()
+        self.main_screen.repaint_bars()
+
+    def clear(self) -> bool:
+        """Show all tiles again."""
+        if not self.enlarged:
+            return False
+        self.do_enlarge()
+        return True
+
+    def memory(self) -> dict[str, Any]:
+        """Keep the focus and the tabs."""
+        return {"tiles": (self._focused, self._recent, self.enlarged)}
+
+    def recall(self, memory: Mapping[str, Any]) -> None:
+        """Restore a state returned by `memory`."""
+        self._focused, self._recent, self.enlarged = memory.get("tiles", ("", [], False))
+
+    def on_resize(self) -> None:
+        """Place the tiles for the new size."""
+        self.lay_out()
+
+    def on_mouse_down(self, event: events.MouseDown) -> None:
+        """Focus the tile or the tab under the pointer."""
+        x, y = event.screen_offset - self.region.offset
+        for tile, place in self.shown.items():
+            if place.contains(x, y):
+                self.focus_tile(self._tab_at(tile, x - place.x - 3) if y == place.y else tile)
+
+    def _tab_at(self, tile: Tile, x: int) -> Tile:
+        for tab, label in zip(self.tabs(tile), self._title(tile)[::2], strict=False):
+            if 0 <= x < size(label.text):
+                return tab
+            x -= size(label.text) + len(_BETWEEN)
+        return tile
+
+
+def rows(area: Region, *sizes: float) -> list[Region]:
+    """Split an area from top to bottom. An int is a number of lines, a float a share of the rest.
+
+    >>> [part.height for part in rows(Region(0, 0, 80, 23), 5, 1.0, 2.0)]
+    [5, 6, 12]
+    """
+    return [Region(area.x, area.y + at, area.width, n) for at, n in _split(area.height, sizes)]
+
+
+def columns(area: Region, *sizes: float) -> list[Region]:
+    """Split an area from left to right, like `rows`."""
+    return [Region(area.x + at, area.y, n, area.height) for at, n in _split(area.width, sizes)]
+
+
+def _split(room: int, sizes: Sequence[float]) -> Iterator[tuple[int, int]]:
+    rest = max(0, room - sum(part for part in sizes if isinstance(part, int)))
+    shares = sum(part for part in sizes if isinstance(part, float))
+    start, exact = 0, 0.0
+    for part in sizes:
+        exact += part if isinstance(part, int) else rest * part / shares
+        end = min(room, round(exact))
+        yield start, end - start
+        start = end
+
+
+ACTIONS = (
+    Action("panel.next", ("tab",), "next panel", Group.MOVE, "dashboard", handler=on(Dashboard, lambda view: view.do_next_tile(1))),
+    Action("panel.previous", ("shift+tab",), "previous panel", Group.MOVE, "dashboard", handler=on(Dashboard, lambda view: view.do_next_tile(-1))),
+    Action("panel.enlarge", ("=",), "enlarge the panel, or show all panels again", Group.MOVE, "dashboard", handler=on(Dashboard, lambda view: view.do_enlarge())),
+    *moves("panel", Group.MOVE, "beginning of the panel", "end of the panel"),
+)  # fmt: skip
