@@ -39,7 +39,9 @@ def weak(color_theme: ColorTheme, under: str, over: str, least: float) -> dict[s
         tone: svg.paint(_style(color_theme.name, tone, under, over), terminal) for tone in Tone
     }
     contrasts = {str(tone): round(contrast(*seen[:2]), 1) for tone, seen in shown.items()}
-    return {tone: found for tone, found in contrasts.items() if found < least}
+    # Frames are no text: WCAG requires 3 of graphics, and they are on the plain background.
+    limits = {Tone.FRAME.value: 1 if under or over else 3}
+    return {tone: found for tone, found in contrasts.items() if found < limits.get(tone, least)}
 
 
 @pytest.mark.parametrize("color_theme", KNOWN, ids=lambda color_theme: color_theme.name)

@@ -21,12 +21,21 @@ class Tone(StrEnum):
     GOOD = "good"
     WARN = "warn"
     BAD = "bad"
-    NOTE = "note"  # changing numbers, keys
+    NOTE = "note"  # changing numbers
     CHIP = "chip"  # staged changes
     MATCH = "match"  # search matches
     ERROR_LINE = "error-line"  # error plugs in a graph
     BACK_LINE = "back-line"  # plugs that lead back in a graph
-    HERE = "here"  # the selected item in a graph
+    HERE = "here"  # the selected item in a graph, the current tab
+    FRAME = "frame"  # frames of panels, axes of charts
+    FOCUS = "focus"  # the frame of the panel that receives keys
+    TITLE = "title"  # titles of the other panels; the focused one has HEAD
+    KEY = "key"  # a key to press
+    IN = "in"  # series of charts: what arrives
+    OUT = "out"  # what is finished; failures are BAD
+    WAITING = "waiting"  # what is queued
+    TIME = "time"  # durations
+    VALUE = "value"  # any other series
 
 
 STATUS_TONES: dict[str, Tone] = {

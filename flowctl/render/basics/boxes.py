@@ -1,0 +1,110 @@
+"""Framed panels, and panels side by side.
+
+Pure. `lines.wrap_words` wraps text to the inside of a frame, which `inside` measures.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import zip_longest
+
+from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off, join_cells
+from flowctl.render.basics.text_width import size
+from flowctl.render.basics.tones import Tone
+
+
+def inside(width: int, height: int) -> tuple[int, int]:
+    """Return the room for content in a box: without the frame and a space at either side."""
+    return max(0, width - 4), max(0, height - 2)
+
+
+def box(
+    lines: Sequence[Line],
+    width: int,
+    height: int,
+    title: Sequence[Span],
+    note: Sequence[Span] = (),
+    *,
+    focused: bool = False,
+) -> list[Line]:
+    """Return `height` lines of `width` cells: the content, cut and padded, in a rounded frame.
+
+    >>> for row in box([Line((Span("a long line"),))], 14, 4, [Span("log")], [Span("2")]):
+    ...     print(row.text)
+    ╭─ log ── 2 ─╮
+    │ a long li… │
+    │            │
+    ╰────────────╯
+    """
+    if width < 4 or height < 2:
+        return [fit(EMPTY, width)] * height
+    room, rows = inside(width, height)
+    tone = Tone.FOCUS if focused else Tone.FRAME
+    left, right = Span("│ ", tone), Span(" │", tone)
+    content = [*lines[:rows], *[EMPTY] * (rows - len(lines))]
+    return [
+        top_border(width, title, note, focused=focused),
+        *(Line((left, *fit(row, room).spans, right), row.over) for row in content),
+        Line((Span(f"╰{'─' * (width - 2)}╯", tone),)),
+    ]
+
+
+def top_border(
+    width: int, title: Sequence[Span], note: Sequence[Span] = (), *, focused: bool = False
+) -> Line:
+    """Return the top of a frame. The note is cut or omitted before the title is cut.
+
+    Plain text of the title gets the tone of titles.
+
+    >>> top_border(24, [Span("calls")], [Span("12 of 3,400 shown")]).text
+    '╭─ calls ─ 12 of 3,4… ─╮'
+    >>> top_border(10, [Span("processors")], [Span("12")]).text
+    '╭─ pro… ─╮'
+    """
+    tone, named = (Tone.FOCUS, Tone.HEAD) if focused else (Tone.FRAME, Tone.TITLE)
+    titled = [Span(text, named if own is Tone.PLAIN else own) for text, own in title]
+    left = _label(titled, width - 4, 1)
+    right = _label(note, width - 5 - _size(left), 8)
+    rule = "─" * (width - 4 - _size(left) - _size(right))
+    return Line((Span("╭─", tone), *left, Span(rule, tone), *right, Span("─╮", tone)))
+
+
+def beside(*columns: Sequence[Line]) -> list[Line]:
+    """Return columns of lines side by side, each as wide as its longest line.
+
+    A style for a whole line (`over`) is lost: mark a selected row with tones.
+
+    >>> [row.text for row in beside([Line((Span("ab"),))], [Line((Span("c"),))] * 2)]
+    ['abc', '  c']
+    """
+    widths = [max((size(row.text) for row in column), default=0) for column in columns]
+    return [
+        Line(tuple(span for row, n in zip(rows, widths, strict=True) for span in fit(row, n).spans))
+        for rows in zip_longest(*columns, fillvalue=EMPTY)
+    ]
+
+
+def fit(whole: Line, width: int) -> Line:
+    """Return a line of exactly `width` cells: cut with an ellipsis, or padded.
+
+    >>> fit(Line((Span("ab    "),)), 4).text, fit(Line((Span("東京都"),)), 4).text
+    ('ab  ', '東… ')
+    """
+    if width <= 0:
+        return Line((), whole.over)
+    if size(whole.text) > width:
+        whole = join_cells(cut_off(whole, width).cells()[:width], whole.over)
+    room = width - size(whole.text)
+    return Line((*whole.spans, Span(" " * room)), whole.over) if room > 0 else whole
+
+
+def _label(spans: Sequence[Span], room: int, least: int) -> tuple[Span, ...]:
+    """Return text between spaces in at most `room` cells; nothing if under `least` would remain."""
+    length = _size(spans)
+    if not length or room - 2 < min(least, length):
+        return ()
+    return (Span(" "), *fit(Line(tuple(spans)), min(length, room - 2)).spans, Span(" "))
+
+
+def _size(spans: Sequence[Span]) -> int:
+    return sum(size(span.text) for span in spans)
