@@ -94,7 +94,7 @@ faults: $(VENV)/.installed-dev  ## Try partitions, full disks, clock jumps and f
 	@sh .ci/servers faults
 	sh tests/faults/isolated $(PY) -m pytest -v -s tests/faults $(FAULTS)
 
-screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit and docs/screens.md
+screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit
 	FLOWCTL_PICTURES=write $(PY) -m pytest -q tests/tui/test_tui_pictures.py
 
 versions:  ## Update the package versions in .ci; run the tests before you commit them

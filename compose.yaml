@@ -1,4 +1,4 @@
-# A cluster on this machine: Postgres, RabbitMQ, a scheduler and two agents. See docs/containers.md.
+# A cluster on this machine: Postgres, RabbitMQ, a scheduler and two agents. See docs/guides/kubernetes.md.
 name: flowctl
 
 x-flowctl: &flowctl

@@ -78,7 +78,7 @@ class Settings:
     log_format: str = "auto"
     readonly: bool = False
     adaptors: tuple[str, ...] = ()
-    """URLs of the event adaptors, see docs/events.md."""
+    """URLs of the event adaptors, see docs/guides/events.md."""
     allowed_sources: tuple[str, ...] = ()
     """Patterns of the only sources that the agent takes code from; empty means all."""
     allowed_users: tuple[str, ...] = ()

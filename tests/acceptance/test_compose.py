@@ -1,4 +1,4 @@
-"""The image of the Containerfile, and the cluster of compose.yaml, as docs/containers.md uses them."""
+"""The image of the Containerfile, and the cluster of compose.yaml, as the manual uses them."""
 
 from __future__ import annotations
 

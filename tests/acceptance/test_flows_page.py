@@ -1,4 +1,4 @@
-"""Every example of docs/flows.md does what the page says."""
+"""The examples in the guides to building flows print what is shown."""
 
 from __future__ import annotations
 
@@ -17,7 +17,18 @@ from tests.warm_cli import flowctl
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-PAGE = Path(__file__).parents[2] / "docs" / "flows.md"
+GUIDES = Path(__file__).parents[2] / "docs" / "guides"
+PAGES = (
+    "patterns",
+    "routing",
+    "data",
+    "schedules",
+    "functions",
+    "calls",
+    "canvases",
+    "subnetworks",
+)
+"""Later pages use the networks of earlier ones."""
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 COMMAND = re.compile(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 EXIT = re.compile(r"^exit (\d+)\n\Z", re.MULTILINE)
@@ -50,7 +61,7 @@ def shell(cluster: Cluster, line: str, expected: str) -> None:
 
 
 def test_documented_examples_run(cluster: Cluster) -> None:
-    page = with_long_timeouts(PAGE.read_text())
+    page = with_long_timeouts("".join((GUIDES / f"{name}.md").read_text() for name in PAGES))
     names: dict[str, object] = {"__name__": "page"}
     parser, runner = doctest.DocTestParser(), doctest.DocTestRunner(verbose=False)
     commands = 0
@@ -64,18 +75,11 @@ def test_documented_examples_run(cluster: Cluster) -> None:
             for line, expected in COMMAND.findall(text):
                 shell(cluster, line, expected)
                 commands += 1
-        else:
+        elif kind == "pycon":
             line_number = page.count("\n", 0, match.start(2)) + 1
-            test = parser.get_doctest(text, names, f"line {line_number}", str(PAGE), line_number)
+            test = parser.get_doctest(text, names, f"line {line_number}", str(GUIDES), line_number)
             runner.run(test, clear_globs=False)
             names.update(test.globs)
     assert runner.summarize().failed == 0
     assert commands >= 20
     assert runner.tries >= 8
-
-
-def test_every_name_of_the_table_leads_to_a_section() -> None:
-    page = PAGE.read_text()
-    titles = re.findall(r"^##+ (.*)$", page, re.MULTILINE)
-    anchors = {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
-    assert set(re.findall(r"\]\(#([\w-]+)\)", page)) - anchors == set()

@@ -1,4 +1,4 @@
-"""Every example of docs/python.md does what the page says."""
+"""Every example of docs/guides/python.md does what the page says."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.pages import with_long_timeouts
 
 pytestmark = pytest.mark.process
 
-PAGE = Path(__file__).parents[2] / "docs" / "python.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "python.md"
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 

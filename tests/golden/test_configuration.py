@@ -1,4 +1,4 @@
-"""docs/configuration.md describes all options, variables and signals of the daemons, and all settings."""
+"""docs/reference/settings.md describes all options, variables and signals of the daemons, and all settings."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from schedulerd import __main__ as schedulerd
 from schedulerd.policy import Policy
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "configuration.md").read_text()
+PAGE = (ROOT / "docs" / "reference" / "settings.md").read_text()
 VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {
-    "FLOWCTL_ANSWERS": "docs/functions.md",
+    "FLOWCTL_ANSWERS": "docs/guides/functions.md",
     "FLOWCTL_FAILPOINT": "CONTRIBUTING.md",
 }
 """Variables that are not settings of flowctl, and the page that describes them."""

@@ -75,6 +75,6 @@ def test_documents_exist_and_are_not_empty() -> None:
 
 
 def test_every_exit_code_is_documented() -> None:
-    page = (ROOT / "docs" / "cli.md").read_text()
+    page = (ROOT / "docs" / "reference" / "cli.md").read_text()
     rows = re.findall(r"^\| (\d+) \|", page, re.MULTILINE)
     assert sorted(map(int, rows)) == sorted(MEANINGS)

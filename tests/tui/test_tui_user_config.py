@@ -201,7 +201,8 @@ def test_dangerous_plugin_is_rejected_in_read_only_mode(home: Home) -> None:
 
 
 def test_documented_configuration_examples_load(tmp_path: Path) -> None:
-    page = (Path(__file__).parents[2] / "docs" / "customs.md").read_text()
+    guides = Path(__file__).parents[2] / "docs" / "guides"
+    page = (guides / "customization.md").read_text() + (guides / "alerts.md").read_text()
     columns, keymap, keys, rules = re.findall(
         r"^```toml\n(.*?)^```$", page, re.MULTILINE | re.DOTALL
     )

@@ -20,7 +20,7 @@ import schedulerd
 from flowctl import client
 
 FINDER = doctest.DocTestFinder()
-PAGE = (Path(__file__).parents[2] / "docs" / "python.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "guides" / "python.md").read_text()
 FOR_THE_CLIENT = {"keep"}
 """What `map` and `amap` tell a handle; nobody else does."""
 BLOCK = re.compile(r"^```pycon\n(.*?)^```$", re.MULTILINE | re.DOTALL)

@@ -285,13 +285,13 @@ def _deploy(ctx: typer.Context, words: list[str], how: dict[str, str], work: _Wo
             raise Refused(
                 f"account {own.name} cannot install hosts: they would get its URLs, which daemons cannot use",
                 remedy="set FLOWCTL_STATE and FLOWCTL_BROKER to the URLs of the owner of the tables; "
-                "see Accounts of daemons in docs/accounts.md",
+                "see Accounts of daemons in docs/guides/accounts.md",
             )
         wheels = host_install.WheelSet(secret_keys=secret_values.keys_for_hosts(control))
         if not wheels.secret_keys:
             print_message(
                 session.flags,
-                "this machine has no keys for secrets, so none are copied: see Secrets in docs/accounts.md",
+                "this machine has no keys for secrets, so none are copied: see docs/guides/secrets.md",
             )
         with _progress(session, targets) as progress:
             found = work(control, targets, wheels, progress)

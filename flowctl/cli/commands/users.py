@@ -270,6 +270,8 @@ def _hand_over(
         emit(text)
     print_message(flags, f"{account.role} account {name}: its password is not shown again")
     if is_daemon:
-        print_message(flags, "set both variables for the daemons of the host; see docs/accounts.md")
+        print_message(
+            flags, "set both variables for the daemons of the host; see docs/guides/accounts.md"
+        )
     else:
         print_message(flags, f"the other person runs: flowctl context {command} {place}".rstrip())

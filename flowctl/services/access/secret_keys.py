@@ -14,7 +14,7 @@ from flowctl.errors import Malformed, Misconfigured, NotText, Refused
 from flowctl.model.networks.secret import Secret
 from flowctl.text import texts
 
-REMEDY = "copy the file from a host that has it: see Secrets in docs/accounts.md"
+REMEDY = "copy the file from a host that has it: see docs/guides/secrets.md"
 
 
 class PrivateKeys:

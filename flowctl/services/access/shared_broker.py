@@ -8,9 +8,7 @@ from flowctl.model.cluster.access import Account
 from flowctl.services.control import Control
 from flowctl.text.formatting import plural
 
-REMEDY = (
-    'move flowctl to a separate virtual host: see "A separate virtual host" in docs/accounts.md'
-)
+REMEDY = 'move flowctl to a separate virtual host: see "A separate virtual host" in docs/guides/accounts.md'
 _TIMEOUT = 10.0
 _MOST_NAMED = 3
 

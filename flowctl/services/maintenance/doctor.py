@@ -246,7 +246,7 @@ def _pair(control: Control) -> Iterator[Finding]:
     hosts = {node.hostname for node in fleet.nodes(control)}
     if settings.state.startswith("sqlite:") and len(hosts) > 1:
         text = f"agents on {len(hosts)} hosts, but the state is a file: {redact(settings.state)}"
-        remedy = "move the cluster to Postgres and RabbitMQ: see docs/install.md"
+        remedy = "move the cluster to Postgres and RabbitMQ: see docs/guides/servers.md"
         yield Finding("pair", Severity.CRITICAL, text, remedy)
     else:
         text = f"{state} database, {broker} broker"

@@ -12,7 +12,7 @@ from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.text.formatting import plural
 
-REMEDY = 'exclude the queues of flowctl from the policy: see "Policies of RabbitMQ" in docs/guarantees.md'
+REMEDY = 'exclude the queues of flowctl from the policy: see "Policies of RabbitMQ" in docs/guides/servers.md'
 _TIMEOUT = 5.0
 _AMQP_PORTS = (None, 5671, 5672)
 

@@ -23,9 +23,7 @@ LEAST_SPARE = 2
 TOO_MANY = re.compile(
     r"too many (clients|connections)|remaining connection slots|no more connections allowed"
 )
-TOO_MANY_REMEDY = (
-    "raise the limit, stop some processors, or use PgBouncer: see Connections in docs/install.md"
-)
+TOO_MANY_REMEDY = "raise the limit, stop some processors, or use PgBouncer: see Connections in docs/guides/servers.md"
 
 # Every role may read these columns of all sessions. The present session is not counted.
 _SESSIONS = f"""
