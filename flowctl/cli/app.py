@@ -89,6 +89,9 @@ COMMANDS = {
     "ui": CommandPlace(
         "flowctl.cli.commands.ui", "Open the cockpit, the full-screen interface.", INSPECT
     ),
+    "demo": CommandPlace(
+        "flowctl.cli.commands.ui:demo_app", "Explore a running example in the cockpit.", INSPECT
+    ),
     "top": CommandPlace(
         "flowctl.cli.commands.top", "Show resource usage of hosts, processors and queues.", INSPECT
     ),

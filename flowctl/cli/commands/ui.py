@@ -1,4 +1,4 @@
-"""`ui`: the cockpit, the only command that requires a terminal and loads Textual."""
+"""`ui` and `demo`: the cockpit. Only these commands require a terminal and load Textual."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import sys
 import termios
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -26,6 +27,8 @@ from flowctl.services.access.tokens import check
 from flowctl.services.control import Control
 
 app = command_app()
+demo_app = command_app()
+_NOT_IN_COCKPIT = ("ui", "demo", "run")
 
 
 Begin = Annotated[
@@ -136,6 +139,27 @@ def ui(
     _open(session, options | {"token": token}, mouse=mouse)
 
 
+@demo_app.command(name="demo", epilog="flowctl demo")
+def demo(ctx: typer.Context, theme: Theme = "") -> None:
+    """Explore a running example in the cockpit, with a tour of one minute.
+
+    The example is a shop with steady orders, a bottleneck and a failing step. It runs in a temporary folder,
+    uses none of your clusters, and is removed when you quit.
+    """
+    from flowctl.services.local import demo as service
+
+    session = session_of(ctx)
+    _refuse_without_terminal()
+    # A closed terminal and SIGTERM must clean up as Ctrl-C does.
+    for number in (signal.SIGHUP, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)
+    with service.running(partial(print_message, session.flags)) as settings:
+        session.settings = settings
+        options = {"command": f":graph {service.NETWORK}", "theme": theme, "ascii": None}
+        _open(session, options, mouse=True)
+    print_message(session.flags, "next: flowctl init writes a project of your own")
+
+
 def _remote_token(control: Control) -> Token | None:
     """Return the token of a user in a browser; None for an account.
 
@@ -177,7 +201,7 @@ def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced:
     """Run the cockpit; `replaced` are a clock and an opener in place of those of the cluster."""
     from flowctl.cli.app import COMMANDS
 
-    shell = {name: place.help for name, place in COMMANDS.items() if name not in ("ui", "run")}
+    shell = {name: place.help for name, place in COMMANDS.items() if name not in _NOT_IN_COCKPIT}
     with _frame():
         # What is imported stays to the end: to look for garbage in it costs a tenth of the start.
         gc.disable()

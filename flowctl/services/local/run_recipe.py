@@ -304,12 +304,14 @@ def needed_slots(spec: NetworkSpec) -> int:
 
 
 @contextmanager
-def running_daemons(settings: Settings, control: Control, *, slots: int) -> Iterator[Control]:
-    """Run a scheduler and one agent that offers `slots` for a `with` block."""
+def running_daemons(
+    settings: Settings, control: Control, *, slots: int, interrupt: bool = False
+) -> Iterator[Control]:
+    """Run a scheduler and one agent for a `with` block; `interrupt` ends running calls at its end."""
     members = local_daemons.start(
         settings, local_daemons.StartRequest(agents=("local",), slots=slots), detached=False
     )
-    force = False
+    force = interrupt
     try:
         local_daemons.await_ready(control, members)
         yield control
