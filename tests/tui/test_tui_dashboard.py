@@ -20,7 +20,7 @@ class Three(Dashboard):
     def tile(self, name: str) -> Tile:
         return Tile(name, Sheet(lambda w, _h: [line(f"{name} {n} in {w}") for n in range(99)]))
 
-    def arrange(self, area: Region) -> Mapping[Tile, Region]:
+    def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         left, right = columns(area, 40, 1.0)
         return dict(zip(self.tiles, (left, right, right), strict=True))
 

@@ -1,11 +1,11 @@
 """Base class of views that consist of framed panels, which the code calls tiles.
 
-A subclass creates its tiles and returns their places from `arrange`. Tiles with the same place are tabs, and
+A subclass creates its tiles and returns their places from `place_tiles`. Tiles with the same place are tabs, and
 tiles without one are hidden. Focus, tabs, enlarging and the mouse work the same way in all dashboards.
 
     self.set_tiles(left := Tile("calls", Sheet(lambda width, height: lines)), right := Tile("log", ...))
 
-    def arrange(self, area): return dict(zip((left, right), columns(area, 40, 1.0)))
+    def place_tiles(self, area): return dict(zip((left, right), columns(area, 40, 1.0)))
 """
 
 from __future__ import annotations
@@ -86,7 +86,7 @@ class Dashboard(View):
         self._focused = ""
         self._drawn: object = None
 
-    def arrange(self, area: Region) -> Mapping[Tile, Region]:
+    def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Return the places of the tiles, with their frames, in the order of Tab; use `rows` and `columns`."""
         raise NotImplementedError
 
@@ -133,10 +133,10 @@ class Dashboard(View):
         return [other for other, place in self._places.items() if place == self._places[tile]]
 
     def lay_out(self) -> None:
-        """Place the tiles again; call it when the result of `arrange` may have changed."""
+        """Place the tiles again; call it when the result of `place_tiles` may have changed."""
         if not self.size.area:
             return
-        self._places = self.arrange(self.size.region)
+        self._places = self.place_tiles(self.size.region)
         self.body, shown = self.focused_tile.body, self.shown
         for tile in self.tiles:
             tile.body.display = tile in shown
