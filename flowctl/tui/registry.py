@@ -8,6 +8,7 @@ from flowctl.tui.commands.editing import ObjectEditor
 from flowctl.tui.commands.navigation import LIMITED, Navigation
 from flowctl.tui.commands.operations import CHANGES
 from flowctl.tui.commands.split_view import SplitView
+from flowctl.tui.core import dashboard
 from flowctl.tui.core.actions import Action, Group, Registry, on
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target
@@ -129,7 +130,7 @@ DRAFTING = (
 def registry() -> Registry:
     """Return all built-in actions, in the order in which help and palette list them."""
     actions = Registry()
-    actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *CHANGES)
+    actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *dashboard.ACTIONS, *CHANGES)
     for view in VIEWS:
         if view.key:
             actions.add(switch(f"view.{view.word}", view.key, view.words, view.word))

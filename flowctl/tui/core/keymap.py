@@ -49,12 +49,16 @@ _NEWER = frozenset(
         "library.save",
         "flows.versions",
         "processors.versions",
+        "panel.next",
+        "panel.previous",
+        "panel.enlarge",
     }
     | {f"network.{verb}" for verb in ("pause", "start", "restart", "stop", "rename", "copy")}
 )
 """Actions that are newer than the first plugins: a plugin that has one of their keys keeps it."""
 
 _DELETED = ("network", "processor", "socket", "plug", "message")
+_SCROLLED = ("list", "text", "graph", "outline", "panel")
 PRESETS: dict[str, dict[str, tuple[str, ...]]] = {
     "default": {},
     "plain": {},
@@ -62,7 +66,7 @@ PRESETS: dict[str, dict[str, tuple[str, ...]]] = {
         "view.last": ("-", "`"),
         **dict.fromkeys(("stage.less", "draft.less"), ("_",)),
         "list.wide": ("w", "ctrl+w"),
-        **{f"{scope}.half-down": (")",) for scope in ("list", "text", "graph", "outline")},
+        **{f"{scope}.half-down": (")",) for scope in _SCROLLED},
         **{f"{kind}.delete": ("D", "ctrl+d") for kind in _DELETED},
     },
     "vim": {
