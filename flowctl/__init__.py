@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from flowctl.client import Flow, Handle, funnel, parallel, pipeline, segment
     from flowctl.errors import CallFailed, FlowError, TimedOut
 
-__version__ = "0.1.0"
+__version__ = "0.3.0"
 __all__ = [
     "CallFailed",
     "Flow",
