@@ -33,7 +33,7 @@ from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.system import procfs
 from flowctl.system.files import write_atomically
 
-MIN_SLOTS = 8
+MIN_SLOTS = 32
 GRACE = 45.0
 """Seconds for a daemon to stop; for an agent, from its last heartbeat: it waits for running calls."""
 
@@ -58,7 +58,7 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
 def default_slots() -> int:
     """Return the default number of slots of a local agent.
 
-    It is higher than the number of cores, since waiting executors share a core well.
+    It is higher than the number of cores, since idle processors hold slots, too.
     """
     return max(MIN_SLOTS, usable_cores())
 
