@@ -50,7 +50,7 @@ def test_restore_and_doctor_name_what_a_backup_lacks(team: Team, tmp_path: Path)
     assert warnings_of(first)["agents"] == "agent host does not respond"
     first.flowctl("backup", str(tmp_path / "backup"))
 
-    output = second.invoke("restore", str(tmp_path / "backup"), "--replace", "-y").stderr
+    output = second.invoke("recover", str(tmp_path / "backup"), "--replace", "-y").stderr
     found = warnings_of(second)
     assert found["passwords"] == "no password since the restoration: restored_ana, restored_ben"
     assert found["secrets"].startswith("the key of 1 secret is missing")

@@ -44,10 +44,10 @@ def backup(fresh: Command, tmp_path: Path) -> Path:
 def test_backup_is_private_and_lists_its_contents(fresh: Command, backup: Path) -> None:
     assert backup.stat().st_mode & 0o777 == 0o600
     assert [path.name for path in backup.parent.glob("*.partial")] == []
-    found = fresh.ok("restore", str(backup), "--dry-run", "-o", "json").json
+    found = fresh.ok("recover", str(backup), "--dry-run", "-o", "json").json
     assert (found["networks"], found["messages"]) == (["shop"], 2)
     assert found["queues"] == {"shop.price.total": 2}
-    assert "2 in 1 queue" in fresh.ok("restore", str(backup), "--dry-run").out
+    assert "2 in 1 queue" in fresh.ok("recover", str(backup), "--dry-run").out
 
 
 def test_a_backup_can_be_piped(fresh: Command, backup: Path, other: Command) -> None:
@@ -92,7 +92,7 @@ def test_messages_of_another_cluster_are_not_mixed_in(
 def test_daemons_must_be_stopped(fresh: Command, backup: Path) -> None:
     fresh.ok("up", "-d")
     for confirmed in ((), ("-y",)):
-        refused = fresh("restore", str(backup), "--replace", *confirmed)
+        refused = fresh("recover", str(backup), "--replace", *confirmed)
         assert refused.code
         assert "daemons are running: scheduler" in refused.err
     fresh.ok("down")
@@ -143,7 +143,7 @@ def test_a_dump_of_the_database_is_restored(fresh: Command, backup: Path, other:
     fresh.ok("db", "dump", "--out", str(dump))
     other.ok("restore", str(dump))
     assert other.ok("ls", "processors", "-o", "jsonl").json["name"] == "price"
-    assert "dump without messages" in other.ok("restore", str(dump), "--dry-run").out
+    assert "dump without messages" in other.ok("recover", str(dump), "--dry-run").out
 
 
 def test_a_wrong_name_is_explained(fresh: Command) -> None:

@@ -68,6 +68,8 @@ def test_invalid_boolean_is_not_treated_as_false(shop: Command) -> None:
 
 def test_help_works_as_a_subcommand(shop: Command) -> None:
     assert shop.ok("help", "queue", "peek").out == shop.ok("queue", "peek", "--help").out
+    assert "\n  recover " in shop.ok("help", "--all").out
+    assert "Did you mean 'errors retry'?" in shop("retry").err
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.cli.app import COMMANDS
+from flowctl.cli.command_list import COMMANDS
 from flowctl.exit_codes import MEANINGS
 from flowctl.recipe.load.parse import parse
 

@@ -9,7 +9,7 @@ from queue import Queue
 
 import aiohttp
 
-from flowctl.cli.app import COMMANDS
+from flowctl.cli.command_list import COMMANDS
 from flowctl.render.basics.tones import Tone
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions

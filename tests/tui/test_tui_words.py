@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.cli.app import COMMANDS
+from flowctl.cli.command_list import COMMANDS
 from flowctl.cli.frame.lazy import load
 from flowctl.errors import InvalidInput
 from flowctl.tui.app import CockpitOptions
@@ -37,6 +37,7 @@ IN_COCKPIT = {
     "events": Open("events"),
     "graph": Open("graph"),
     "history": Open("history"),
+    "help": commands.CockpitCommand("help", ""),
     "logs": Open("logs"),
     "top": Open("hosts"),
     "versions": Open("versions"),

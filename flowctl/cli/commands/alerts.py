@@ -29,7 +29,7 @@ def ls(
     ] = False,
     follow: Watch = False,
 ) -> None:
-    """List active alerts; `flowctl listen --kind alert` streams new ones."""
+    """List active alerts; `flowctl events alert -f` streams new ones."""
     session = session_of(ctx)
     with session.control() as control:
         refuse_unknown(control)  # alerts of hosts belong to no network

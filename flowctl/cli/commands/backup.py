@@ -1,4 +1,4 @@
-"""`backup`, and `restore` of a backup: the database with the messages in queues."""
+"""`backup` and `recover`: the database with the messages in queues."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ import typer
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_done, show_sheet
+from flowctl.cli.frame.parameters import Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.clock import SystemClock
 from flowctl.config.settings import redact
@@ -26,6 +27,7 @@ from flowctl.text import texts
 from flowctl.text.formatting import plural, size
 
 app = command_app()
+recover_app = command_app()
 
 _LEVEL = 6
 """Compression level, that of `gzip`."""
@@ -41,7 +43,7 @@ def backup(
 ) -> None:
     """Back up the database and the messages in queues, while everything runs.
 
-    `flowctl restore FILE` restores them, also on other kinds of servers. The file is compressed and readable by
+    `flowctl recover FILE` restores them, also on other kinds of servers. The file is compressed and readable by
     its owner only. It contains encrypted secrets, but not the keys that decrypt them.
     """
     session = session_of(ctx)
@@ -86,8 +88,26 @@ def _output(file: str) -> Iterator[BinaryIO]:
         raise InvalidInput(f"cannot write {file}: {error.strerror}") from error
 
 
-def restore(session: Session, file: str, *, replace: bool, dry_run: bool, yes: bool) -> None:
-    """Restore a backup into the present cluster, or only show what it contains."""
+@recover_app.command(
+    name="recover",
+    epilog="flowctl recover flowctl.backup --dry-run\nflowctl recover flowctl.backup --replace",
+)
+def recover(
+    ctx: typer.Context,
+    file: Annotated[str, typer.Argument(metavar="FILE", help="Backup to read; - for stdin.")],
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Check the backup and show what it contains.")
+    ] = False,
+    replace: Annotated[
+        bool, typer.Option("--replace", help="First delete everything in the cluster.")
+    ] = False,
+    yes: Yes = False,
+) -> None:
+    """Restore a cluster from a backup of `flowctl backup`.
+
+    The cluster must be empty, and its daemons stopped. It may use other kinds of servers than the original.
+    """
+    session = session_of(ctx)
     if file == "-" and sys.stdin.isatty():
         raise InvalidInput("nothing was piped in", remedy="name a file, or pipe a backup")
     name = texts.STDIN if file == "-" else file
@@ -109,7 +129,7 @@ def _restore(session: Session, stream: BinaryIO, name: str, *, replace: bool, ye
     places = f"{redact(settings.state)} and {redact(settings.broker)}"
     if settings.state.startswith("sqlite:"):
         settings.paths.make()
-    with _progress(session) as report, open_control(settings, name="flowctl restore") as control:
+    with _progress(session) as report, open_control(settings, name="flowctl recover") as control:
         if replace and (present := backups.content(control)):
             session.confirm(f"Delete {present} in {places}, and restore {name}?", yes=yes)
         loaded = backups.restore(control, stream, name, replace=replace, report=report)
@@ -141,7 +161,7 @@ def _input(file: str) -> Iterator[BinaryIO]:
         except OSError as error:
             raise InvalidInput(
                 f"cannot read {file}: {error.strerror}",
-                remedy="name a backup, or a version such as shop@12 (`flowctl versions`)",
+                remedy="name a backup; flowctl restore takes a version, such as shop@12",
             ) from error
         yield stream
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import os
 from typing import Any
 
 import typer
@@ -21,12 +22,15 @@ version_app = command_app()
 
 @app.command(name="view", epilog="flowctl config view")
 def view(ctx: typer.Context) -> None:
-    """Show all settings with their values and sources."""
+    """Show all settings and paths with their values and sources."""
     session = session_of(ctx)
     rows = [
         (name, _value(session, name), session.settings.origin[name])
         for name in (*DEFAULTS, "context")
     ]
+    for name, value in _paths(session.settings.paths).items():
+        variables = filter(os.environ.get, (f"FLOWCTL_{name.upper()}", "FLOWCTL_HOME"))
+        rows.append((f"paths.{name}", str(value), next(variables, "default")))
     show_table(values_table("settings", "setting value from", rows), session.flags)
 
 

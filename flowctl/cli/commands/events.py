@@ -64,7 +64,7 @@ def events(
         int, typer.Option("--limit", min=1, max=10_000, help="Maximum number of events.")
     ] = 50,
 ) -> None:
-    """Show recent events, oldest first; with -f also the events of calls, as `flowctl listen` does."""
+    """Show recent events, oldest first; -f follows new ones, also those of calls."""
     session = session_of(ctx)
     kind, name = address(what)[0] if what else ("", "")
     with session.control() as control:

@@ -50,11 +50,7 @@ def show_status(ctx: typer.Context) -> None:
 
 
 def _page(session: Session, found: Status, now: datetime) -> str:
-    leader = (
-        f"{found.leader.holder} is leader, term {found.leader.term}"
-        if found.leader
-        else "no leader"
-    )
+    leader = f"{found.leader.holder} is leader" if found.leader else "no leader"
     delayed = f" ({found.delayed:,} delayed)" if found.delayed else ""
     lines = [
         f"scheduler  {leader}",

@@ -100,7 +100,7 @@ def run(
     ] = False,
     recorded: Recorded = None,
 ) -> None:
-    """Run a recipe in a temporary instance, send it the given input, print the results and stop."""
+    """Run a whole job in a temporary instance on this machine, print its results and stop."""
     session = session_of(ctx)
     limit = seconds(timeout)
     _refuse_mix(local=local, here=here, slots=slots, post_mortem=post_mortem)

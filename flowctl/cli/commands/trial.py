@@ -54,7 +54,7 @@ def try_recipe(
     recorded: Recorded = None,
     timeout: TimeLimit = "",
 ) -> None:
-    """Run a recipe on this machine, and show the input, output and result of each call.
+    """Try one input on this machine, and show the input, output and result of each call.
 
     Networks, queues and records of the cluster do not change. The functions do run, with effects elsewhere,
     such as sending an email.

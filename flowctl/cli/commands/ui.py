@@ -199,7 +199,7 @@ def _discard(folder: Path) -> None:
 
 def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced: Any) -> None:
     """Run the cockpit; `replaced` are a clock and an opener in place of those of the cluster."""
-    from flowctl.cli.app import COMMANDS
+    from flowctl.cli.command_list import COMMANDS
 
     shell = {name: place.help for name, place in COMMANDS.items() if name not in _NOT_IN_COCKPIT}
     with _frame():

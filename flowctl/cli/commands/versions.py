@@ -1,7 +1,4 @@
-"""`versions` and `restore`: the earlier recipes of networks and processors.
-
-`restore` also restores backups.
-"""
+"""`versions` and `restore`: the earlier recipes of networks and processors."""
 
 from __future__ import annotations
 
@@ -16,7 +13,7 @@ from flowctl.cli.frame.completion import complete_network, complete_version
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import is_whole, show_pages, show_table
 from flowctl.cli.frame.parameters import Timeout, Wait, Yes
-from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import tables
@@ -71,44 +68,45 @@ def versions(
 
 @restore_app.command(
     name="restore",
-    epilog="flowctl restore shop@12 --wait\nflowctl restore flowctl.backup --dry-run",
+    epilog="flowctl restore shop@12 --wait\nflowctl restore shop/price@12 --dry-run",
 )
 def restore(
     ctx: typer.Context,
     version: Annotated[
         str,
         typer.Argument(
-            metavar="VERSION|FILE",
-            help="Version, such as shop@12 or shop/price@12, or a backup (- for stdin).",
+            metavar="VERSION",
+            help="Version, such as shop@12 or shop/price@12.",
             autocompletion=complete_version,
         ),
     ],
     comment: Comment = "",
     dry_run: Annotated[
         bool,
-        typer.Option("--dry-run", help="Show what would be changed or restored, without doing it."),
+        typer.Option("--dry-run", help="Show what would be changed, without doing it."),
     ] = False,
     replace: Annotated[
         bool,
-        typer.Option("--replace", help="With a backup: first delete everything in the cluster."),
+        typer.Option("--replace", hidden=True, help="With a backup, as in `flowctl recover`."),
     ] = False,
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = "",
 ) -> None:
-    """Make an earlier version of a network or processor current again, or restore a backup.
+    """Make an earlier version of a network or processor current again.
 
     Everything in the recipe returns to that version, as if it was applied again. This also works after
     the network was deleted. To revert a single change and keep later ones, use `flowctl undo`.
-
-    A backup is restored into an empty cluster whose daemons are stopped, on the same or other kinds of servers.
+    To restore a backup, use `flowctl recover`.
     """
     session = session_of(ctx)
     limit = seconds(timeout)
-    if _is_backup(version):
+    if _is_backup(version):  # the earlier form of `recover`
+        from flowctl.cli.commands.backup import recover
+
         if comment or wait or timeout:
             raise InvalidInput("a backup takes only --dry-run, --replace and -y")
-        _restore_backup(session, version, replace=replace, dry_run=dry_run, yes=yes)
+        recover(ctx, version, dry_run=dry_run, replace=replace, yes=yes)
         return
     if replace:
         raise InvalidInput(f"--replace is for backups, {version} is a version")
@@ -130,11 +128,3 @@ def _is_backup(text: str) -> bool:
     """
     found = _VERSION.fullmatch(text)
     return text == "-" or not found or (not found["number"] and Path(text).is_file())
-
-
-def _restore_backup(
-    session: Session, file: str, *, replace: bool, dry_run: bool, yes: bool
-) -> None:
-    from flowctl.cli.commands import backup  # not needed for versions
-
-    backup.restore(session, file, replace=replace, dry_run=dry_run, yes=yes)

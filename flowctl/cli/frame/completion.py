@@ -1,37 +1,20 @@
-"""Shell completion of kinds and object names, and the completion scripts.
+"""Shell completion of kinds and object names.
 
 If names cannot be read in time, there are no completions; errors must not reach the shell.
 """
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING
 
 import typer
 
-from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.typer_internals import completion_script
-from flowctl.errors import FlowError, InvalidInput
+from flowctl.errors import FlowError
 from flowctl.render.basics.kinds import KINDS, is_kind, kind_of, plural_of
 
 if TYPE_CHECKING:
     from flowctl.services.control import Control
-
-SHELLS = ("bash", "zsh", "fish")
-
-app = command_app()
-
-
-@app.command(name="completion", epilog="flowctl completion zsh")
-def completion(
-    shell: Annotated[str, typer.Argument(metavar="[SHELL]", help="bash, zsh or fish.")] = "bash",
-) -> None:
-    """Print the completion script of a shell; append it to the startup file, such as ~/.bashrc."""
-    if shell not in SHELLS:
-        raise InvalidInput(f'unsupported shell "{shell}"', remedy="use one of " + ", ".join(SHELLS))
-    sys.stdout.write(completion_script("flowctl", "_FLOWCTL_COMPLETE", shell) + "\n")
 
 
 def complete_address(ctx: typer.Context, incomplete: str) -> list[str]:

@@ -135,15 +135,6 @@ def _verb(line: Sequence[str]) -> str:
     return ""
 
 
-def rewrite_help_command(line: Sequence[str]) -> list[str]:
-    """Return a command line with `help VERB` written as `VERB --help`.
-
-    >>> rewrite_help_command(["help", "queue", "peek"])
-    ['queue', 'peek', '--help']
-    """
-    return [*line[1:], "--help"] if line[:1] == ["help"] else list(line)
-
-
 def requests_json(line: Sequence[str]) -> bool:
     """Return whether a command line requests JSON, for errors that occur before it is parsed."""
     words = hoist(line)

@@ -5,8 +5,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from functools import partial
 from importlib import import_module
+from itertools import zip_longest
 from typing import Any, NamedTuple
 
 import typer
@@ -37,10 +39,19 @@ _PLACEHOLDERS = dict.fromkeys(_TIMES, "TIME") | {
     "state": "URL", "broker": "URL", "timezone": "ZONE", "run-as": "USER",
 }  # fmt: skip
 """Placeholders for option values in help; other options use their own name."""
+_MEANT = {
+    "retry": "errors retry", "requeue": "errors retry", "purge": "queue purge", "peek": "queue peek",
+    "drain": "agent drain", "migrate": "db migrate", "backfill": "schedule backfill",
+    "rollback": "restore", "deploy": "apply", "worker": "up",
+}  # fmt: skip
+"""What users mean by a word that is no command; similar spelling would suggest something else."""
+_FURTHER_HELP = """flowctl help COMMAND   Show the options and examples of a command
+flowctl help --all     List all commands, and the options of every command
+"""
 
 
 class CommandPlace(NamedTuple):
-    """The module of a command, and its entry in `flowctl --help`."""
+    """The module of a command, and its entry in `flowctl help --all`."""
 
     module: str
     help: str
@@ -52,6 +63,8 @@ class LazyGroup(TyperGroup):
     """A group that loads its commands from `places`, which subclasses set."""
 
     places: dict[str, CommandPlace] = {}
+    daily: Sequence[Mapping[str, Mapping[str, str]]] = ()
+    """The columns of the short help: sections, with a summary for each command."""
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
@@ -61,10 +74,25 @@ class LazyGroup(TyperGroup):
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         """Import the command that the command line names."""
+        if args[0] in _MEANT and not ctx.resilient_parsing:
+            ctx.fail(f"No such command {args[0]!r}. Did you mean {_MEANT[args[0]]!r}?")
         name, command, rest = super().resolve_command(ctx, args)
         if name in self.places:
             command = load(self.places[name], name)
         return name, command, rest
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Write the short help, which has only the commands of daily use."""
+        self.format_usage(ctx, formatter)
+        rows = zip_longest(*map(_column, self.daily), fillvalue="")
+        table = "".join(f"{left:<41}{right}".rstrip() + "\n" for left, right in rows)
+        formatter.write(f"{self.help}\n\n{table}\n{_FURTHER_HELP}")
+
+    def full_help(self, ctx: Any) -> str:
+        """Return the help with all options and commands."""
+        formatter = ctx.make_formatter()
+        super().format_help(ctx, formatter)
+        return str(formatter.getvalue().rstrip("\n"))
 
     def format_commands(self, ctx: Any, formatter: Any) -> None:
         """Write the list of commands, one section per panel."""
@@ -75,6 +103,13 @@ class LazyGroup(TyperGroup):
         for panel, rows in panels.items():
             with formatter.section(panel):
                 formatter.write_dl(rows)
+
+
+def _column(sections: Mapping[str, Mapping[str, str]]) -> list[str]:
+    lines = []
+    for title, summaries in sections.items():
+        lines += ["", f"{title}:", *(f"  {name:<9}{text}" for name, text in summaries.items())]
+    return lines[1:]
 
 
 def load(place: CommandPlace, name: str) -> Any:
@@ -124,7 +159,7 @@ def _write_examples(examples: str, ctx: Any, formatter: Any) -> None:
             formatter.write("".join(f"  {line}\n" for line in examples.splitlines()))
     if ctx.parent is not None:
         formatter.write(
-            "\nOptions for every command, such as -o json and -n NETWORK: flowctl --help\n"
+            "\nOptions for every command, such as -o json and -n NETWORK: flowctl help --all\n"
         )
 
 

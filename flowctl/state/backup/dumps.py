@@ -234,7 +234,7 @@ class _Loading:
             ):
                 raise Refused(
                     f"{driver.place} is not empty: its table {table} has rows",
-                    remedy="use a new database, or replace this one: flowctl restore FILE --replace",
+                    remedy="use a new database, or replace this one: flowctl recover FILE --replace",
                 )
 
     def _load_tables(self) -> None:

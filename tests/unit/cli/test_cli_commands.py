@@ -3,7 +3,8 @@
 import pytest
 import typer
 
-from flowctl.cli.app import COMMANDS, app
+from flowctl.cli.app import app
+from flowctl.cli.command_list import COMMANDS, DAILY
 from flowctl.cli.frame.lazy import load
 
 
@@ -22,9 +23,19 @@ def test_every_subcommand_has_help() -> None:
     assert [one.name for one in inner if not one.help] == []
 
 
-def test_the_overview_names_every_command_once() -> None:
+def test_the_short_help_fits_one_screen_and_names_only_commands() -> None:
     root = typer.main.get_command(app)
-    text = root.get_help(typer.Context(root, info_name="flowctl"))
+    lines = root.get_help(typer.Context(root, info_name="flowctl")).splitlines()
+    assert len(lines) < 24
+    assert max(map(len, lines)) <= 80
+    daily = {name for column in DAILY for section in column.values() for name in section}
+    assert daily < COMMANDS.keys()
+    assert {name for name in daily if not any(f"  {name} " in line for line in lines)} == set()
+
+
+def test_the_full_help_names_every_command_once() -> None:
+    root = typer.main.get_command(app)
+    text = root.full_help(typer.Context(root, info_name="flowctl"))
     for name, place in COMMANDS.items():
         assert text.count(f"\n  {name} ") == (0 if place.hidden else 1), name
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from flowctl.cli.app import COMMANDS
+from flowctl.cli.command_list import COMMANDS
 from flowctl.cli.frame.lazy import load
 from flowctl.config.settings import load as load_settings
 from flowctl.services.calls import calls
@@ -84,7 +84,8 @@ def flowctl(tmp_path: Path) -> Command:
 
 def test_every_command_with_a_dry_run_is_tried() -> None:
     # `host passwd` needs servers and hosts: tests/acceptance/test_host_passwords.py tries it.
-    assert [name for name in dry() if name != "host passwd"] == list(EXAMPLES)
+    # `recover` needs a backup and an empty cluster: tests/acceptance/test_backup_files.py tries it.
+    assert set(dry()) - {"host passwd", "recover"} == EXAMPLES.keys()
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,158 @@
+"""Every command with its module, and the commands of daily use."""
+
+from flowctl.cli.frame.lazy import CommandPlace
+
+
+def _section(title: str, *rows: tuple[str, str, str]) -> dict[str, CommandPlace]:
+    return {
+        name: CommandPlace(f"flowctl.cli.commands.{module}", text, title, hidden=not title)
+        for name, module, text in rows
+    }
+
+
+COMMANDS = {
+    **_section(
+        "Develop",
+        ("demo", "ui:demo_app", "Explore a running example in the cockpit."),
+        ("try", "trial", "Try one input on this machine and show what each call did."),
+        ("run", "run", "Run a whole job on this machine, print its results and stop."),
+        ("library", "library", "Save processors and insert them into networks."),
+        ("explain", "explain", "Explain recipe keys, exit codes and object kinds."),
+        ("import", "import_recipe", "Convert a file of PYFI, the predecessor of flowctl."),
+    ),
+    **_section(
+        "Deploy",
+        ("up", "cluster:up_app", "Start a scheduler and agents on this machine."),
+        ("down", "cluster:down_app", "Stop the daemons started by `flowctl up`."),
+        ("plan", "recipe:plan_app", "Show what applying a recipe would change."),
+        ("apply", "recipe:apply_app", "Make networks match their recipes."),
+        ("versions", "versions:versions_app", "List the versions of a network or processor."),
+        ("restore", "versions:restore_app", "Make an earlier version current again."),
+        ("diff", "recipe:diff_app", "Compare two versions of a network."),
+        ("export", "recipe:export_app", "Print the recipe of a network."),
+    ),
+    **_section(
+        "Inspect",
+        ("ui", "ui", "Open the cockpit, the full-screen interface."),
+        ("status", "health:status_app", "Show an overview of the cluster and its problems."),
+        ("ls", "show:ls_app", "List objects of a kind."),
+        ("show", "show:show_app", "Show the details of objects."),
+        ("why", "health:why_app", "Explain the state of a processor."),
+        ("logs", "logs", "Show logs of daemons, workers and calls."),
+        ("trace", "calls:trace_app", "Show the calls of a run as a tree, with timings."),
+        ("top", "top", "Show resource usage of hosts, processors and queues."),
+        ("graph", "graph", "Draw a network as a graph."),
+        ("tree", "tree", "Show networks, processors and workers as a tree."),
+        ("alerts", "alerts", "List active alerts and manage the alert rules."),
+        ("events", "events:events_app", "Show recent events, or follow new ones."),
+        ("history", "history:history_app", "Show who changed what, and when."),
+    ),
+    **_section(
+        "Calls and messages",
+        ("send", "calls:send_app", "Send data to a socket without waiting for the result."),
+        ("call", "calls:call_app", "Call a socket and print its result."),
+        ("result", "calls:result_app", "Print the result of a call."),
+        ("errors", "repeats", "List failed calls and retry them."),
+        ("replay", "repeats:replay_app", "Run calls again as new runs, also successful ones."),
+        ("cancel", "cancel", "Cancel calls or whole runs."),
+        ("queue", "queues", "Inspect queues and manage their messages."),
+        ("data", "gates_and_data:data_app", "Send the values of data processors."),
+        ("wait", "wait", "Wait for a condition on an object."),
+    ),
+    **_section(
+        "Change",
+        ("scale", "lifecycle:scale_app", "Set the concurrency of processors."),
+        ("pause", "lifecycle:pause_app", "Pause processors; their workers keep running."),
+        ("resume", "lifecycle:resume_app", "Resume paused processors."),
+        ("start", "lifecycle:start_app", "Start processors."),
+        ("stop", "lifecycle:stop_app", "Stop processors; their queues keep incoming messages."),
+        ("restart", "lifecycle:restart_app", "Restart the workers of processors."),
+        ("kill", "lifecycle:kill_app", "Kill workers; their agents start replacements."),
+        ("add", "add", "Add a processor, socket, plug, deployment or network."),
+        ("edit", "edit", "Edit a live object in $EDITOR."),
+        ("copy", "copies", "Copy a processor or a network."),
+        ("rename", "rename", "Rename a processor or a network."),
+        ("delete", "delete", "Delete objects."),
+        ("undo", "history:undo_app", "Undo the latest change."),
+        ("redo", "history:redo_app", "Redo the latest undone change."),
+        ("gate", "gates_and_data:gate_app", "Hold or release messages at gates."),
+        ("schedule", "schedules", "Manage the schedules of sockets."),
+        ("task", "task", "Show and override the code of tasks."),
+        ("lock", "locks:lock_app", "Lock processors or networks against changes by others."),
+        ("unlock", "locks:unlock_app", "Unlock processors or networks."),
+    ),
+    **_section(
+        "Administration",
+        ("doctor", "health:doctor_app", "Check this installation."),
+        ("report", "incident", "Write an incident report for a colleague or maintainer."),
+        ("backup", "backup", "Back up the database and the messages in queues."),
+        ("recover", "backup:recover_app", "Restore a cluster from a backup."),
+        ("gc", "retention", "Remove expired records."),
+        ("db", "db", "Create, migrate, check, dump or drop the database."),
+        ("config", "config", "Show the settings and paths, with their sources."),
+        ("context", "contexts", "Manage contexts, which name clusters."),
+        ("host", "host", "Install and upgrade flowctl on other hosts over SSH."),
+        ("agent", "agents", "Drain, resume, stop or remove agents."),
+        ("service", "service", "Manage the daemons as systemd services."),
+        ("serve", "serve", "Serve the HTTP API."),
+        ("secret", "secret", "Manage the secrets that functions receive."),
+        ("token", "tokens", "Manage the tokens of the HTTP API."),
+        ("user", "users", "Manage the accounts of people and daemons."),
+        ("whoami", "users:whoami_app", "Show your account, its rights and the context."),
+        ("completion", "help:completion_app", "Print a shell completion script."),
+        ("help", "help", "Show the help of a command, or list all commands."),
+    ),
+    **_section(
+        "Other forms of these commands",
+        ("get", "show:get_app", "List objects as `ls` does, or show one."),
+        ("describe", "show:show_app", "Show the details of objects, as `show` does."),
+        ("listen", "events:listen_app", "Stream events, as `events -f` does, by channel."),
+        ("update", "update", "Change an object with options instead of `edit`."),
+        ("info", "config:info_app", "Show the paths and addresses, as `config view` does."),
+        ("version", "config:version_app", "Print the version, as `--version` does."),
+    ),
+    **_section(
+        "",
+        ("resident", "resident", "Run the internal commands of `flowctl host`."),
+    ),
+}  # fmt: skip
+"""The commands as `flowctl help --all` lists them; those without a section are internal."""
+
+DAILY = (
+    {
+        "Develop": {
+            "demo": "Explore a running example",
+            "try": "Try one input, step by step",
+            "run": "Run a whole job locally",
+        },
+        "Deploy": {
+            "up": "Start the daemons here",
+            "down": "Stop them",
+            "plan": "Show what apply would do",
+            "apply": "Put code and recipes live",
+            "versions": "List earlier versions",
+            "restore": "Return to a version",
+            "undo": "Undo the latest change",
+        },
+    },
+    {
+        "Inspect": {
+            "ui": "Open the cockpit",
+            "status": "Show health and problems",
+            "ls": "List objects",
+            "show": "Show details of an object",
+            "why": "Explain a processor's state",
+            "logs": "Show logs",
+            "trace": "Show the calls of a run",
+        },
+        "Operate": {
+            "send": "Send a value to a function",
+            "call": "Send and print the result",
+            "errors": "List and retry failed calls",
+            "scale": "Set the concurrency",
+            "pause": "Pause processors",
+            "resume": "Resume them",
+        },
+    },
+)
+"""The two columns of `flowctl --help`, which fits into 80x24."""
