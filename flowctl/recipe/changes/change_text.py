@@ -79,6 +79,8 @@ def _field(name: str, before: Any, after: Any) -> str:
     >>> code = "def total(order): return order"
     >>> _field("source", {"code": f"{code}[0]"}, {"code": f"{code}[1]"})
     'source.code changed'
+    >>> _field("description", "", "checks the shelf"), _field("host", "h1", "")
+    ('description set to checks the shelf', 'host removed')
     """
     if name == "env":  # values may be secret
         before, after = (sorted(value or {}) for value in (before, after))
@@ -90,13 +92,17 @@ def _field(name: str, before: Any, after: Any) -> str:
     if isinstance(before, dict) or isinstance(after, dict):
         return f"{name} {'removed' if isinstance(before, dict) else 'added'}"
     old, new = _value(before), _value(after)
-    return f"{name} changed" if old == new else f"{name} {old} > {new}"
+    if old == new or any(isinstance(text, str) and "\n" in text for text in (before, after)):
+        return f"{name} changed"
+    if not (old and new):
+        return f"{name} set to {new}" if new else f"{name} removed"
+    return f"{name} {old} > {new}"
 
 
 def _value(value: Any) -> str:
     if isinstance(value, list):
         value = msgspec.json.encode(value).decode()
-    return one_line(plain(value), 24) if value not in (None, "") else "-"
+    return one_line(plain(value), 24) if value not in (None, "") else ""
 
 
 def summary(changes: Changes, *, applied: bool = False) -> str:

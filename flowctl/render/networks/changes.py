@@ -6,17 +6,22 @@ import difflib
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.summaries import AffectedWork
 from flowctl.model.synonyms import by_stored_name, current_of
 from flowctl.recipe.changes.change_text import SIGNS, replaces_executors, summary
 from flowctl.recipe.changes.diff import Change, Changes
 from flowctl.render.basics.table import Document, builtin, to_document
 from flowctl.render.basics.yaml import to_yaml
-from flowctl.text.formatting import one_line, plain, plural
+from flowctl.text.formatting import plain, plural, printable
 
 _DONE = {"remove": "removed", "restart": "restarted"}
 _DEEP = frozenset({"sockets"})
 """Fields whose parts are listed as separate changes."""
+_SHORT = 60
+"""Maximum length of values that are shown side by side."""
+_CONTEXT = 2
+"""Unchanged lines before and after changed ones."""
 
 
 def plan_text(
@@ -62,15 +67,45 @@ def _change_lines(change: Change) -> Iterator[str]:
 
 
 def _field_lines(field: str, old: Any, new: Any) -> Iterator[str]:
-    """Show a field: for mappings only the keys that differ, for multi-line texts only that they differ."""
+    """Show a field: of mappings the keys that differ, of long values the lines that differ."""
     if isinstance(old, dict) and isinstance(new, dict) and old and new:
         for key in sorted(old.keys() | new.keys()):
             if old.get(key) != new.get(key):
                 yield from _field_lines(f"{field}.{key}", old.get(key), new.get(key))
-    elif any("\n" in str(value) for value in (old, new)):
-        yield f"      {field}: changed, see `flowctl diff`"
-    else:
-        yield f"      {field}: {' -> '.join(one_line(plain(value), 60) for value in (old, new))}"
+        return
+    texts = ["" if value in (None, "", [], (), {}) else plain(value) for value in (old, new)]
+    if all(len(text) <= _SHORT and "\n" not in text for text in texts):
+        yield f"      {field}: {' -> '.join(printable(text) or '(none)' for text in texts)}"
+        return
+    before, after = (
+        to_yaml(value) if text and isinstance(value, dict | list | tuple) else text
+        for value, text in zip((old, new), texts, strict=True)
+    )
+    yield f"      {field}:"
+    yield from (f"        {row}" for row in changed_lines(before, after))
+
+
+def changed_lines(old: str, new: str) -> list[str]:
+    r"""Return the lines that differ between two texts, with their numbers and the lines around them.
+
+    >>> changed_lines("def f(x):\n    return 1\n", "def f(x):\n    return 2\n")
+    ['  1  def f(x):', '- 2      return 1', '+ 2      return 2']
+    """
+    before, after = (text.removesuffix("\n").split("\n") if text else [] for text in (old, new))
+    width = len(str(max(len(before), len(after))))
+
+    def rows(sign: str, lines: list[str], first: int, last: int) -> Iterator[str]:
+        for number in range(first, last):
+            yield f"{sign} {number + 1:>{width}}  {printable(lines[number].rstrip())}".rstrip()
+
+    found: list[str] = []
+    for group in difflib.SequenceMatcher(None, before, after).get_grouped_opcodes(_CONTEXT):
+        found += ["  ..."] if found else []
+        for tag, old_first, old_last, first, last in group:
+            if tag != "equal":
+                found += rows("-", before, old_first, old_last)
+            found += rows(" " if tag == "equal" else "+", after, first, last)
+    return found or ["only the line break at the end differs"]
 
 
 def _plainly(spec: object, name: str) -> Any:
@@ -87,7 +122,7 @@ def diff_text(changes: Changes, old: str = "current", new: str = "recipe") -> st
         if change.kind == "processor" or change.kind in ("plug", "deployment", "agent", "network"):
             name = f"{change.kind}/{change.name}"
             before, after = (
-                _yaml_lines(change.kind, spec) for spec in (change.before, change.after)
+                _recipe_lines(change.kind, spec) for spec in (change.before, change.after)
             )
             lines += difflib.unified_diff(
                 before, after, f"{old} {name}", f"{new} {name}", lineterm="", n=2
@@ -96,19 +131,21 @@ def diff_text(changes: Changes, old: str = "current", new: str = "recipe") -> st
     return "".join(f"{line}\n" for line in lines)
 
 
-def _yaml_lines(kind: str, spec: object) -> list[str]:
+def _recipe_lines(kind: str, spec: Any) -> list[str]:
+    """Return an object as a recipe has it."""
+    from flowctl.recipe.load.dump import recipe_values, text_of
+
     if spec is None:
         return []
-    values = {current_of(kind, key): value for key, value in builtin(spec).items()}
-    return to_yaml(_set_only(values)).splitlines()
-
-
-def _set_only(value: Any) -> Any:
-    """Return a document without empty values, as recipes omit them."""
-    if isinstance(value, dict):
-        pairs = ((key, _set_only(item)) for key, item in value.items())
-        return {key: item for key, item in pairs if item not in (None, "", [], {}, 0, 0.0, False)}
-    return [_set_only(item) for item in value] if isinstance(value, list) else value
+    if kind == "network":
+        values = recipe_values(spec)
+        del values["version"]
+        return text_of(values).splitlines()
+    parts: dict[str, Any] = {f"{kind}s": (spec,)}
+    found = recipe_values(NetworkSpec(name="", **parts))[f"{kind}s"]
+    if kind == "processor":  # a recipe omits the default, which depends on other objects
+        found = {"concurrency": spec.concurrency} | found[spec.name]
+    return text_of(found).splitlines()
 
 
 def plan_document(

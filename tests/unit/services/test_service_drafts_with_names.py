@@ -114,10 +114,10 @@ def test_draft_with_renames_is_one_history_entry(control: Control) -> None:
     drafts.apply(control, drafts.plan(control, draft))
     made, *others = change_log.history(control, "shop")
     assert others == before
-    assert made.result == "store renamed to depot; processor mail description - > New."
+    assert made.result == "store renamed to depot; processor mail description set to New."
     assert made.version == max((entry.version for entry in before), default=0) + 1
     undo.undo(control)
     undone, *others = change_log.history(control, "shop")
     assert [entry.id for entry in others] == [made.id, *(entry.id for entry in before)]
-    assert undone.result == "depot renamed to store; processor mail description New. > -"
+    assert undone.result == "depot renamed to store; processor mail description removed"
     assert versions.spec(control, versions.address(control, f"shop@{made.version}")) == draft.spec
