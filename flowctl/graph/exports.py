@@ -98,7 +98,7 @@ def document(graph: Graph, overlay: Overlay | None = None) -> dict[str, Any]:
     edges = [structs.asdict(edge) for edge in graph.edges]
     if overlay is not None:
         for vertex in vertices:
-            numbers = overlay.processors.get(vertex["processor"])
+            numbers = overlay.of(vertex["name"])
             vertex["live"] = by_stored_name(numbers) if numbers else None
         for edge in edges:
             edge["live"] = _plug(overlay, edge["name"])

@@ -43,7 +43,7 @@ UNICODE = Glyphs(
     north_east="╰",
     north_west="╯",
     arrows="▶▼◀▲",
-    box="┌┐┘└─│",
+    box="╭╮╯╰─│",
     pins="├┬┤┴",
     frame="·",
 )

@@ -1,11 +1,12 @@
-"""Labels of lines and cards, with a width that does not depend on the numbers."""
+"""Labels of lines, with a width that does not depend on the numbers."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from enum import StrEnum
 
-from flowctl.graph.build import Edge, Graph, Vertex
-from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
+from flowctl.graph.build import Graph
+from flowctl.graph.live import PlugLive
 from flowctl.model.summaries import Trend
 from flowctl.text.formatting import duration
 
@@ -13,86 +14,57 @@ from flowctl.text.formatting import duration
 class Level(StrEnum):
     """The amount of detail on lines."""
 
-    FULL = "full"  # depth, trend, both rates, time until empty or full
-    SHORT = "short"  # depth, trend, rate
-    RATE = "rate"  # the rate alone
+    FULL = "full"  # both rates, waiting messages, time until empty or full
+    SHORT = "short"  # rate, waiting messages
+    RATE = "rate"  # the rate, and waiting messages where there is room
     NONE = "none"
 
 
-_LIVE = {Level.FULL: 31, Level.SHORT: 13, Level.RATE: 6, Level.NONE: 0}
+_ON_LINE = {Level.FULL: 17, Level.SHORT: 9, Level.RATE: 6, Level.NONE: 0}
+"""Columns of live labels on horizontal lines, which have more room above them."""
+_BESIDE_LINE = {Level.FULL: 38, Level.SHORT: 20, Level.RATE: 6, Level.NONE: 0}
 _STILL = {Level.FULL: 28, Level.SHORT: 12, Level.RATE: 0, Level.NONE: 0}
-_STATE = {Level.FULL: 15, Level.SHORT: 15, Level.RATE: 9, Level.NONE: 9}
-"""Columns of the line with numbers on a card."""
-_WORDS = ("", "running")
-"""Statuses that are not shown as text, since the numbers show them."""
-_PLAIN = str.maketrans("▲▼→…", "^v>~")
+_ARROWS = {Trend.GROWING: " ▲", Trend.SHRINKING: " ▼", Trend.STEADY: ""}
+_PLAIN = str.maketrans("▲▼→…●○◌◇◆■‖✗↻·▁▂▃▄▅▆▇█", "^v>~*ooo##=x@._.-=+*%#")
 
 
-def label_width(graph: Graph, level: Level, *, live: bool) -> int:
+def label_width(graph: Graph, level: Level, *, live: bool, flat: bool = True) -> int:
     """Return the width of all edge labels in cells."""
     if live:
-        return _LIVE[level]
+        return (_ON_LINE if flat else _BESIDE_LINE)[level]
     return min(_STILL[level], max((len(edge.title) for edge in graph.edges), default=0))
 
 
-def edge_text(edge: Edge, overlay: Overlay | None, level: Level, width: int) -> str:
-    """Return the label of an edge, in at most `width` cells."""
-    if overlay is None:
-        return cut(edge.title, width)
-    numbers = overlay.plugs.get(edge.name)
-    return cut(_live(numbers, level), width) if numbers else ""
-
-
-def _live(numbers: PlugLive, level: Level) -> str:
-    arriving, leaving = rate(numbers.in_rate), rate(numbers.out_rate)
-    if level is Level.RATE:
-        return f"{leaving}/s"
-    held = f"{amount(numbers.depth)}{_arrow(numbers.trend)}"
-    if level is Level.SHORT:
-        return f"{held} {leaving}/s"
-    return f"{held} {arriving}→{leaving}/s {_forecast(numbers)}".rstrip()
-
-
-def _arrow(trend: Trend) -> str:
-    return {Trend.GROWING: "▲", Trend.SHRINKING: "▼", Trend.STEADY: "="}[trend]
+def plug_texts(numbers: PlugLive | None, level: Level, widths: Sequence[int]) -> list[str]:
+    """Return a text for each slot of a plug: on its line, above and below it. An idle plug has none."""
+    if numbers is None:
+        return [""] * len(widths)
+    leaving = f"{rate(numbers.out_rate)}/s" if numbers.out_rate else ""
+    if not numbers.has_backlog:
+        return [first_fit(widths[0], leaving), "", ""][: len(widths)]
+    depth, is_full = amount(numbers.depth), level is Level.FULL
+    waiting = f"{depth} waiting{_ARROWS[numbers.trend]}", f"{depth} waiting", f"{depth} wait"
+    forecast = _forecast(numbers) if is_full else ""
+    if len(widths) == 1:
+        parts = [leaving, waiting[0], forecast]
+        together = (", ".join(filter(None, some)) for some in (parts, parts[:2]))
+        return [first_fit(widths[0], *together, *waiting, leaving)]
+    differs = is_full and numbers.trend is not Trend.STEADY and numbers.in_rate is not None
+    both = f"in {rate(numbers.in_rate)}, out {rate(numbers.out_rate)}/s" if differs else leaving
+    choices = (both, leaving), waiting, (forecast,)
+    return [first_fit(width, *texts) for width, texts in zip(widths, choices, strict=False)]
 
 
 def _forecast(numbers: PlugLive) -> str:
     full, empty = numbers.fills_in, numbers.drains_in
     if full is not None:
-        return f"full {span(full)}"
-    return f"empty {span(empty)}" if empty else ""
+        return f"full in {span(full)}"
+    return f"empty in {span(empty)}" if empty else ""
 
 
-def card_text(vertex: Vertex, overlay: Overlay | None, level: Level) -> list[str]:
-    """Return the lines of a card."""
-    lines = [vertex.name]
-    if overlay is not None:
-        lines.append(_state(overlay.processors.get(vertex.processor), _STATE[level]))
-    return lines + list(vertex.rows)
-
-
-def card_size(vertex: Vertex, level: Level, *, live: bool, line: bool) -> tuple[int, int]:
-    """Return the columns and rows of a card: a box, or one line in brackets."""
-    if line:
-        return len(vertex.name) + 4, 1
-    texts = [len(vertex.name), *map(len, vertex.rows)]
-    if not live:
-        return max(texts) + 4, len(texts) + 2
-    return max(max(texts) + 4, _STATE[level] + 3), len(texts) + 3
-
-
-def _state(numbers: ProcessorLive | None, width: int) -> str:
-    if numbers is None:
-        return ""
-    mark = ("L " if numbers.lock else "") + ("b " if numbers.limiting else "")
-    if numbers.status not in _WORDS:
-        return cut(f"{mark}{numbers.status}", width)
-    concurrency = f"{mark}{numbers.concurrency}"
-    busy = "" if numbers.utilisation is None else f" {100 * numbers.utilisation:.0f}%"
-    failed = f" !{amount(numbers.failures)}" if numbers.failures else ""
-    whole = concurrency + busy + failed
-    return whole if len(whole) <= width else cut(concurrency + (failed or busy), width)
+def first_fit(width: int, *texts: str) -> str:
+    """Return the first text that is not wider than `width`, or an empty one."""
+    return next((text for text in texts if len(text) <= width), "")
 
 
 def plain(text: str) -> str:
@@ -125,12 +97,12 @@ def rate(number: float | None) -> str:
     """Return a rate in at most four characters.
 
     >>> rate(0.04), rate(0.25), rate(3.14), rate(340.2), rate(None)
-    ('.04', '.25', '3.1', '340', '?')
+    ('0.04', '0.25', '3.1', '340', '?')
     """
     if number is None or number >= 9.95 or number == 0:
         return amount(number)
     if number < 0.995:
-        return f"{number:.2f}"[1:]
+        return f"{number:.2f}"
     return f"{number:.1f}"
 
 

@@ -65,6 +65,10 @@ class LayoutMetrics(Struct, frozen=True, kw_only=True):
     """Whether cards and layers are placed as close as possible."""
     width: int = 0
     """Maximum columns, if possible; 0 for no limit."""
+    stretch: int = 0
+    """Additional cells between layers."""
+    apart: int = 0
+    """Additional units between the cards of a layer: rows, or pairs of columns."""
 
 
 class Layout(Struct, frozen=True, kw_only=True):
@@ -252,6 +256,7 @@ class _Part:
             for chain in mesh.chains:
                 extent[chain[-1]] = (label + 4) // 2 if label else 1
         gap = 0 if self.metrics.dense and not self.flat else 1
+        gap += self.metrics.apart
         limit = 0 if self.flat else (self.metrics.width + 1) // 2
         return place_mesh(mesh, sizes, extent, gap, limit)
 
@@ -278,6 +283,8 @@ class _Part:
         for segment, found in zip(segments, moves, strict=True):
             self.moves[segment] = found
         head, tail = self._head(segments), self._tail(segments)
+        stretch = self.metrics.stretch
+        head, tail = head + stretch // 2, tail + stretch - stretch // 2
         self.head.append(head)
         tracks = max(2 * tracks - 1, 0) if self.flat else tracks
         self.start.append(self.start[number] + self.depth[number] + head + tracks + tail)
@@ -339,7 +346,7 @@ class _Part:
         way.append((end, cross))
         points = [Point(x + a, y + b) if self.flat else Point(x + 2 * b, y + a) for a, b in way]
         last, back = points[-1], index in self.part.back
-        label = Point(last.x - 1 - self.metrics.label, last.y)
+        label = Point(last.x - 1 - self.metrics.label - self.metrics.stretch // 2, last.y)
         return Wire(
             points=tuple(reversed(points) if back else points),
             label=label if self.flat else Point(last.x + 2, last.y),

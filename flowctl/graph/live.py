@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from itertools import zip_longest
+
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.model.summaries import Trend
 from flowctl.planning import rates
@@ -21,6 +24,13 @@ class PlugLive(Struct, frozen=True, kw_only=True):
     trend: Trend = Trend.STEADY
     limit: int = 0
     """Maximum length of its queue; 0 for no limit."""
+    in_progress: int = 0
+    """The part of `depth` that is being processed."""
+
+    @property
+    def has_backlog(self) -> bool:
+        """Whether more messages wait than pass in half a second."""
+        return (self.depth or 0) - self.in_progress > (self.out_rate or 0.0) / 2
 
     @property
     def drains_in(self) -> float | None:
@@ -54,6 +64,27 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Who locked it, when and why; empty if it is not locked."""
     finding: str = ""
     """Why it accepts no calls, or fewer than it should; empty if there is no such finding."""
+    closed: bool = False
+    """Whether it is a closed gate."""
+    rate: float | None = None
+    """Ended calls per second; None if calls are not recorded."""
+    seconds: float | None = None
+    """The mean duration of recent calls."""
+    history: tuple[float, ...] = ()
+    """Calls per second in the last minutes, the oldest first."""
+    rate_limit: float = 0.0
+    """The calls per second that its rate limit allows; 0 without one."""
+    is_rate_limited: bool = False
+    """Whether calls wait for the rate limit."""
+    waiting: int = 0
+    """Messages in those of its queues that have a backlog."""
+    dead_letters: int = 0
+    incomplete: int = 0
+    """Joins and gathers that have waited for a value for some seconds."""
+    delayed: int = 0
+    """Messages that wait for the time of their first attempt."""
+    retrying: int = 0
+    """Messages that wait for the time of another attempt."""
 
     @property
     def concurrency(self) -> str:
@@ -61,8 +92,30 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
         return f"{'?' if self.running is None else self.running}/{self.desired}"
 
 
+def with_sum(whole: ProcessorLive, parts: Sequence[ProcessorLive]) -> ProcessorLive:
+    """Return measurements with the calls and messages of all parts together."""
+    paces = [part.rate for part in parts if part.rate is not None]
+    busy = sum((part.rate or 0.0) * (part.seconds or 0.0) for part in parts)
+    return structs.replace(
+        whole,
+        rate=sum(paces) if paces else None,
+        seconds=busy / sum(paces) if any(paces) else None,
+        history=tuple(map(sum, zip_longest(*(part.history for part in parts), fillvalue=0.0))),
+        **{name: sum(getattr(part, name) for part in parts) for name in _COUNTS},
+    )
+
+
+_COUNTS = ("failures", "waiting", "dead_letters", "incomplete", "delayed", "retrying")
+
+
 class Overlay(Struct, frozen=True, kw_only=True):
     """Measurements for a picture; missing ones are omitted."""
 
     plugs: dict[str, PlugLive] = {}
     processors: dict[str, ProcessorLive] = {}
+    sockets: dict[str, ProcessorLive] = {}
+    """The state of the processor of each socket, with only the calls and messages of the socket."""
+
+    def of(self, card: str) -> ProcessorLive | None:
+        """Return the measurements for the card of a processor or socket."""
+        return self.sockets.get(card) or self.processors.get(card.partition(".")[0])

@@ -1,37 +1,25 @@
-"""Draws a graph as text: chooses the best picture for the available space, and refreshes it."""
+"""Draws a graph as text, and refreshes its numbers."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
 from msgspec import Struct
 
-from flowctl.graph.build import Graph
+from flowctl.graph.build import Edge, Graph, Vertex
+from flowctl.graph.cards import Role, Row, card_rows, headline
+from flowctl.graph.fitting import PictureOptions as PictureOptions  # noqa: PLC0414
+from flowctl.graph.fitting import best_layout
 from flowctl.graph.glyphs import ASCII, UNICODE
-from flowctl.graph.labels import Level, card_size, card_text, edge_text, label_width, plain
-from flowctl.graph.layout import Box, Layout, LayoutMetrics, OrderedPart, Orient, lay_out, skeletons
+from flowctl.graph.labels import Level, cut, plain, plug_texts
+from flowctl.graph.layout import Box, Layout, skeletons
 from flowctl.graph.live import Overlay
 from flowctl.graph.renderer import Picture, TextSlot, paint, write
 
-
-class PictureOptions(Struct, frozen=True, kw_only=True):
-    """How to draw a picture."""
-
-    width: int = 0
-    """Available columns; 0 for no limit."""
-    height: int = 0
-    """Available rows; 0 for no limit."""
-    orient: Orient | None = None
-    """The direction of reading; None for the one that fits best."""
-    ascii: bool = False
-    live: bool = False
-    """Whether to reserve space for numbers."""
-    level: Level | None = None
-    """Detail of edge labels; None for as much as fits."""
-    line: bool | None = None
-    """Whether cards have only one line; None for what fits."""
+_MOST_ROWS = 7
+"""Lines of measurements on a card that is tall because of its plugs."""
 
 
 class Drawing(Struct, frozen=True, kw_only=True):
@@ -40,6 +28,8 @@ class Drawing(Struct, frozen=True, kw_only=True):
     graph: Graph
     options: PictureOptions
     level: Level
+    line: bool
+    """Whether cards are reduced to their name and state."""
     picture: Picture
 
     @property
@@ -65,14 +55,9 @@ class Written(NamedTuple):
     name: str
     """The name of its vertex or plug."""
     row: int = 0
-    """The number of the line of a card, from its title on; in a tall card the lines are in the middle."""
-
-
-class _Choice(Struct, frozen=True):
-    orient: Orient
-    level: Level
-    line: bool
-    """Cards of one line, placed as close as possible."""
+    """The number of its slot: 0 for the name of a card, and for the label on a line."""
+    pieces: Row = ()
+    """The text by meaning, if it consists of measurements of a card."""
 
 
 def draw(
@@ -80,92 +65,11 @@ def draw(
 ) -> Drawing:
     """Return the best drawing of a graph; `seed` is the order of an earlier layout of it."""
     options = options or PictureOptions()
-    parts = skeletons(graph, seed)
-    level, layout = _best(graph, parts, options)
-    glyphs = ASCII if options.ascii else UNICODE
-    picture = paint(graph, layout, glyphs)
-    return Drawing(graph=graph, options=options, level=level, picture=picture)
-
-
-def _best(
-    graph: Graph, parts: Sequence[OrderedPart], options: PictureOptions
-) -> tuple[Level, Layout]:
-    """Return the first choice that fits; if none does, the narrowest with least detail."""
-    kept: tuple[Level, Layout] | None = None
-    least = options.level or Level.NONE
-    for choice in _choices(options):
-        metrics = _metrics(graph, options, choice)
-        if choice.level is not least and _cannot_fit(parts, metrics, options):
-            continue
-        layout = lay_out(parts, metrics)
-        if _fits(layout, options):
-            return choice.level, layout
-        if kept is None or layout.width < kept[1].width:
-            kept = choice.level, layout
-    assert kept is not None
-    return kept
-
-
-def _cannot_fit(
-    parts: Sequence[OrderedPart], metrics: LayoutMetrics, options: PictureOptions
-) -> bool:
-    return bool(options.width) and _least(parts, metrics) > options.width
-
-
-def _choices(options: PictureOptions) -> Iterator[_Choice]:
-    """Yield the choices, most detailed first.
-
-    In vertical pictures full labels would stretch every card: they are used only on request.
-    """
-    orients = [options.orient] if options.orient else [Orient.LR, Orient.TB]
-    # Names cannot be shortened.
-    every = [level for level in Level if options.live or level is not Level.RATE]
-    levels = [options.level] if options.level else every
-    for level in [levels[:-1], levels[-1:]]:
-        for orient in orients:
-            is_detailed = orient is Orient.TB and len(level) > 1
-            if not options.line:
-                yield from (_Choice(orient, detail, line=False) for detail in level[is_detailed:])
-            elif orient is Orient.LR:
-                yield from (_Choice(orient, detail, line=True) for detail in level)
-        if Orient.TB in orients and _may_be_lines(options):
-            yield from (_Choice(Orient.TB, detail, line=True) for detail in level[len(level) > 1 :])
-
-
-def _may_be_lines(options: PictureOptions) -> bool:
-    return bool(options.height or options.width) if options.line is None else options.line
-
-
-def _metrics(graph: Graph, options: PictureOptions, choice: _Choice) -> LayoutMetrics:
-    live = options.live
-    return LayoutMetrics(
-        orient=choice.orient,
-        cards={
-            v.name: card_size(v, choice.level, live=live, line=choice.line) for v in graph.vertices
-        },
-        label=label_width(graph, choice.level, live=live),
-        dense=choice.line,
-        width=options.width,
+    choice, layout = best_layout(graph, skeletons(graph, seed), options)
+    picture = paint(graph, layout, ASCII if options.ascii else UNICODE, live=options.live)
+    return Drawing(
+        graph=graph, options=options, level=choice.level, line=choice.line, picture=picture
     )
-
-
-def _fits(layout: Layout, options: PictureOptions) -> bool:
-    wide = options.width and layout.width > options.width
-    return not wide and not (options.height and layout.height > options.height)
-
-
-def _least(parts: Sequence[OrderedPart], metrics: LayoutMetrics) -> int:
-    """Return a lower bound of the width, which is cheaper than a layout."""
-    return max([_least_of(part, metrics) for part in parts], default=0)
-
-
-def _least_of(part: OrderedPart, metrics: LayoutMetrics) -> int:
-    wide = [metrics.cards[name][0] for name in part.names]
-    real = part.mesh.real
-    rows = [[wide[item] if item < real else 1 for item in row] for row in part.mesh.layers]
-    if metrics.orient is Orient.LR:
-        return sum(max(row) for row in rows) + (len(rows) - 1) * 3
-    return max(sum(row) + len(row) - 1 for row in rows)
 
 
 def text(drawing: Drawing, overlay: Overlay | None = None) -> list[str]:
@@ -178,26 +82,48 @@ def texts(
     drawing: Drawing, overlay: Overlay | None, window: Box | None = None
 ) -> Iterator[Written]:
     """Yield the text of every slot of a drawing, or of those in a part of it, with its kind."""
-    picture, level = drawing.picture, drawing.level
-    shown = (overlay or Overlay()) if drawing.options.live else None
-    adapt = plain if drawing.options.ascii else str
+    picture, shown = drawing.picture, (overlay or Overlay()) if drawing.options.live else None
+    found: list[Written] = []
     for edge in drawing.graph.edges:
-        slot = picture.labels.get(edge.name)
-        if slot is not None and _is_in(window, slot):
-            words = adapt(edge_text(edge, shown, level, slot.width))
-            yield Written(slot, words, TextKind.LABEL, edge.name)
+        if label := picture.labels.get(edge.name):
+            slots = (label, *picture.captions.get(edge.name, ()))
+            if any(_is_in(window, slot) for slot in slots):
+                found += _edge_texts(edge, slots, shown, drawing.level)
     for vertex in drawing.graph.vertices:
         slots = picture.cards[vertex.name]
-        if not any(_is_in(window, slot) for slot in slots):
-            continue
-        lines = card_text(vertex, shown, level)
-        if len(slots) == 1:
-            lines = [_short(vertex.name, vertex.processor, shown)]
-        above = (len(slots) - len(lines)) // 2
-        for number, line in enumerate(lines):
-            part, slot = TextKind.ROW if number else TextKind.TITLE, slots[above + number]
-            if _is_in(window, slot):
-                yield Written(slot, adapt(line), part, vertex.name, number)
+        if any(_is_in(window, slot) for slot in slots):
+            found += _card_texts(vertex, slots, shown, line=drawing.line)
+    for written in found:
+        yield written._replace(text=plain(written.text)) if drawing.options.ascii else written
+
+
+def _edge_texts(
+    edge: Edge, slots: tuple[TextSlot, ...], overlay: Overlay | None, level: Level
+) -> Iterator[Written]:
+    widths = [slot.width for slot in slots]
+    if overlay is None:
+        lines = [cut(edge.title, widths[0])]
+    else:
+        lines = plug_texts(overlay.plugs.get(edge.name), level, widths)
+    for number, (slot, line) in enumerate(zip(slots, lines, strict=True)):
+        yield Written(slot, line, TextKind.LABEL, edge.name, number)
+
+
+def _card_texts(
+    vertex: Vertex, slots: tuple[TextSlot, ...], overlay: Overlay | None, *, line: bool
+) -> Iterator[Written]:
+    title, *inside = slots
+    yield Written(title, vertex.name, TextKind.TITLE, vertex.name)
+    fixed: list[Row] = [] if line else [((row, Role.DIM),) for row in vertex.rows]
+    numbers, height = overlay.of(vertex.name) if overlay else None, len(inside) - len(fixed)
+    rows: list[Row] = [()] * height
+    if numbers and height == 1:
+        rows = [headline(numbers).row(inside[0].width)]
+    elif numbers:
+        rows[:_MOST_ROWS] = card_rows(numbers, inside[0].width - 1, min(height, _MOST_ROWS))
+    for number, (slot, row) in enumerate(zip(inside, [*rows, *fixed], strict=True), 1):
+        words = "".join([piece for piece, _ in row])
+        yield Written(slot, words, TextKind.ROW, vertex.name, number, row)
 
 
 def _is_in(window: Box | None, slot: TextSlot) -> bool:
@@ -206,8 +132,3 @@ def _is_in(window: Box | None, slot: TextSlot) -> bool:
         return True
     is_beside = slot.x >= window.x + window.width or slot.x + slot.width <= window.x
     return window.y <= slot.y < window.y + window.height and not is_beside
-
-
-def _short(name: str, processor: str, overlay: Overlay | None) -> str:
-    numbers = overlay.processors.get(processor) if overlay else None
-    return f"b {name}" if numbers and numbers.limiting else name

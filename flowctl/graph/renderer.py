@@ -7,13 +7,15 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from flowctl.graph.build import Edge, Graph
+from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.frames import Frame
 from flowctl.graph.glyphs import Glyphs, Stroke
 from flowctl.graph.layout import Box, Layout, Orient, Point, Wire
 
 NOTE = "*"
 """The sign of a description, in the border of a card."""
+_LEAST_WORDS = 9
+"""Columns from which a card of one line shows its state in words, not only the sign."""
 _SIDES = ((1, 0), (0, 1), (-1, 0), (0, -1))
 """Right, down, left, up: the order of arrows and pins."""
 
@@ -24,9 +26,9 @@ class TextSlot(Struct, frozen=True, kw_only=True):
     x: int
     y: int
     width: int
-    fill: str
+    fill: str = " "
     """The character after a shorter text."""
-    middle: bool
+    middle: bool = False
     """Whether the text is centred."""
 
 
@@ -37,12 +39,14 @@ class Picture(Struct, frozen=True, kw_only=True):
     rows: tuple[str, ...]
     labels: dict[str, TextSlot]
     """Slot by plug."""
+    captions: dict[str, tuple[TextSlot, ...]]
+    """Further slots by plug, where there is room: above its label, and then below it."""
     cards: dict[str, tuple[TextSlot, ...]]
-    """Slots by vertex, one per line of its card."""
+    """Slots by vertex: for its name, and then one per line of its card."""
 
 
-def paint(graph: Graph, layout: Layout, glyphs: Glyphs) -> Picture:
-    """Render a layout without texts."""
+def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, live: bool = False) -> Picture:
+    """Render a layout without texts; a `live` one has slots for measurements."""
     canvas = [[" "] * layout.width for _ in range(layout.height)]
     wires = [(edge, layout.wires[edge.name]) for edge in graph.edges]
     # Horizontal, then vertical, then corners: where two lines cross, the horizontal one has the gap.
@@ -59,11 +63,14 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs) -> Picture:
     _paint_notes(canvas, [layout.boxes[vertex.name] for vertex in graph.vertices if vertex.note])
     for frame in layout.frames:
         _paint_frame(canvas, frame, glyphs.frame)
+    labels = _label_slots(wires, layout, glyphs)
+    slots = _live_slots if live else _still_slots
     return Picture(
         layout=layout,
         rows=tuple(["".join(row) for row in canvas]),
-        labels=_label_slots(wires, layout, glyphs),
-        cards={name: _card_slots(box) for name, box in layout.boxes.items()},
+        labels=labels,
+        captions=_caption_slots(canvas, labels) if live and layout.orient is Orient.LR else {},
+        cards={vertex.name: slots(vertex, layout.boxes[vertex.name]) for vertex in graph.vertices},
     )
 
 
@@ -188,12 +195,46 @@ def _label_slots(
     }
 
 
-def _card_slots(box: Box) -> tuple[TextSlot, ...]:
-    """Return a slot for every line between the borders, or between the brackets."""
-    rows = [box.y] if box.height == 1 else range(box.y + 1, box.y + box.height - 1)
+def _caption_slots(
+    canvas: list[list[str]], labels: dict[str, TextSlot]
+) -> dict[str, tuple[TextSlot, ...]]:
+    """Return the free cells above and below each label, as wide as the straight end of its line."""
+    found: dict[str, tuple[TextSlot, ...]] = dict.fromkeys(labels, ())
+    taken: set[tuple[int, int]] = set()
+    for step, most in ((-1, 1), (1, 1), (1, 2)):
+        for name, label in labels.items():
+            x, y, width = label.x - 1, label.y + step, label.width + 3
+            is_free = 0 <= y < len(canvas) and set(canvas[y][x : x + width]) == {" "}
+            if is_free and (x, y) not in taken and len(found[name]) < most:
+                taken.add((x, y))
+                found[name] += (TextSlot(x=x, y=y, width=width, middle=True),)
+    return found
+
+
+def _still_slots(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:
+    """Return slots in the middle of a card for its name and its rows."""
+    count = 1 if box.height == 1 else min(1 + len(vertex.rows), box.height - 2)
+    top = box.y + (box.height - count) // 2
     return tuple(
-        TextSlot(x=box.x + 1, y=y, width=box.width - 2, fill=" ", middle=True) for y in rows
+        TextSlot(x=box.x + 1, y=y, width=box.width - 2, middle=True)
+        for y in range(top, top + count)
     )
+
+
+def _live_slots(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:
+    """Return a slot in the border for the name, and one for each line; or both between brackets."""
+    name = len(vertex.name)
+    if box.height == 1:
+        rest = box.width - name - 5
+        if rest < _LEAST_WORDS:
+            sign = TextSlot(x=box.x + 1 + rest // 2, y=box.y, width=1)
+            return TextSlot(x=sign.x + 2, y=box.y, width=name), sign
+        state = TextSlot(x=box.x + name + 4, y=box.y, width=rest)
+        return TextSlot(x=box.x + 2, y=box.y, width=name), state
+    indent = 2 if box.width >= name + 6 else 1
+    title = TextSlot(x=box.x + indent, y=box.y, width=name + 2, middle=True)
+    inside = range(box.y + 1, box.y + box.height - 1)
+    return (title, *(TextSlot(x=box.x + 2, y=y, width=box.width - 3) for y in inside))
 
 
 def write(picture: Picture, texts: Iterable[tuple[TextSlot, str]]) -> list[str]:

@@ -7,6 +7,7 @@ letter, so joining the rows at equal letters results in the original picture.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -76,7 +77,7 @@ def _sheet(graph: Graph, options: PictureOptions, seed: Mapping[str, float] | No
         return GraphSheet(drawing)
     levels = [options.level] if options.level else [Level.SHORT, Level.NONE]
     for level in levels:
-        free = replace(options, width=0, height=0, orient=Orient.LR, level=level)
+        free = replace(options, width=0, height=0, orient=Orient.LR, level=level, spread=False)
         wide = draw(graph, free, seed)
         where = cuts(wide.picture, options.width)
         if where:
@@ -129,7 +130,7 @@ def _free(picture: Picture) -> list[bool]:
 
     for box in layout.boxes.values():
         take(box.x, box.x + box.width - 1)
-    for slot in picture.labels.values():
+    for slot in chain(picture.labels.values(), *picture.captions.values()):
         take(slot.x, slot.x + slot.width - 1)
     for wire in layout.wires.values():
         take(wire.points[-1].x, wire.points[-1].x)

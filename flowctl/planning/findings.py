@@ -11,12 +11,13 @@ from datetime import datetime, timedelta
 from msgspec.structs import replace
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.joining import IncompleteJoins
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
 from flowctl.planning.health import progress
-from flowctl.text.formatting import duration, plural
+from flowctl.text.formatting import age, duration, plural
 
 DEAD_LETTERS = "dead letters"
 """The name of the check."""
@@ -24,6 +25,10 @@ WAITING = "{0} waiting in {1}"
 """The text for a number of messages and their queue."""
 NO_CONSUMER, ALL_BUSY = "no consumer", "all executors are busy"
 """Why no worker consumes a queue, if its processor has no obstacle."""
+JOIN_PATIENCE = timedelta(seconds=5)
+"""Time for which a value may wait in a join without being shown, or reported if its run has failed."""
+LONG_JOIN = timedelta(minutes=5)
+"""Time after which every incomplete join is reported."""
 _SILENCE = timedelta(seconds=10)
 """Time without a heartbeat after which an agent counts as absent, while no scheduler monitors it."""
 _RENEWAL = timedelta(days=30)
@@ -225,6 +230,21 @@ def dead_letters(queue: str, processor: str, count: int) -> Finding:
     text = f"{plural(count, 'dead letter')} in {queue}"
     found = about_queue(queue, processor, text, "flowctl errors lists the failed calls")
     return replace(found, check=DEAD_LETTERS, severity=Severity.WARNING)
+
+
+def incomplete_joins(joins: IncompleteJoins, now: datetime, *, has_failed: bool) -> Finding:
+    """Return the finding about joins that have waited long, or in whose runs a call has failed."""
+    network, _, socket = joins.socket.partition(".")
+    cause = (
+        "a call of the same run failed"
+        if has_failed
+        else f"no value for {duration(LONG_JOIN.total_seconds())} or more"
+    )
+    return Finding(
+        "joins", Severity.NOTICE, f"{plural(joins.count, 'incomplete join')} at {network}/{socket}: {cause}",
+        "flowctl ls joins shows what is missing", f"; the oldest has waited {age(joins.oldest_at, now)}",
+        kind="socket", name=socket, network=network, processor=socket.partition(".")[0],
+    )  # fmt: skip
 
 
 def failed_calls(last: Call, count: int, period: str = "") -> Finding:

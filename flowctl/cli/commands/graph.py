@@ -34,6 +34,7 @@ from flowctl.render.basics.table import VERSION
 from flowctl.services import object_names
 from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs, past_graphs
+from flowctl.services.monitoring.card_numbers import CardMeter
 from flowctl.services.monitoring.flow_graphs import GraphSelection, Reading
 from flowctl.services.networks import networks
 from flowctl.system.polling import poll
@@ -155,6 +156,7 @@ class View:
         self.control, self.name, self.selection, self.options = control, name, selection, options
         self._shown: tuple[Graph, PictureOptions] | None = None
         self._sheets: tuple[GraphSheet, ...] = ()
+        self._meter = CardMeter()
 
     def topology(self) -> Topology:
         """Read the network."""
@@ -162,7 +164,7 @@ class View:
 
     def read_metrics(self, topology: Topology) -> Reading | None:
         """Read the metrics, if they are shown."""
-        return flow_graphs.measure(self.control, topology) if self.options.live else None
+        return self._meter.measure(self.control, topology) if self.options.live else None
 
     def sheets(self, topology: Topology, options: PictureOptions) -> tuple[GraphSheet, ...]:
         """Return the drawing of a network, wrapped if it is wider than the terminal."""
@@ -195,7 +197,7 @@ def _past(view: View, moment: datetime, form: Form, flags: Flags) -> None:
     at = f"{clock_time(moment, 'seconds')} ({age(moment, now)} ago)"
     print_message(flags, f"{view.name} at {at}{version}")
     if limit := found.reading.limit:
-        print_message(flags, f"b  {limit.processor} limited {view.name}: {limit.reason}")
+        print_message(flags, f"{limit.processor} limited {view.name}: {limit.reason}")
     for item in found.unknown:
         print_message(flags, f"not recorded: {item}")
 
@@ -228,9 +230,11 @@ def _draw(
 _TINTS = (
     (re.compile("[┄┆]+"), "31"),
     (re.compile("[╌╎]+"), "36"),
-    (re.compile(r"\bb \d+/\d+"), "1;33"),
+    (re.compile(r"✗(?: \w[\w.]*)+"), "1;31"),
+    (re.compile(r"[▲◌↻‖](?: \w[\w./]*)+"), "33"),
+    (re.compile(r"●(?: \w+)+"), "32"),
 )
-"""Colors of error plugs, of plugs that lead back, and of the bottleneck's sign; shapes and texts show the same."""
+"""Colors of error plugs, of plugs that lead back, and of states and troubles; shapes and texts show the same."""
 
 
 def _colorize(lines: Iterable[str], flags: Flags) -> list[str]:
@@ -252,8 +256,8 @@ def _caption(view: View, reading: Reading | None) -> Iterator[str]:
     if not reading.broker:
         yield "the broker is unreachable: queue depths are unknown"
     if limit := reading.limit:
-        yield f"b  {limit.processor} limits {view.name}: {limit.reason}"
-        yield f"   {_advice(limit)}"
+        yield f"{limit.processor} limits {view.name}: {limit.reason}"
+        yield _advice(limit)
 
 
 def _advice(limit: Limit) -> str:
@@ -286,6 +290,7 @@ def frame(view: View, flags: Flags) -> str:
         orient=view.options.orient,
         ascii=view.options.ascii,
         live=True,
+        rows=5,
     )
     topology = view.topology()
     reading = view.read_metrics(topology)

@@ -69,6 +69,15 @@ class WaitingValues(Struct, frozen=True, kw_only=True):
     oldest_at: datetime
 
 
+class IncompleteJoins(Struct, frozen=True, kw_only=True):
+    """The joins and gathers of a socket that wait for a value."""
+
+    socket: str
+    """`network.processor.socket`."""
+    count: int
+    oldest_at: datetime
+
+
 class Gathering(Struct, frozen=True, kw_only=True):
     """Progress of a gather."""
 

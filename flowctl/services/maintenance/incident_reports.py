@@ -232,10 +232,11 @@ class _Report:
 def _picture(control: Control, network: str) -> str:
     from flowctl.graph.picture import PictureOptions
     from flowctl.graph.wrap import lines, sheets
+    from flowctl.services.monitoring.card_numbers import CardMeter
 
     topology = networks.topology(control, network)
     shape = flow_graphs.graph(topology, flow_graphs.GraphSelection())
-    overlay = flow_graphs.measure(control, topology).overlay
+    overlay = CardMeter().measure(control, topology).overlay
     return "".join(f"{line}\n" for line in lines(sheets(shape, PictureOptions(live=True)), overlay))
 
 

@@ -130,6 +130,17 @@ def _queues(seen: Observation) -> Iterator[Finding]:
     return filter(None, map(blocked_messages.finding, seen.queues or ()))
 
 
+def _joins(seen: Observation) -> Iterator[Finding]:
+    """Yield the joins that a failure left incomplete, and those that have waited long for another reason."""
+    now, incomplete = seen.control.clock.now(), seen.control.store.traffic.joins.incomplete
+    failed = incomplete(seen.network, now - findings.JOIN_PATIENCE, in_failed_runs=True)
+    yield from (findings.incomplete_joins(joins, now, has_failed=True) for joins in failed)
+    explained = {joins.socket: joins.count for joins in failed}
+    for joins in incomplete(seen.network, now - findings.LONG_JOIN):
+        if joins.count > explained.get(joins.socket, 0):
+            yield findings.incomplete_joins(joins, now, has_failed=False)
+
+
 def _calls(seen: Observation) -> Iterator[Finding]:
     return (finding for finding, _ in recent_failures(seen.control, seen.network))
 
@@ -216,6 +227,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _deployments,
     _queues,
     _calls,
+    _joins,
     _library,
     _copies,
     _clocks,

@@ -12,9 +12,11 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from typing import TypeVar
 
+from msgspec import structs
+
 from flowctl.broker.base import Depth
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound
-from flowctl.graph.bottleneck import Limit, PlugRate, ProcessorLoad, find_limit
+from flowctl.graph.bottleneck import Limit, PlugRate, ProcessorLoad, find_limit, is_rated
 from flowctl.graph.build import Graph, VertexKind, around, build
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.model.calls.call_queries import InputRate
@@ -98,22 +100,28 @@ class Reading:
 
 def measure(control: Control, topology: Topology) -> Reading:
     """Return the current numbers."""
+    return read_meter(control, topology).read()
+
+
+def read_meter(control: Control, topology: Topology, queues: Sequence[str] = ()) -> FlowMeter:
+    """Read the data for the current numbers, with the depths of further `queues`."""
     name, now = topology.network.name, control.clock.now()
     since = now - timedelta(seconds=SPAN)
-    meter = FlowMeter(
+    return FlowMeter(
         topology=topology,
         paces=control.store.traffic.calls.pace(name, since),
-        depths=_depths(control, topology),
+        depths=_depths(control, topology, queues),
         before=depths_at(queue_samples(control, name, since), since),
         workers=control.store.fleet.workers(network=name),
         now=now,
     )
-    return meter.read()
 
 
-def _depths(control: Control, topology: Topology) -> Mapping[str, Depth] | None:
+def _depths(
+    control: Control, topology: Topology, more: Sequence[str]
+) -> Mapping[str, Depth] | None:
     names = [socket.queue for socket in topology.sockets]
-    names += [plug.queue for plug in topology.plugs]
+    names += [*(plug.queue for plug in topology.plugs), *more]
     try:
         found = control.broker.depth(names) if names else {}
     except BrokerUnavailable:
@@ -186,21 +194,23 @@ class FlowMeter:
     def _plug(self, plug: Plug) -> PlugLive:
         counted = self._is_counted(plug.spec.target)
         leaving = self._rate(self._came.get(plug.name, ())) if counted else None
-        return self._live(plug.queue, leaving, plug.spec.queue.max_length)
+        return self._live(plug.queue, plug.spec.target, leaving, plug.spec.queue.max_length)
 
     def _socket(self, socket: Socket) -> PlugLive:
         counted = self._is_counted(socket.name)
         leaving = self._rate(self._direct.get(socket.name, ())) if counted else None
-        return self._live(socket.queue, leaving, socket.spec.queue.max_length)
+        return self._live(socket.queue, socket.name, leaving, socket.spec.queue.max_length)
 
-    def _live(self, queue: str, leaving: float | None, limit: int) -> PlugLive:
-        depth, change = self._depth(queue), self._change(queue)
+    def _live(self, queue: str, socket: str, leaving: float | None, limit: int) -> PlugLive:
+        depth, change = self.depth(queue), self._change(queue)
+        taken = self.depths[queue].unacked if self.depths and depth else 0
         return PlugLive(
             depth=depth,
             in_rate=None if leaving is None else rates.arrival_rate(leaving, change),
             out_rate=leaving,
             trend=rates.trend(leaving or 0.0, change),
             limit=limit,
+            in_progress=min(taken, self._concurrency.get(_owner(socket), taken)),
         )
 
     @cached_property
@@ -224,6 +234,18 @@ class FlowMeter:
     def _ran(self) -> dict[str, list[InputRate]]:
         """The calls of each processor."""
         return group_by(self.paces, lambda pace: _owner(pace.socket))
+
+    @cached_property
+    def _ended(self) -> dict[str, list[InputRate]]:
+        """The calls of each socket whose function has run."""
+        ran = [
+            pace for pace in self.paces if pace.status in (CallStatus.FINISHED, CallStatus.FAILED)
+        ]
+        return group_by(ran, lambda pace: pace.socket)
+
+    @cached_property
+    def _concurrency(self) -> dict[str, int]:
+        return {item.name: item.running_concurrency for item in self.topology.processors}
 
     @cached_property
     def _came(self) -> dict[str, list[InputRate]]:
@@ -252,13 +274,14 @@ class FlowMeter:
     def _rate(self, paces: Sequence[InputRate]) -> float:
         return rates.departure_rate(paces, self._span)
 
-    def _depth(self, queue: str) -> int | None:
+    def depth(self, queue: str) -> int | None:
+        """Return the messages in a queue; None if that is unknown."""
         held = self.depths.get(queue) if self.depths else None
         return held.ready + held.unacked if held else None
 
     def _change(self, queue: str) -> float:
         """Return the growth of a queue per second; 0 if unknown."""
-        depth = self._depth(queue)
+        depth = self.depth(queue)
         at, held = self.before.get(queue, (self.now, 0.0))
         seconds = (self.now - at).total_seconds()
         return 0.0 if depth is None else rates.growth_rate(held, depth, seconds)
@@ -269,7 +292,7 @@ class FlowMeter:
         carried = self._inbound.get(name, ())
         sent = [pace for socket in entries for pace in self._direct.get(socket.name, ())]
         direct = sum(self._change(socket.queue) for socket in entries)
-        waiting = sum(self._depth(socket.queue) or 0 for socket in entries)
+        waiting = sum(self.depth(socket.queue) or 0 for socket in entries)
         return ProcessorLoad(
             name=name,
             concurrency=processor.running_concurrency,
@@ -313,17 +336,30 @@ class FlowMeter:
     def _processor(
         self, processor: Processor, stage: ProcessorLoad, limit: Limit | None
     ) -> ProcessorLive:
-        ran = self._ran.get(processor.name, ())
-        failed = [pace.calls for pace in ran if pace.status is CallStatus.FAILED]
-        return ProcessorLive(
+        numbers = ProcessorLive(
             desired=target_concurrency(processor),
             running=processor.running_concurrency,
             utilisation=stage.utilisation,
-            failures=sum(failed),
             status=str(processor.status),
             limiting=limit.reason if limit and limit.processor == processor.name else "",
             lock=processor.lock.sentence if processor.lock else "",
             finding=next((finding.text for finding in findings.of_processor(processor)), ""),
+            closed=bool(processor.closed),
+            rate_limit=stage.rate,
+            is_rate_limited=is_rated(stage) and stage.serves,
+        )
+        return self.with_calls(numbers, self._entries.get(processor.name, ()))
+
+    def with_calls(self, numbers: ProcessorLive, sockets: Sequence[Socket]) -> ProcessorLive:
+        """Return numbers with the rate, duration and failures of the calls of some sockets."""
+        ran = [pace for socket in sockets for pace in self._ended.get(socket.name, ())]
+        calls = sum(pace.calls for pace in ran)
+        is_counted = any(self._is_counted(socket.name) for socket in sockets)
+        return structs.replace(
+            numbers,
+            rate=self._rate(ran) if is_counted else None,
+            seconds=sum(pace.seconds for pace in ran) / calls if calls else None,
+            failures=sum(pace.calls for pace in ran if pace.status is CallStatus.FAILED),
         )
 
 

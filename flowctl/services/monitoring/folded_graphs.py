@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from msgspec import structs
 
-from flowctl.graph.live import ProcessorLive
+from flowctl.graph.live import ProcessorLive, with_sum
 from flowctl.model.networks.embedding import copies_of, owner, with_totals
 from flowctl.model.networks.flow import NetworkSpec, Plug, PlugSpec, Topology
 from flowctl.model.networks.naming import plug_name
@@ -85,13 +85,13 @@ def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, 
         if not parts:
             continue
         busy = [part.utilisation for part in parts if part.utilisation is not None]
-        made[user.name] = ProcessorLive(
+        whole = ProcessorLive(
             desired=sum(part.desired for part in parts),
             running=user.running_concurrency,
             utilisation=max(busy, default=None),
-            failures=sum(part.failures for part in parts),
             status=str(user.status),
             limiting=next((part.limiting for part in parts if part.limiting), ""),
             lock=found[user.name].lock,
         )
+        made[user.name] = with_sum(whole, parts)
     return made

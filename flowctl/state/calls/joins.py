@@ -13,18 +13,21 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
 from itertools import pairwise
 from operator import itemgetter
 from typing import Any
 
-from peewee import SQL, fn
+from peewee import SQL, Case, fn
 
-from flowctl.model.calls.joining import Arrival, Gathering, Slot, WaitingValues
+from flowctl.model.calls.joining import Arrival, Gathering, IncompleteJoins, Slot, WaitingValues
 from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
 from flowctl.state.calls import gathers
 from flowctl.state.calls.join_values import Held, find_answered, slot_of, write
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
+from flowctl.state.db.fields import moment
 from flowctl.state.db.rows import exactly, load
 from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 
@@ -86,6 +89,38 @@ class Joins(Repository):
         return [
             WaitingValues(socket=place, key=key, argument=argument, count=count, oldest_at=oldest)
             for place, key, argument, count, oldest in self.database.rows(query.limit(limit))
+        ]
+
+    @reading
+    def incomplete(
+        self, network: str, before: datetime, *, in_failed_runs: bool = False
+    ) -> list[IncompleteJoins]:
+        """Count by socket the joins and gathers with a value that has waited since `before`, in a network or in all.
+
+        Without a key, each waiting value is the beginning of a join.
+        """
+        join = Case(None, [(SlotRow.key == "", SlotRow.call_id)], SlotRow.key)
+        # As a subquery, the call is found by its ID: the planner cannot start with all waiting calls.
+        call = CallRow.select(CallRow.at).where(
+            CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
+        )
+        if in_failed_runs:
+            other = CallRow.alias("other")
+            # The concatenation keeps the planner from using the index of all failed calls.
+            has_failed = (
+                other.run_id == CallRow.run_id,
+                other.status.concat("") == CallStatus.FAILED.value,
+            )
+            call = call.where(
+                SlotRow.key == CallRow.run_id, fn.EXISTS(other.select(SQL("1")).where(*has_failed))
+            )
+        query = SlotRow.select(SlotRow.socket, fn.COUNT(fn.DISTINCT(join)), fn.MIN(call))
+        query = query.where(
+            *_inside(SlotRow, network, ""), fn.EXISTS(call.where(CallRow.at <= before))
+        )
+        return [
+            IncompleteJoins(socket=socket, count=count, oldest_at=moment(oldest))
+            for socket, count, oldest in self.database.rows(query.group_by(SlotRow.socket))
         ]
 
     @snapshot

@@ -116,6 +116,17 @@ class Timers(Repository):
         return found
 
     @reading
+    def counts_by_cause(self, queues: Iterable[str]) -> dict[tuple[str, bool], int]:
+        """Return the number of timers by queue and whether they are retries; slower than `counts`."""
+        found: dict[tuple[str, bool], int] = {}
+        keys = TimerRow.queue, SQL("attempt > 1")
+        for some in chunks(sorted(set(queues))):
+            query = TimerRow.select(*keys, fn.COUNT(SQL("*"))).where(TimerRow.queue.in_(some))
+            rows = self.database.rows(query.group_by(*keys))
+            found |= {(queue, bool(is_retry)): count for queue, is_retry, count in rows}
+        return found
+
+    @reading
     def find_delayed(self, queue: str, ids: Iterable[str]) -> set[str]:
         """Return those of these calls that have a timer for a queue."""
         query = "SELECT message_id FROM timer WHERE message_id = {0} AND queue = {1}"

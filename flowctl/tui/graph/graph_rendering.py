@@ -5,12 +5,13 @@ Nothing is shown by color alone: the selection has heavy lines, and problems hav
 
 from __future__ import annotations
 
+import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
 from itertools import groupby
 
 from flowctl.graph.build import Edge
+from flowctl.graph.cards import Role, state, troubles
 from flowctl.graph.cursor import Item, runs
 from flowctl.graph.frames import Frame
 from flowctl.graph.labels import cut
@@ -18,17 +19,16 @@ from flowctl.graph.layout import Box, Point, Wire
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.graph.minimap import Minimap
 from flowctl.graph.picture import Drawing, TextKind, Written, texts
-from flowctl.graph.renderer import pad, write
+from flowctl.graph.renderer import TextSlot, pad
 from flowctl.model.summaries import Trend
 from flowctl.render.basics.lines import Line, Span
-from flowctl.render.basics.tones import Tone, tone_of
+from flowctl.render.basics.tones import Tone
 
-HEAVY = str.maketrans("─┄╌│┆╎╭╮╰╯", "━┅╍┃┇╏┏┓┗┛")
-"""The characters of a selected line."""
-DOUBLE = str.maketrans("─│┌┐┘└├┬┤┴[]", "═║╔╗╝╚╠╦╣╩▐▌")
-"""The characters of a selected card."""
+HEAVY = str.maketrans("─┄╌│┆╎╭╮╰╯├┬┤┴[]", "━┅╍┃┇╏┏┓┗┛┠┯┨┷▐▌")
+"""The characters of the selected line or card."""
 HEAVY_ASCII = str.maketrans("+-|~:=\".'[]", "#########{}")
 _DOWN = frozenset('│┆╎|:"')
+_TONES = {role: Tone(role) for role in Role}
 SOON = 600.0
 """A queue that is full within so many seconds is an error, not only a warning."""
 
@@ -51,17 +51,11 @@ class Scene:
     only_found: bool = False
     """Whether everything else is dimmed."""
 
-    @cached_property
-    def standing(self) -> dict[str, ProcessorLive]:
-        """The measurements by vertex."""
-        known, vertices = self.overlay.processors, self.drawing.graph.vertices
-        return {v.name: known[v.processor] for v in vertices if v.processor in known}
-
 
 class _Sheet:
     """The cells of the window."""
 
-    def __init__(self, rows: list[str], window: Box) -> None:
+    def __init__(self, rows: Sequence[str], window: Box) -> None:
         self.window = window
         self.chars = [list(row[window.x : window.x + window.width]) for row in rows]
         self.tones = [[Tone.PLAIN] * len(row) for row in self.chars]
@@ -75,11 +69,20 @@ class _Sheet:
             if first < last:
                 row[first:last] = [tone] * (last - first)
 
-    def thicken(self, x: int, y: int, table: Mapping[int, int | str | None]) -> None:
+    def write(self, x: int, y: int, text: str) -> None:
+        """Replace the characters of cells in a row."""
+        y -= self.window.y
+        if 0 <= y < len(self.chars):
+            row, x = self.chars[y], x - self.window.x
+            first, last = max(0, x), min(len(row), x + len(text))
+            if first < last:
+                row[first:last] = text[first - x : last - x]
+
+    def thicken(self, x: int, y: int, table: Mapping[int, int]) -> None:
         """Draw a cell with heavy lines."""
         x, y = x - self.window.x, y - self.window.y
         if 0 <= y < len(self.chars) and 0 <= x < len(self.chars[y]):
-            self.chars[y][x] = self.chars[y][x].translate(dict(table))
+            self.chars[y][x] = self.chars[y][x].translate(table)
 
     def char(self, x: int, y: int) -> str:
         """Return the character of a cell."""
@@ -104,57 +107,97 @@ def _line(text: str, tones: list[Tone]) -> Line:
 def compose(scene: Scene) -> list[Line]:
     """Return the lines of the window."""
     window = scene.window
-    written = [_write_note(scene, words) for words in texts(scene.drawing, scene.overlay, window)]
-    rows = write(scene.drawing.picture, [(words.slot, words.text) for words in written])
-    sheet = _Sheet(rows[window.y : window.y + window.height], window)
+    sheet = _Sheet(scene.drawing.picture.rows[window.y : window.y + window.height], window)
     for frame in scene.drawing.layout.frames:
         _tint_frame(sheet, frame)
     _tint_wires(scene, sheet)
     for name, box in scene.drawing.layout.boxes.items():
         if overlap(window, box):
-            _tint_box(scene, sheet, name, box)
-    for words in written:
-        _tint_text(scene, sheet, words)
+            tone = _card_tone(scene, name)
+            for y in range(box.y, box.y + box.height):
+                sheet.tint(box.x, y, box.width, tone)
     _show_cursor(scene, sheet)
+    for written in texts(scene.drawing, scene.overlay, window):
+        _write(sheet, written.slot, _spans(scene, written))
     return sheet.lines()
 
 
-def _item(written: Written) -> Item:
-    return Item(written.name, written.part is TextKind.LABEL)
+def _write(sheet: _Sheet, slot: TextSlot, spans: Sequence[Span]) -> None:
+    """Write a text into its slot; a line continues beside its label."""
+    text = "".join([span.text for span in spans])
+    if not text:
+        return
+    padded = pad(slot, text)
+    x = slot.x + padded.index(text)
+    if slot.middle and len(text) + 2 <= slot.width:
+        x, spans = x - 1, [Span(f" {text} ", spans[0].tone)]
+    for piece, tone in spans:
+        sheet.write(x, slot.y, piece)
+        sheet.tint(x, slot.y, len(piece), tone)
+        x += len(piece)
 
 
-def _write_note(scene: Scene, written: Written) -> Written:
-    """Write a note in place of the numbers; in a card of one line, after the name."""
-    note = _note(scene, written)
-    if note is None:
-        return written
+def _spans(scene: Scene, written: Written) -> list[Span]:
+    """Return a text with its tones, or the note that replaces it."""
+    item = Item(written.name, written.part is TextKind.LABEL)
     if written.part is TextKind.TITLE:
-        short = _beside(written.text, note.text, written.slot.width)
-        return written._replace(
-            text=f"{cut(written.text, written.slot.width - len(short) - 1)} {short}"
-        )
-    fits = len(note.text) <= written.slot.width
-    short = note.text if fits or written.part is TextKind.ROW else note.text.partition(" ")[0]
-    return written._replace(text=cut(short, written.slot.width))
+        return [Span(written.text, _title_tone(scene, item))]
+    if item.is_edge:
+        tone = label_tone(scene.overlay.plugs.get(item.name)) if written.row else Tone.PLAIN
+        spans = [_label_note(scene, item, written) or Span(written.text, tone)]
+        if item == scene.cursor and not written.row:
+            return [Span(spans[0].text, Tone.HERE)]
+    else:
+        notes = _card_notes(scene, item)[written.row - 1 : written.row]
+        spans = notes or [Span(piece, _TONES[role]) for piece, role in written.pieces]
+    return [Span(span.text, Tone.DIM) for span in spans] if _is_dimmed(scene, item) else spans
 
 
-def _note(scene: Scene, written: Written) -> Span | None:
-    """Return the note that replaces a text, or follows it in a card of one line."""
-    item, slots = _item(written), scene.drawing.picture.cards.get(written.name, ())
-    if written.part is TextKind.LABEL or (written.part is TextKind.TITLE and len(slots) == 1):
-        return scene.notes.get(item)
-    if written.part is TextKind.ROW:
-        return {1: scene.notes, 2: scene.prints}.get(written.row, {}).get(item)
-    return None
+def _title_tone(scene: Scene, item: Item) -> Tone:
+    if item == scene.cursor:
+        return Tone.HERE
+    if _is_dimmed(scene, item):
+        return Tone.DIM
+    return Tone.MATCH if item in scene.found and not scene.only_found else Tone.STRONG
 
 
-def _beside(name: str, note: str, width: int) -> str:
-    """Return the note for the space after a name; only its sign if the name would be cut otherwise.
+def _label_note(scene: Scene, item: Item, written: Written) -> Span | None:
+    """Return the note of a line in the slot where it is shown, and an empty text in the others."""
+    note, picture = scene.notes.get(item), scene.drawing.picture
+    if note is None:
+        return None
+    is_above = len(note.text) > picture.labels[item.name].width and bool(
+        picture.captions.get(item.name)
+    )
+    return Span(
+        _shorten(note.text, written.slot.width) if written.row == is_above else "", note.tone
+    )
 
-    >>> _beside("price", "+ added", 13), _beside("price", "+ added", 7)
+
+def _shorten(note: str, width: int) -> str:
+    """Return a note, or its first word if it is too long.
+
+    >>> _shorten("+ added", 7), _shorten("+ added", 6)
     ('+ added', '+')
     """
-    return note if len(name) + len(note) < width else note.partition(" ")[0]
+    short = note if len(note) <= width else note.partition(" ")[0]
+    return cut(short, width) if width > 1 else short[:1]
+
+
+def _card_notes(scene: Scene, item: Item) -> list[Span]:
+    """Return the first lines of a card with a note: the note, wrapped, and what was printed."""
+    note, printed = scene.notes.get(item), scene.prints.get(item)
+    if note is None:
+        return []
+    _, *slots = scene.drawing.picture.cards[item.name]
+    width = slots[0].width
+    if scene.drawing.layout.boxes[item.name].height == 1:
+        return [Span(_shorten(note.text, width), note.tone)]
+    rows = max(1, len(slots) - bool(printed))
+    lines = textwrap.wrap(note.text, width) or [""]
+    lines[rows - 1 :] = [cut(" ".join(lines[rows - 1 :]), width)] if len(lines) >= rows else []
+    found = [Span(line, note.tone) for line in lines]
+    return [*found, Span(cut(printed.text, width), printed.tone)] if printed else found
 
 
 def _is_dimmed(scene: Scene, item: Item) -> bool:
@@ -164,10 +207,15 @@ def _is_dimmed(scene: Scene, item: Item) -> bool:
 def _wire_tone(scene: Scene, edge: Edge, wire: Wire) -> Tone:
     item = Item(edge.name, True)
     if scene.only_found:
-        return Tone.NOTE if item in scene.found else Tone.DIM
+        return Tone.IN if item in scene.found else Tone.FRAME
     if edge.calls:
         return Tone.DIM
-    return Tone.ERROR_LINE if edge.error else Tone.BACK_LINE if wire.back else Tone.PLAIN
+    if edge.error or wire.back:
+        return Tone.ERROR_LINE if edge.error else Tone.BACK_LINE
+    numbers = scene.overlay.plugs.get(edge.name)
+    if numbers and numbers.has_backlog:
+        return Tone.WAITING
+    return Tone.IN if numbers and numbers.out_rate else Tone.DIM
 
 
 def overlap(one: Box, other: Box) -> bool:
@@ -216,110 +264,48 @@ def _tint_wires(scene: Scene, sheet: _Sheet) -> None:
                     sheet.tint(one.x, y, 1, tone)
 
 
-def _tint_box(scene: Scene, sheet: _Sheet, name: str, box: Box) -> None:
-    tone = Tone.DIM if _is_dimmed(scene, Item(name)) else box_tone(scene.standing.get(name))
-    for y in range(box.y, box.y + box.height):
-        sheet.tint(box.x, y, box.width, tone)
+def _card_tone(scene: Scene, name: str) -> Tone:
+    """Return the color of the frame of a card; in a run, that of its outcome."""
+    item = Item(name)
+    if scene.only_found:
+        tone = scene.notes[item].tone if item in scene.notes else Tone.FRAME
+    else:
+        tone = box_tone(scene.overlay.of(name))
+    if item == scene.cursor and tone not in (Tone.BAD, Tone.WARN):
+        return Tone.FOCUS
+    return Tone.DIM if tone is Tone.PLAIN else tone
 
 
 def box_tone(numbers: ProcessorLive | None) -> Tone:
-    """Return the color of a card: fine, changing or failed."""
-    if numbers is None:
-        return Tone.PLAIN
-    status_tone = tone_of("status", numbers.status)
-    if status_tone in (Tone.BAD, Tone.WARN):
-        return status_tone
-    return Tone.WARN if numbers.limiting or numbers.failures else Tone.PLAIN
+    """Return the color of a card: fine, in need of attention, or failing."""
+    roles = {fact.role for fact in (state(numbers), *troubles(numbers))} if numbers else set()
+    if Role.BAD in roles:
+        return Tone.BAD
+    return Tone.WARN if numbers and (Role.WARN in roles or numbers.incomplete) else Tone.PLAIN
 
 
 def label_tone(numbers: PlugLive | None) -> Tone:
     """Return the color of a queue."""
-    if numbers is None or not numbers.depth:
+    if numbers is None or not numbers.has_backlog:
         return Tone.DIM
     full = numbers.fills_in
     if full is not None and full < SOON:
         return Tone.BAD
-    return Tone.WARN if numbers.trend is Trend.GROWING else Tone.NOTE
-
-
-def _tint_text(scene: Scene, sheet: _Sheet, written: Written) -> None:
-    slot, item = written.slot, _item(written)
-    text = pad(slot, written.text)
-    start = len(text) - len(text.lstrip(slot.fill + " "))
-    shown = text.strip(slot.fill + " ")
-    note = _note(scene, written)
-    if _is_dimmed(scene, item):
-        tone = Tone.DIM
-    elif item in scene.found and not scene.only_found and written.part is TextKind.TITLE:
-        tone = Tone.MATCH
-    elif written.part is TextKind.LABEL:
-        tone = note.tone if note else label_tone(scene.overlay.plugs.get(written.name))
-    elif written.part is TextKind.TITLE:
-        tone = Tone.STRONG
-    else:
-        tone = note.tone if note else _row_tone(scene, written)
-    sheet.tint(slot.x + start, slot.y, len(shown), tone)
-    if note and written.part is TextKind.TITLE:
-        size = len(_ending(shown, note.text))
-        sheet.tint(slot.x + start + len(shown) - size, slot.y, size, note.tone)
-
-
-def _ending(shown: str, note: str) -> str:
-    """Return the note at the end of a card of one line, whole or as its sign."""
-    return note if shown.endswith(f" {note}") else note.partition(" ")[0]
-
-
-def _row_tone(scene: Scene, written: Written) -> Tone:
-    found = box_tone(scene.standing.get(written.name))
-    return Tone.NOTE if found is Tone.PLAIN else found
+    return Tone.WARN if numbers.trend is Trend.GROWING else Tone.WAITING
 
 
 def _show_cursor(scene: Scene, sheet: _Sheet) -> None:
-    item = scene.cursor
+    item, layout = scene.cursor, scene.drawing.layout
     if item is None:
         return
-    heavy = HEAVY if item.is_edge else DOUBLE
-    table = HEAVY_ASCII if scene.drawing.options.ascii else heavy
-    layout = scene.drawing.layout
-    cells = (
-        _wire_cells(layout.wires[item.name], sheet)
-        if item.is_edge
-        else _rim(layout.boxes[item.name])
-    )
-    labels = _label_cells(scene, item, sheet)
-    for x, y in cells:
-        if (x, y) not in labels:
+    table = HEAVY_ASCII if scene.drawing.options.ascii else HEAVY
+    if item.is_edge:
+        for x, y in _wire_cells(layout.wires[item.name], sheet):
             sheet.thicken(x, y, table)
-        sheet.tint(x, y, 1, Tone.HERE)
-    if not item.is_edge:
-        box = layout.boxes[item.name]
-        title = scene.drawing.picture.cards[item.name]
-        first = title[0].y if title else box.y
-        sheet.tint(box.x + 1, first, box.width - 2, Tone.HERE)
-        _chips_again(scene, sheet, item)
-
-
-def _chips_again(scene: Scene, sheet: _Sheet, item: Item) -> None:
-    """Staged changes stay visible under the cursor."""
-    note, slots = scene.notes.get(item), scene.drawing.picture.cards[item.name]
-    if note is not None and len(slots) == 1:
-        slot = slots[0]
-        text = "".join(sheet.char(slot.x + n, slot.y) or " " for n in range(slot.width))
-        shown = _ending(text.rstrip(), note.text)
-        at = text.rfind(shown)
-        if at >= 0:
-            sheet.tint(slot.x + at, slot.y, len(shown), note.tone)
-
-
-def _label_cells(scene: Scene, item: Item, sheet: _Sheet) -> frozenset[tuple[int, int]]:
-    """Return the cells of the text on a line, which keep their characters."""
-    slot = scene.drawing.picture.labels.get(item.name) if item.is_edge else None
-    if slot is None:
-        return frozenset()
-    text = "".join(sheet.char(slot.x + n, slot.y) or slot.fill for n in range(slot.width))
-    bare = text.strip(slot.fill)
-    first = slot.x + len(text) - len(text.lstrip(slot.fill))
-    return frozenset((first + n, slot.y) for n in range(len(bare)))
+            sheet.tint(x, y, 1, Tone.FOCUS)
+    else:
+        for x, y in _rim(layout.boxes[item.name]):
+            sheet.thicken(x, y, table)
 
 
 def _wire_cells(wire: Wire, sheet: _Sheet) -> Iterator[tuple[int, int]]:
@@ -353,7 +339,7 @@ def inset(scene: Scene, small: Minimap) -> list[Line]:
     tones = [[Tone.DIM] * len(row) for row in small.rows]
     _fill(tones, small.place(scene.window), Tone.PLAIN)
     for name, box in boxes.items():
-        tone = box_tone(scene.standing.get(name))
+        tone = box_tone(scene.overlay.of(name))
         if tone is not Tone.PLAIN:
             _fill(tones, small.place(box), tone)
     if scene.cursor is not None and not scene.cursor.is_edge:

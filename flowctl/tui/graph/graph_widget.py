@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Mapping
 
 from msgspec.structs import replace
@@ -15,7 +16,7 @@ from flowctl.graph.minimap import Minimap, minimap
 from flowctl.render.basics.lines import EMPTY, Line, Span, join_cells
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.graph.graph_rendering import Scene, compose, inset, overlap
-from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
+from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom, rows_needed
 from flowctl.tui.widgets.canvas import Scrollable
 
 _MAP = (24, 6)
@@ -42,6 +43,20 @@ class GraphWidget(Scrollable):
         self.left = self.top = 0
         self._map: tuple[Layout, int, int, Minimap] | None = None
         """The small map, with the layout and the size that it was made for."""
+        self._needed: tuple[object, int] = None, 0
+        """The last result of `rows_needed`, after what it depends on."""
+
+    def rows_needed(self, width: int, most: int) -> int:
+        """Return the rows that the best drawing needs in `width` columns, at most `most`.
+
+        The result depends neither on the present size of the widget nor on the numbers.
+        """
+        if self.sketch is None or self.sketch.zoom is Zoom.MAP:
+            return most
+        key = self.sketch.graph, dataclasses.replace(self.sketch.request, width=width, height=most)
+        if self._needed[0] != key:
+            self._needed = key, rows_needed(self.sketch, width, most)
+        return self._needed[1]
 
     def set_sketch(self, sketch: RenderedGraph) -> None:
         """Show another drawing with the same selection, or that of a neighbour if the item is gone."""
@@ -66,16 +81,18 @@ class GraphWidget(Scrollable):
         self._keep_in_view()
         scene = self._scene()
         lines = compose(scene)
-        side = self._margin
+        side, above = self._margins
         if side:
             lines = [Line((Span(" " * side), *line.spans)) for line in lines]
+        lines = [*[EMPTY] * above, *lines]
         self.paint(lines if self.sketch.fits else self._with_map(lines, scene))
 
     @property
-    def _margin(self) -> int:
-        """Return the free columns to the left of a narrow drawing."""
+    def _margins(self) -> tuple[int, int]:
+        """The free columns to the left of a small drawing, and the free rows above it."""
         assert self.sketch is not None
-        return max(0, (self.size.width - self.sketch.drawing.layout.width) // 2)
+        layout, (width, height) = self.sketch.drawing.layout, self.size
+        return max(0, (width - layout.width) // 2), max(0, (height - layout.height) // 2)
 
     def _scene(self) -> Scene:
         assert self.sketch is not None
@@ -131,7 +148,8 @@ class GraphWidget(Scrollable):
     def _has_no_card(self, part: Box) -> bool:
         """Return whether a part of the screen contains no card."""
         assert self.sketch is not None
-        here = replace(part, x=part.x - self._margin + self.left, y=part.y + self.top)
+        side, above = self._margins
+        here = replace(part, x=part.x - side + self.left, y=part.y - above + self.top)
         boxes = self.sketch.drawing.layout.boxes.values()
         return not any(overlap(here, box) for box in boxes)
 
@@ -186,7 +204,8 @@ class GraphWidget(Scrollable):
         """Select the clicked item; a double-click opens it."""
         if self.sketch is None or self.sketch.zoom is Zoom.MAP:
             return
-        x, y = event.x - self._margin + self.left, event.y + self.top
+        side, above = self._margins
+        x, y = event.x - side + self.left, event.y - above + self.top
         drawing = self.sketch.drawing
         found = at(drawing.graph, drawing.picture, x, y)
         if found is not None:
@@ -208,7 +227,7 @@ def _window_start(first: int, room: int, at: int, size: int) -> int:
 def _frame(lines: list[Line], width: int) -> list[Line]:
     edge = Span("│", Tone.DIM)
     rows = [Line((edge, *line.spans, Span(" " * (width - len(line.text))), edge)) for line in lines]
-    top, bottom = f"┌{'─' * width}┐", f"└{'─' * width}┘"
+    top, bottom = f"╭{'─' * width}╮", f"╰{'─' * width}╯"
     return [Line((Span(top, Tone.DIM),)), *rows, Line((Span(bottom, Tone.DIM),))]
 
 

@@ -7,7 +7,7 @@ from the order of the previous layout, so that objects keep their places.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
 from msgspec import structs
@@ -19,8 +19,10 @@ from flowctl.graph.picture import Drawing, PictureOptions, draw
 from flowctl.model.networks.flow import Topology
 from flowctl.services.monitoring.flow_graphs import GraphSelection, graph
 
-_NOTE = 24
-"""Columns for notes on a card."""
+MOST_ROWS = 6
+"""Lines of measurements on the largest cards."""
+_NOTED = 28
+"""Columns of cards with notes."""
 FEW = 60
 """Maximum number of vertices for which all options are tried."""
 
@@ -52,7 +54,7 @@ class GraphRequest:
     ascii: bool = False
     level: Level | None = None
     noted: bool = False
-    """Whether cards are large enough for two longer notes, if the picture still fits."""
+    """Whether cards show notes instead of measurements: they are lower, and wide if the picture still fits."""
 
 
 @dataclass(frozen=True)
@@ -86,44 +88,43 @@ def sketch(
     """
     grain = VertexKind.SOCKET if request.zoom is Zoom.SOCKETS else VertexKind.PROCESSOR
     shape = graph(topology, GraphSelection(grain, focus=request.focus, hops=request.hops))
-    spaced = _with_room(shape) if request.noted else shape
-    if before is not None and before.request == request and before.graph in (shape, spaced):
+    if before is not None and before.request == request and before.graph == shape:
         return before
     # A drawing for a screen without a size was never shown.
     seeds = before.seeds if before is not None and before.request.width else {}
-    drawing = _best_drawing(spaced, request, seeds.get(grain))
-    if spaced is not shape and not (_fits(drawing, request) and _has_cards(drawing)):
-        drawing = _best_drawing(shape, request, seeds.get(grain))
+    drawing = _best_drawing(shape, request, seeds.get(grain))
     if not request.focus:
         seeds = {**seeds, grain: drawing.layout.order}
-    is_near = _has_cards(drawing)
-    near = request.zoom if request.zoom is not None else Zoom.CARDS if is_near else Zoom.BOXES
+    near = request.zoom if request.zoom is not None else Zoom.BOXES if drawing.line else Zoom.CARDS
     return RenderedGraph(request, near, drawing, seeds)
 
 
-def _with_room(shape: Graph) -> Graph:
-    """Return a graph whose cards have another row, and room for a short text."""
-    blank = " " * _NOTE
-    return structs.replace(
-        shape,
-        vertices=tuple(
-            structs.replace(vertex, rows=(blank, *vertex.rows)) for vertex in shape.vertices
-        ),
-    )
+def rows_needed(drawn: RenderedGraph, width: int, most: int) -> int:
+    """Return the rows of the best drawing of the same graph in `width` columns and at most `most` rows."""
+    if len(drawn.graph.vertices) > FEW:
+        return most
+    request = replace(drawn.request, width=width, height=most)
+    best = _best_drawing(drawn.graph, request, drawn.drawing.layout.order, spread=False)
+    return min(most, best.layout.height)
 
 
-def _has_cards(drawing: Drawing) -> bool:
-    """Return whether cards have more than one line."""
-    return any(len(slots) > 1 for slots in drawing.picture.cards.values())
-
-
-def _best_drawing(shape: Graph, request: GraphRequest, seed: Mapping[str, float] | None) -> Drawing:
+def _best_drawing(
+    shape: Graph, request: GraphRequest, seed: Mapping[str, float] | None, *, spread: bool = True
+) -> Drawing:
     """Return a drawing that fits, else the one that needs the least scrolling."""
     few = len(shape.vertices) <= FEW
-    for options in _candidate_options(request) if few else ():
+    whole = PictureOptions(
+        width=request.width, height=request.height, orient=request.orient, ascii=request.ascii, live=True,
+        level=request.level, line=_LINE.get(request.zoom), rows=3 if request.noted else MOST_ROWS, spread=spread,
+    )  # fmt: skip
+    wide = (
+        [structs.replace(whole, columns=_NOTED, line=False)]
+        if request.noted and not whole.line
+        else []
+    )
+    for options in (*wide, whole) if few else ():
         drawing = draw(shape, options, seed)
-        mute = request.zoom is Zoom.CARDS and drawing.level is Level.NONE
-        if _fits(drawing, request) and not mute:
+        if _fits(drawing, request):
             return drawing
         # The order is computed once; all other attempts keep it.
         seed = seed or drawing.layout.order
@@ -134,28 +135,15 @@ def _best_drawing(shape: Graph, request: GraphRequest, seed: Mapping[str, float]
     )
 
 
-def _candidate_options(request: GraphRequest) -> Iterator[PictureOptions]:
-    """Yield the options to try, the most informative first: queue lengths matter more than the direction."""
-    whole = PictureOptions(
-        width=request.width, height=request.height, orient=request.orient, ascii=request.ascii, live=True,
-        level=request.level, line=_LINE.get(request.zoom),
-    )  # fmt: skip
-    if request.level is None:
-        if request.orient is not Orient.TB:
-            yield structs.replace(whole, orient=Orient.LR, level=Level.FULL)
-        yield structs.replace(whole, level=Level.SHORT)
-    yield whole
-
-
 def _large(request: GraphRequest, *, few: bool) -> Iterator[PictureOptions]:
     """Yield drawings that may be larger than the screen, which then scrolls."""
     chosen = _LINE.get(request.zoom)
     for line in (False, True) if chosen is None and few else [bool(chosen)]:
         for orient in [request.orient] if request.orient else list(Orient) if few else [Orient.LR]:
-            short = Level.SHORT if line or orient is Orient.LR else Level.RATE
+            short = Level.SHORT if orient is Orient.LR else Level.RATE
             level = request.level or (Level.NONE if request.zoom is Zoom.BOXES else short)
             yield PictureOptions(
-                orient=orient, ascii=request.ascii, live=True, line=line, level=level
+                orient=orient, ascii=request.ascii, live=True, line=line, level=level, columns=21
             )
 
 

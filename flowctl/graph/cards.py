@@ -1,0 +1,176 @@
+"""What a card shows of its processor. The texts adapt to the size of the card, never the reverse."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from enum import StrEnum
+from typing import NamedTuple
+
+from flowctl.graph.bottleneck import BUSY
+from flowctl.graph.labels import amount, cut, first_fit, rate
+from flowctl.graph.live import ProcessorLive
+from flowctl.text.formatting import duration
+
+_BARS = " ▁▂▃▄▅▆▇█"
+_HEADROOM = 1.4
+"""The top of a chart in relation to its greatest value, so that steady traffic is not a solid block."""
+_NUMBERS = 12
+"""Columns for a rate and a duration beside a chart."""
+
+
+class Role(StrEnum):
+    """The meaning of a text; the values are those of the tones of the cockpit."""
+
+    PLAIN = "plain"
+    DIM = "dim"
+    GOOD = "good"
+    WARN = "warn"
+    BAD = "bad"
+    RATE = "out"
+    TIME = "time"
+    WAITING = "waiting"
+    LOAD = "in"
+    SCALE = "frame"
+
+
+Row = tuple[tuple[str, Role], ...]
+"""The pieces of a line."""
+
+
+class Fact(NamedTuple):
+    """A statement about a processor."""
+
+    sign: str
+    wordings: tuple[str, ...]
+    """The longest first."""
+    role: Role
+
+    def row(self, width: int) -> Row:
+        """Return the longest wording that fits, or else only the sign."""
+        signed = (f"{self.sign} {wording}" for wording in self.wordings)
+        return ((first_fit(width, *signed, self.sign), self.role),)
+
+
+_STATES = {
+    "ready": Fact("○", ("no workers", "idle"), Role.DIM),
+    "pending": Fact("○", ("pending: no slot", "pending"), Role.WARN),
+    "starting": Fact("○", ("starting",), Role.WARN),
+    "paused": Fact("‖", ("paused",), Role.WARN),
+    "stopping": Fact("■", ("stopping",), Role.WARN),
+    "stopped": Fact("■", ("stopped",), Role.DIM),
+    "error": Fact("✗", ("cannot start", "error"), Role.BAD),
+}
+
+
+def state(numbers: ProcessorLive) -> Fact:
+    """Return whether a processor runs, and with which concurrency."""
+    running, desired = numbers.running, numbers.desired
+    if numbers.closed and numbers.status != "error":
+        return Fact("‖", ("gate closed", "closed"), Role.WARN)
+    if numbers.status in _STATES:
+        return _STATES[numbers.status]
+    if running is None:
+        return Fact("○", ("not recorded", "unknown"), Role.DIM)
+    if running and (numbers.utilisation or 0.0) >= BUSY:
+        return Fact("▲", (f"{running} of {running} busy", "all busy", "busy"), Role.WARN)
+    if running < desired:
+        part = f"{running} of {desired}"
+        return Fact("●", (f"{part} running", part), Role.WARN)
+    return Fact("●", (f"{running} running", "running", "ok"), Role.GOOD)
+
+
+def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
+    """Yield what fails or holds work at a processor, the most urgent first."""
+    letters = "dead letter" if numbers.dead_letters == 1 else "dead letters"
+    yield from _count("✗", numbers.dead_letters, Role.BAD, letters, "dead")
+    if not numbers.dead_letters:
+        yield from _count("✗", numbers.failures, Role.BAD, "just failed", "failed")
+    if numbers.limiting and state(numbers).sign in "●▲" and not numbers.is_rate_limited:
+        yield Fact("▲", ("bottleneck", "slow"), Role.WARN)
+    if numbers.is_rate_limited:
+        limit = f"limit {rate(numbers.rate_limit)}/s"
+        yield Fact("▲", (f"rate {limit}", limit, "limit"), Role.WARN)
+    yield from _count("◌", numbers.incomplete, Role.WAITING, "incomplete", "joins")
+    yield from _count("↻", numbers.retrying, Role.WARN, "retrying", "retry")
+    yield from _count("◇", numbers.waiting, Role.WAITING, "waiting", "wait")
+    yield from _count("◇", numbers.delayed, Role.PLAIN, "delayed", "later")
+    if numbers.lock:
+        yield Fact("◆", ("locked",), Role.PLAIN)
+
+
+def _count(sign: str, number: int, role: Role, *nouns: str) -> Iterator[Fact]:
+    if number:
+        shown = amount(number)
+        yield Fact(sign, (*(f"{shown} {noun}" for noun in nouns), shown), role)
+
+
+def headline(numbers: ProcessorLive) -> Fact:
+    """Return the most important fact: a state in which no calls run, a trouble, or else the state."""
+    own, worst = state(numbers), next(troubles(numbers), None)
+    return worst if worst and own.sign in "●▲" and worst.role is not Role.PLAIN else own
+
+
+def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
+    """Return two or more lines: the state, the recent calls, and the troubles or else the load.
+
+    Words may take one column more than `width`, which is the margin of the card.
+    """
+    facts = list(troubles(numbers))
+    shown = facts[: max(1, min(height - 1, 2), height - 2)]
+    last = [fact.row(width + 1) for fact in shown]
+    more = f" +{len(facts) - len(shown)}"
+    if len(facts) > len(shown) and len(last[-1][0][0] + more) <= width + 1:
+        last[-1] += ((more, Role.DIM),)
+    if not last and height > 2:
+        last = [_load(numbers, width)]
+    activity = _activity(numbers, width, height - 1 - len(last))
+    return [state(numbers).row(width + 1), *activity, *last]
+
+
+def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
+    """Return a chart of the calls per second, with the present rate and the mean duration."""
+    if not height or numbers.rate is None:
+        return [()] * height
+    pace = f"{rate(numbers.rate)}/s" if numbers.rate else "idle"
+    took = duration(numbers.seconds) if numbers.seconds is not None else ""
+    role = Role.RATE if numbers.rate else Role.DIM
+    if height > 1:
+        words = first_fit(width - len(took) - 1, pace.replace("/s", " calls/s"), pace) or pace
+        figures = (words, role), (_right(took, width - len(words)), Role.TIME)
+        return [*_chart(numbers.history, width, height - 1), figures]
+    bars = width - _NUMBERS - 1
+    if bars < 3:
+        return [((cut(pace, width), role), (_right(took, width - len(pace)), Role.TIME))]
+    (chart,) = _chart(numbers.history, bars, 1)
+    return [(*chart, (pace.rjust(7), role), (_right(took, 6), Role.TIME))]
+
+
+def _right(text: str, width: int) -> str:
+    """Return a text at the right of some columns, or nothing if it would touch its neighbour."""
+    return text.rjust(width) if len(text) < width else ""
+
+
+def _chart(history: Sequence[float], width: int, height: int) -> list[Row]:
+    values = [*[0.0] * width, *history][-width:]
+    top = _HEADROOM * max(values)
+    eighths = [max(2, round(8 * height * value / top)) if value else 1 for value in values]
+    return [
+        tuple(
+            (_BARS[min(8, max(0, level - 8 * row))], Role.RATE if level > 1 else Role.SCALE)
+            for level in eighths
+        )
+        for row in reversed(range(height))
+    ]
+
+
+def _load(numbers: ProcessorLive, width: int) -> Row:
+    """Return a gauge of the busy part of the concurrency."""
+    if numbers.utilisation is None:
+        return ()
+    words = f"{100 * numbers.utilisation:.0f}% busy"
+    cells = width - len(" 100% busy")
+    if cells < 3:
+        return ((first_fit(width, words), Role.DIM),)
+    full = round(cells * numbers.utilisation)
+    gauge = ("■" * full, Role.LOAD), ("·" * (cells - full), Role.SCALE)
+    return (*gauge, (words.rjust(width - cells), Role.DIM))

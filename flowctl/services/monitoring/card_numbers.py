@@ -1,0 +1,141 @@
+"""The numbers on the cards of a live graph: to those of `flow_graphs`, it adds recent traffic and all held work."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from msgspec import structs
+
+from flowctl.graph.live import Overlay, PlugLive, ProcessorLive, with_sum
+from flowctl.model.networks.flow import Socket, Topology
+from flowctl.model.networks.naming import dead_queue, with_queue
+from flowctl.planning.findings import JOIN_PATIENCE
+from flowctl.services.control import Control
+from flowctl.services.monitoring import flow_graphs
+from flowctl.services.monitoring.flow_graphs import FlowMeter, Reading, group_by
+from flowctl.services.monitoring.folded_graphs import totals
+
+STEP = 5.0
+"""Seconds per value of a history."""
+_STEPS = 28
+_REST = 100
+"""How many times as long as their reading took the stored numbers are kept, so that large tables cost little."""
+
+
+@dataclass(frozen=True)
+class _Stored:
+    """The numbers that are read only every few seconds."""
+
+    network: tuple[str, int]
+    """Its name and revision."""
+    expires_at: datetime
+    history: Mapping[str, Sequence[float]]
+    """Messages per second, by queue."""
+    timers: Mapping[tuple[str, bool], int]
+    """By queue, and whether they are retries."""
+    incomplete: Mapping[str, int]
+    """By `network.processor.socket`."""
+
+
+class CardMeter:
+    """Measures a network repeatedly; numbers that change slowly are kept between readings."""
+
+    def __init__(self) -> None:
+        self._stored: _Stored | None = None
+
+    def measure(self, control: Control, topology: Topology) -> Reading:
+        """Return the current numbers of plugs, processors and sockets."""
+        dead = [dead_queue(socket.queue) for socket in topology.sockets]
+        meter = flow_graphs.read_meter(control, topology, dead)
+        stored, network = self._stored, topology.network
+        if (
+            not stored
+            or stored.network != (network.name, network.revision)
+            or meter.now >= stored.expires_at
+        ):
+            stored = self._stored = _read_stored(control, topology)
+        reading = meter.read()
+        return replace(reading, overlay=_overlay(meter, reading, stored))
+
+
+def _read_stored(control: Control, topology: Topology) -> _Stored:
+    network, now, began = topology.network, control.clock.now(), control.clock.monotonic()
+    queues = [end.queue for end in (*topology.sockets, *with_queue(topology.plugs))]
+    history = _history(control, queues, now)
+    timers = control.store.timers.counts_by_cause(queues)
+    joins = control.store.traffic.joins.incomplete(network.name, now - JOIN_PATIENCE)
+    keep = timedelta(seconds=max(STEP, _REST * (control.clock.monotonic() - began)))
+    counts = {found.socket: found.count for found in joins}
+    return _Stored(
+        (network.name, network.revision),
+        now + min(keep, timedelta(minutes=1)),
+        history,
+        timers,
+        counts,
+    )
+
+
+def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str, list[float]]:
+    """Return the messages per second of each queue with traffic, in steps that the scheduler has sampled."""
+    end = int(now.timestamp() / STEP) - 1
+    since = now - timedelta(seconds=STEP * (_STEPS + 2))
+    found: dict[str, list[float]] = {}
+    for sample in control.store.scheduling.samples_of("queue", queues, ["traffic"], since):
+        if sample.traffic and sample.traffic.seconds:
+            values = found.setdefault(sample.object, [0.0] * _STEPS)
+            last, seconds = sample.at.timestamp(), sample.traffic.seconds
+            for step in range(int((last - seconds) / STEP), int(last / STEP) + 1):
+                if 0 <= (index := step - end + _STEPS) < _STEPS:
+                    shared = min(last, (step + 1) * STEP) - max(last - seconds, step * STEP)
+                    values[index] += sample.value * shared / seconds / STEP
+    return found
+
+
+def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored) -> Overlay:
+    topology, known = meter.topology, reading.overlay
+    inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
+    sockets = {
+        socket.name: _socket(
+            meter, stored, socket, known.processors[socket.processor],
+            {socket.queue: reading.sockets[socket.name]}
+            | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
+        )
+        for socket in topology.sockets
+    }  # fmt: skip
+    processors = dict(known.processors)
+    for name, own in group_by(topology.sockets, lambda socket: socket.processor).items():
+        processors[name] = with_sum(processors[name], [sockets[socket.name] for socket in own])
+    plugs = dict(known.plugs)
+    for plug in topology.plugs:
+        # A value that waits in a join has left its queue, although its call has not ended.
+        if (
+            stored.incomplete.get(f"{plug.network}.{plug.spec.target}")
+            and plug.queue in stored.history
+        ):
+            passed = stored.history[plug.queue][-1]
+            plugs[plug.name] = structs.replace(plugs[plug.name], out_rate=passed)
+    return Overlay(
+        plugs=plugs, processors=processors | totals(topology, processors), sockets=sockets
+    )
+
+
+def _socket(
+    meter: FlowMeter,
+    stored: _Stored,
+    socket: Socket,
+    processor: ProcessorLive,
+    queues: Mapping[str, PlugLive],
+) -> ProcessorLive:
+    """Return the numbers of a socket, which consumes these queues."""
+    histories = [stored.history[queue] for queue in queues if queue in stored.history]
+    return structs.replace(
+        meter.with_calls(processor, [socket]),
+        history=tuple(map(sum, zip(*histories, strict=True))),
+        waiting=sum(queue.depth or 0 for queue in queues.values() if queue.has_backlog),
+        dead_letters=meter.depth(dead_queue(socket.queue)) or 0,
+        incomplete=stored.incomplete.get(f"{socket.network}.{socket.name}", 0),
+        delayed=sum(stored.timers.get((queue, False), 0) for queue in queues),
+        retrying=sum(stored.timers.get((queue, True), 0) for queue in queues),
+    )
