@@ -1,9 +1,9 @@
-"""What the cockpit costs over a slow line: bytes, cpu, time from key to picture.
+"""What the dashboards cost over SSH at 120x40: CPU, bytes on the connection, and the time from key to picture.
 
     python -m tests.bench.cockpit
 
-A real process on a pseudo-terminal, a real state and broker; a flow of 20 processors and 40 plugs of
-which every number changes once a second.
+The cockpit is a real process behind a private SSH server, with a real state and broker. To measure another
+commit, copy this file into its checkout and run it there.
 """
 
 from __future__ import annotations
@@ -12,6 +12,8 @@ import fcntl
 import os
 import pty
 import select
+import shlex
+import statistics
 import struct
 import subprocess
 import sys
@@ -19,8 +21,9 @@ import tempfile
 import termios
 import threading
 import time
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 
 import psutil
@@ -33,10 +36,16 @@ from flowctl.planning.health import Health
 from flowctl.services.control import Control, open_control
 from flowctl.services.queues import queues
 from tests import stores
-from tests.bench import large
+from tests.bench.figures import Notes
+from tests.bench.options import Options
+from tests.cluster import until
+from tests.servers.sshd import SshServer
 
-PROCESSORS, PLUGS = 20, 40
-CALLS, QUEUES = 10_000, 1_000
+PROCESSORS, MANY = 20, 200
+SIZE = (120, 40)
+SECONDS, PRESSES = 20.0, 100
+VIEWS = {"graph": "graph", "overview": "pulse"}
+"""The name of each measured view in the figures, and the one that every release accepts."""
 SILENT = 5.0
 """Seconds after which a key has no effect on the screen."""
 
@@ -44,15 +53,18 @@ SILENT = 5.0
 class Terminal:
     """A cockpit on a pseudo-terminal, whose bytes are counted."""
 
-    def __init__(self, home: Path, size: tuple[int, int], *options: str) -> None:
+    def __init__(
+        self, home: Path, size: tuple[int, int], *options: str, over: SshServer | None = None
+    ) -> None:
         self._master, slave = pty.openpty()
         fcntl.ioctl(slave, termios.TIOCSWINSZ, struct.pack("HHHH", size[1], size[0], 0, 0))
         env = {**os.environ, "FLOWCTL_HOME": str(home), "TERM": "xterm-256color"}
-        self.begun = time.monotonic()
+        words = [sys.executable, "-m", "flowctl", "ui", *options]
+        if over is not None:
+            words, env = _remote(over, home, words), env | over.environment
         self.process = subprocess.Popen(
-            [sys.executable, "-m", "flowctl", "ui", *options],
-            env=env, stdin=slave, stdout=slave, stderr=slave, start_new_session=True,
-        )  # fmt: skip
+            words, env=env, stdin=slave, stdout=slave, stderr=slave, start_new_session=True
+        )
         os.close(slave)
         self.count, self.seen = 0, b""
 
@@ -89,6 +101,25 @@ class Terminal:
         os.close(self._master)
 
 
+def _remote(server: SshServer, home: Path, words: list[str]) -> list[str]:
+    """Return the command that runs a program over SSH, which writes its process ID to `home/pid`."""
+    program = shlex.join(["env", f"FLOWCTL_HOME={home}", "LANG=C.UTF-8", *words])
+    folder, file = shlex.quote(str(Path.cwd())), shlex.quote(str(home / "pid"))
+    login = ["-i", str(server.key), "-p", str(server.port), f"{server.user}@127.0.0.1"]
+    return ["ssh", "-tt", *login, f"cd {folder} && echo $$ >{file} && exec {program}"]
+
+
+def tree() -> NetworkSpec:
+    """Return a flow of 200 processors, each of which sends to two others."""
+    names = [f"step{n:03}" for n in range(MANY)]
+    plugs = tuple(
+        PlugSpec(source=f"{names[(n - 1) // 2]}.do", target=f"{names[n]}.do")
+        for n in range(1, MANY)
+    )
+    processors = tuple(stores.processor(name, "do") for name in names)
+    return NetworkSpec(name="big", processors=processors, plugs=plugs)
+
+
 def network() -> NetworkSpec:
     """Return a flow of 20 processors and 40 plugs."""
     names = [f"step{n:02}" for n in range(PROCESSORS)]
@@ -102,15 +133,15 @@ def network() -> NetworkSpec:
 
 
 @contextmanager
-def filled_home() -> Iterator[tuple[Path, Control]]:
-    """Give a home with that flow."""
+def filled_home(spec: NetworkSpec | None = None) -> Iterator[tuple[Path, Control]]:
+    """Give a home with a flow, by default that of `network`."""
     with tempfile.TemporaryDirectory() as folder:
         home = Path(folder)
         settings = load({"FLOWCTL_HOME": str(home)})
         settings.paths.make()
         with open_control(settings, name="bench") as control:
             control.store.migrate()
-            stores.apply(control.store, network())
+            stores.apply(control.store, spec or network())
             specs = queues.specs_of(control.store.flows.sockets(), control.store.flows.plugs())
             control.broker.declare([QueueSpec(name=spec.name) for spec in specs])
             yield home, control
@@ -134,76 +165,71 @@ def stir(control: Control, stop: threading.Event) -> None:
         )
 
 
-def measure(terminal: Terminal, seconds: float) -> tuple[float, float]:
-    """Return bytes a second and the part of a cpu."""
-    process = psutil.Process(terminal.process.pid)
-    terminal.read(4.0)
-    before, spent = terminal.count, sum(process.cpu_times()[:2])
-    terminal.read(seconds)
-    used = sum(process.cpu_times()[:2]) - spent
-    return (terminal.count - before) / seconds, used / seconds
+@contextmanager
+def _cockpit(server: SshServer, home: Path, view: str) -> Iterator[tuple[Terminal, psutil.Process]]:
+    """Give a terminal that shows a view, and the process of the cockpit at the other end."""
+    with closing(Terminal(home, SIZE, "-c", f":{view}", over=server)) as terminal:
+        terminal.read(60.0, until=b"step0")
+        if b"step0" not in terminal.seen:
+            raise RuntimeError(f"the view {view} did not open: {terminal.seen[-200:]!r}")
+        process = psutil.Process(int((home / "pid").read_text()))
+        try:
+            terminal.read(5.0)
+            yield terminal, process
+        finally:
+            process.kill()
 
 
-def report(log: Callable[[str], None], seconds: float = 20.0) -> None:
-    """Measure all of it."""
-    with filled_home() as (home, control):
-        first = Terminal(home, (80, 24), "-c", ":processors")
-        framed = first.read(30.0, until=b"opening")
-        shown = first.read(30.0, until=b"step00")
-        log(
-            f"start to the frame: {framed - first.begun:.2f} s,"
-            f" to first picture: {shown - first.begun:.2f} s"
-        )
-        traffic, cpu = measure(first, seconds)
-        log(f"idle, processors 80x24: {traffic:.0f} B/s, {100 * cpu:.1f}% of a cpu")
-        waits = sorted(first.press("jk"[n % 2]) for n in range(200))
-        log(f"key to picture: p50 {1000 * waits[100]:.0f} ms, p99 {1000 * waits[197]:.0f} ms")
-        first.close()
-        stop = threading.Event()
-        stirrer = threading.Thread(target=stir, args=(control, stop))
-        stirrer.start()
-        for size in ((80, 24), (200, 50)):
-            for view in ("processors", "queues /plug", "graph", "pulse"):
-                live = Terminal(home, size, "-c", f":{view}")
-                live.read(30.0, until=b"connect")
-                traffic, cpu = measure(live, seconds)
-                log(
-                    f"live, {view} {size[0]}x{size[1]}: {traffic:.0f} B/s,"
-                    f" {100 * cpu:.1f}% of a cpu"
-                )
-                live.close()
-        stop.set()
-        stirrer.join()
+def _cpu(process: psutil.Process) -> float:
+    return sum(process.cpu_times()[:2])
 
 
-def many(log: Callable[[str], None], keys: int = 300) -> None:
-    """Measure keys where there is much: each waits for whatever holds the screen up."""
-    with tempfile.TemporaryDirectory() as folder:
-        settings = load({"FLOWCTL_HOME": folder})
-        settings.paths.make()
-        with open_control(settings, name="bench") as control:
-            control.store.migrate()
-            large.fill(control, QUEUES // 4, 1)
-            large.history(control, CALLS)
-            flows = control.store.flows
-            queues.declare(control, queues.specs_of(flows.sockets(), flows.plugs()))
-        for view, text in (("calls", "p00003"), ("queues", "p0012")):
-            terminal = Terminal(Path(folder), (120, 40), "-c", f":{view}")
-            terminal.read(30.0, until=text[:3].encode())
-            waits = [terminal.press(key) for key in f"/{text}"]
-            terminal.press("\r")
-            terminal.read(4.0)
-            terminal.press("\x1b")
-            waits += [terminal.press("Gkgj"[n % 4]) for n in range(keys)]
-            waits.sort()
-            log(
-                f"{view}, {CALLS if view == 'calls' else QUEUES:,}: key to picture"
-                f" p50 {1000 * waits[len(waits) // 2]:.0f} ms, p99 {1000 * waits[-len(waits) // 100]:.0f} ms,"
-                f" worst {1000 * waits[-1]:.0f} ms"
-            )
-            terminal.close()
+def watch(server: SshServer, home: Path, view: str) -> dict[str, float]:
+    """Return the cost of a view while no key is pressed; the bytes include the framing of SSH."""
+    with _cockpit(server, home, view) as (terminal, process):
+        client = psutil.Process(terminal.process.pid)
+        received, spent = client.io_counters().read_chars, _cpu(process)
+        terminal.read(SECONDS)
+        return {
+            "CPU %": 100 * (_cpu(process) - spent) / SECONDS,
+            "B/s": (client.io_counters().read_chars - received) / SECONDS,
+        }
+
+
+def walk(server: SshServer, home: Path) -> dict[str, float]:
+    """Return the milliseconds from an arrow key to the picture, and all CPU time that a key causes."""
+    with _cockpit(server, home, "graph") as (terminal, process):
+        spent = _cpu(process)
+        waits = [terminal.press(("\x1b[C", "\x1b[D")[n % 2]) for n in range(PRESSES)]
+        if max(waits) >= SILENT:
+            raise RuntimeError("a key changed nothing on the screen")
+        return {
+            "median ms": 1000 * statistics.median(waits),
+            "p95 ms": 1000 * statistics.quantiles(waits, n=20)[-1],
+            "CPU ms": 1000 * (_cpu(process) - spent) / PRESSES,
+        }
+
+
+def measure(folder: Path, notes: Notes, _options: Options) -> None:
+    """Measure both dashboards at rest and while every number changes, and a large graph."""
+    (folder / "sshd").mkdir(parents=True)
+    with closing(SshServer(folder / "sshd")) as server:
+        until(server.answers, "the SSH server answers")
+        with filled_home() as (home, control):
+            for name, view in VIEWS.items():
+                notes.take(f"{name}/rest", partial(watch, server, home, view))
+            stop = threading.Event()
+            stirrer = threading.Thread(target=stir, args=(control, stop), daemon=True)
+            stirrer.start()
+            for name, view in VIEWS.items():
+                notes.take(f"{name}/changing", partial(watch, server, home, view))
+            stop.set()
+            stirrer.join()
+        with filled_home(tree()) as (home, _):
+            notes.take(f"{MANY}/rest", partial(watch, server, home, "graph"))
+            notes.take(f"{MANY}/key", partial(walk, server, home))
 
 
 if __name__ == "__main__":
-    report(lambda text: print(text, flush=True))
-    many(lambda text: print(text, flush=True))
+    with tempfile.TemporaryDirectory() as temporary:
+        measure(Path(temporary), Notes(Path(temporary, "notes"), "cockpit"), Options())

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from tests.bench import (
     api,
     backlog,
+    cockpit,
     codestats,
     containers,
     editing,
@@ -53,6 +54,7 @@ PARTS = {
     "containers": Part(containers.measure, "functions in containers beside the same on the host"),
     "codestats": Part(codestats.measure, "the demo against multiprocessing.Pool"),
     "editing": Part(editing.measure, "keys in the graph editor"),
+    "cockpit": Part(cockpit.measure, "the dashboards over SSH: CPU, bytes, keys"),
     "planner": Part(planner.measure, "10,000 deployments on 1,000 agents"),
     "large": Part(large.measure, "many processors, agents and calls", limit=3600.0),
     "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
