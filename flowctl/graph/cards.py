@@ -14,7 +14,9 @@ from flowctl.text.formatting import duration
 _BARS = " ▁▂▃▄▅▆▇█"
 _HEADROOM = 1.4
 """The top of a chart in relation to its greatest value, so that steady traffic is not a solid block."""
-_NUMBERS = 12
+_CHART_IN_LINE = 16
+"""Columns from which a chart fits beside the numbers."""
+_NUMBERS = 13
 """Columns for a rate and a duration beside a chart."""
 
 
@@ -121,7 +123,7 @@ def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     more = f" +{len(facts) - len(shown)}"
     if len(facts) > len(shown) and len(last[-1][0][0] + more) <= width + 1:
         last[-1] += ((more, Role.DIM),)
-    if not last and height > 2:
+    if not last and height > (2 if width >= _CHART_IN_LINE else 3):
         last = [_load(numbers, width)]
     activity = _activity(numbers, width, height - 1 - len(last))
     return [state(numbers).row(width + 1), *activity, *last]
@@ -138,10 +140,9 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
         words = first_fit(width - len(took) - 1, pace.replace("/s", " calls/s"), pace) or pace
         figures = (words, role), (_right(took, width - len(words)), Role.TIME)
         return [*_chart(numbers.history, width, height - 1), figures]
-    bars = width - _NUMBERS - 1
-    if bars < 3:
+    if width < _CHART_IN_LINE:
         return [((cut(pace, width), role), (_right(took, width - len(pace)), Role.TIME))]
-    (chart,) = _chart(numbers.history, bars, 1)
+    (chart,) = _chart(numbers.history, width - _NUMBERS, 1)
     return [(*chart, (pace.rjust(7), role), (_right(took, 6), Role.TIME))]
 
 

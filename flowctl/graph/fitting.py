@@ -57,7 +57,7 @@ _LIVE = (
     Choice(_LR, _SHORT, 20), Choice(_LR, _RATE, 20), Choice(_LR, _SHORT, 17), Choice(_LR, _RATE, 16),
     Choice(_TB, _SHORT, 27), Choice(_TB, _RATE, 21), Choice(_TB, _RATE, 17),
     Choice(_LR, _NONE, 20), Choice(_LR, _NONE, 16), Choice(_LR, _NONE, 14), Choice(_TB, _NONE, 15),
-    Choice(_TB, _SHORT, 18, True), Choice(_TB, _RATE, 13, True), Choice(_LR, _NONE, 12, True),
+    Choice(_TB, _SHORT, 19, True), Choice(_TB, _RATE, 13, True), Choice(_LR, _NONE, 12, True),
     Choice(_TB, _RATE, 9, True), Choice(_TB, _NONE, 9, True),
     Choice(_LR, _NONE, 0, True), Choice(_TB, _RATE, 0, True), Choice(_TB, _NONE, 0, True),
 )  # fmt: skip
@@ -128,10 +128,14 @@ def _enlarge(
 
 
 def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMetrics:
-    size = _live_size if options.live else _still_size
+    cards = {
+        vertex.name: (_live_size if options.live else _still_size)(vertex, choice) for vertex in graph.vertices
+    }
+    if choice.line and choice.level is _SHORT and options.live and choice.orient is _TB:  # aligned like a table
+        cards = dict.fromkeys(cards, max(cards.values(), default=(0, 0)))
     return LayoutMetrics(
         orient=choice.orient,
-        cards={vertex.name: size(vertex, choice) for vertex in graph.vertices},
+        cards=cards,
         label=label_width(graph, choice.level, live=options.live, flat=choice.orient is _LR),
         dense=choice.line,
         width=options.width,

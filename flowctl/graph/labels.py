@@ -103,7 +103,7 @@ def rate(number: float | None) -> str:
         return amount(number)
     if number < 0.995:
         return f"{number:.2f}"
-    return f"{number:.1f}"
+    return f"{number:.1f}".removesuffix(".0")
 
 
 def span(seconds: float) -> str:

@@ -258,7 +258,7 @@ class _Part:
         gap = 0 if self.metrics.dense and not self.flat else 1
         gap += self.metrics.apart
         limit = 0 if self.flat else (self.metrics.width + 1) // 2
-        return place_mesh(mesh, sizes, extent, gap, limit)
+        return place_mesh(mesh, sizes, extent, gap, limit, centred=self.flat and max(sizes) > 3)
 
     def _depth(self, layer: list[int]) -> int:
         side = 0 if self.flat else 1

@@ -6,16 +6,16 @@ from collections.abc import Iterator, Mapping
 from enum import StrEnum
 from typing import NamedTuple
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.graph.build import Edge, Graph, Vertex
 from flowctl.graph.cards import Role, Row, card_rows, headline
-from flowctl.graph.fitting import PictureOptions as PictureOptions  # noqa: PLC0414
+from flowctl.graph.fitting import PictureOptions as PictureOptions
 from flowctl.graph.fitting import best_layout
 from flowctl.graph.glyphs import ASCII, UNICODE
 from flowctl.graph.labels import Level, cut, plain, plug_texts
 from flowctl.graph.layout import Box, Layout, skeletons
-from flowctl.graph.live import Overlay
+from flowctl.graph.live import Overlay, ProcessorLive
 from flowctl.graph.renderer import Picture, TextSlot, paint, write
 
 _MOST_ROWS = 7
@@ -92,7 +92,7 @@ def texts(
     for vertex in drawing.graph.vertices:
         slots = picture.cards[vertex.name]
         if any(_is_in(window, slot) for slot in slots):
-            found += _card_texts(vertex, slots, shown, line=drawing.line)
+            found += _card_texts(vertex, slots, _numbers(drawing, shown, vertex), line=drawing.line)
     for written in found:
         yield written._replace(text=plain(written.text)) if drawing.options.ascii else written
 
@@ -109,13 +109,27 @@ def _edge_texts(
         yield Written(slot, line, TextKind.LABEL, edge.name, number)
 
 
+def _numbers(drawing: Drawing, overlay: Overlay | None, vertex: Vertex) -> ProcessorLive | None:
+    """Return the numbers of a card, without the waiting messages that the labels of its plugs show."""
+    numbers = overlay.of(vertex.name) if overlay else None
+    if overlay is None or numbers is None or not numbers.waiting:
+        return numbers
+    waiting, picture = numbers.waiting, drawing.picture
+    for edge in drawing.graph.edges:
+        if edge.target == vertex.name and edge.name in picture.labels and edge.name in overlay.plugs:
+            slots = (picture.labels[edge.name], *picture.captions.get(edge.name, ()))
+            if any("wait" in label.text for label in _edge_texts(edge, slots, overlay, drawing.level)):
+                waiting -= overlay.plugs[edge.name].depth or 0
+    return structs.replace(numbers, waiting=max(0, waiting))
+
+
 def _card_texts(
-    vertex: Vertex, slots: tuple[TextSlot, ...], overlay: Overlay | None, *, line: bool
+    vertex: Vertex, slots: tuple[TextSlot, ...], numbers: ProcessorLive | None, *, line: bool
 ) -> Iterator[Written]:
     title, *inside = slots
     yield Written(title, vertex.name, TextKind.TITLE, vertex.name)
     fixed: list[Row] = [] if line else [((row, Role.DIM),) for row in vertex.rows]
-    numbers, height = overlay.of(vertex.name) if overlay else None, len(inside) - len(fixed)
+    height = len(inside) - len(fixed)
     rows: list[Row] = [()] * height
     if numbers and height == 1:
         rows = [headline(numbers).row(inside[0].width)]

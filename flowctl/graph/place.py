@@ -35,13 +35,14 @@ class Places:
 
 
 def place_mesh(
-    mesh: Mesh, sizes: Sequence[int], extent: Sequence[int], gap: int, limit: int = 0
+    mesh: Mesh, sizes: Sequence[int], extent: Sequence[int], gap: int, limit: int = 0, *, centred: bool = False
 ) -> Places:
     """Return places for a mesh whose layers are in order.
 
     `sizes` are the least sizes of the vertices, `extent` is what each segment's lower pin takes
     with its label, `gap` is left free between two vertices, `limit` is how many units there are
-    (0 for no limit; a layer that needs more takes more).
+    (0 for no limit; a layer that needs more takes more). With `centred`, the middles of cards are aligned
+    instead of any of their pins, which keeps tall cards in a row.
     """
     _order_pins(mesh)
     extent, out = _free_last_labels(mesh, extent)
@@ -55,7 +56,7 @@ def place_mesh(
         _spread(places.leave, mesh.below[item], size[item], [1] * len(mesh.below[item]))
         _spread(places.enter, mesh.above[item], size[item], [extent[s] for s in mesh.above[item]])
     room = [limit - used for used in out] if limit else []
-    _Solver(mesh, places, extent, gap, room).run()
+    _Solver(mesh, places, extent, gap, room).run(centred=centred)
     return places
 
 
@@ -126,20 +127,22 @@ class _Solver:
             here += self.places.size[item]
         return bases
 
-    def run(self) -> None:
+    def run(self, *, centred: bool) -> None:
         """Sweep down and up, then consider both sides."""
         for layer, bases in zip(self.mesh.layers, self.bases, strict=True):
             for item, base in zip(layer, bases, strict=True):
                 self.places.start[item] = base
         numbers = range(len(self.mesh.layers))
         rounds = 3 if len(self.places.start) < 1500 else 1
-        for _ in range(rounds):
-            for number in numbers:
-                self._place_layer(number, above=True, below=False)
-            for number in reversed(numbers):
-                self._place_layer(number, above=False, below=True)
-        for number in [*numbers, *reversed(numbers)]:
-            self._place_layer(number, above=True, below=True)
+        sweeps = [(number, True, False) for number in numbers]
+        sweeps += [(number, False, True) for number in reversed(numbers)]
+        last = [(number, True, True) for number in [*numbers, *reversed(numbers)]]
+        for number, above, below in [*sweeps * rounds, *last]:
+            self._place_layer(number, above=above, below=below)
+            if not centred:
+                self._move_pins_of(number)
+        for number in [*numbers, *reversed(numbers)] if centred else ():
+            self._move_pins_of(number)
         self._to_the_edge()
 
     def _place_layer(self, number: int, *, above: bool, below: bool) -> None:
@@ -154,7 +157,9 @@ class _Solver:
             shifts = [min(max(shift, 0), most) for shift in shifts]
         for item, base, shift in zip(layer, bases, shifts, strict=True):
             start[item] = base + shift
-        for item in layer:
+
+    def _move_pins_of(self, number: int) -> None:
+        for item in self.mesh.layers[number]:
             if item < self.mesh.real:
                 self._move_pins(item)
 

@@ -14,8 +14,8 @@ from flowctl.graph.layout import Box, Layout, Orient, Point, Wire
 
 NOTE = "*"
 """The sign of a description, in the border of a card."""
-_LEAST_WORDS = 9
-"""Columns from which a card of one line shows its state in words, not only the sign."""
+_LEAST_WORDS, _MOST_WORDS = 9, 19
+"""Columns for the state in a card of one line; with fewer, it shows only the sign."""
 _SIDES = ((1, 0), (0, 1), (-1, 0), (0, -1))
 """Right, down, left, up: the order of arrows and pins."""
 
@@ -203,11 +203,13 @@ def _caption_slots(
     taken: set[tuple[int, int]] = set()
     for step, most in ((-1, 1), (1, 1), (1, 2)):
         for name, label in labels.items():
-            x, y, width = label.x - 1, label.y + step, label.width + 3
-            is_free = 0 <= y < len(canvas) and set(canvas[y][x : x + width]) == {" "}
-            if is_free and (x, y) not in taken and len(found[name]) < most:
-                taken.add((x, y))
-                found[name] += (TextSlot(x=x, y=y, width=width, middle=True),)
+            y, left, right = label.y + step, label.x - 1, label.x + label.width + 2
+            is_free = 0 <= y < len(canvas) and set(canvas[y][left:right]) == {" "}
+            if is_free and (label.x, y) not in taken and len(found[name]) < most:
+                taken.add((label.x, y))
+                before = "".join(canvas[y][max(0, left - 2) : left])
+                left -= len(before) - len(before.rstrip())
+                found[name] += (TextSlot(x=left, y=y, width=right - left, middle=True),)
     return found
 
 
@@ -229,7 +231,8 @@ def _live_slots(vertex: Vertex, box: Box) -> tuple[TextSlot, ...]:
         if rest < _LEAST_WORDS:
             sign = TextSlot(x=box.x + 1 + rest // 2, y=box.y, width=1)
             return TextSlot(x=sign.x + 2, y=box.y, width=name), sign
-        state = TextSlot(x=box.x + name + 4, y=box.y, width=rest)
+        rest = min(rest, _MOST_WORDS)
+        state = TextSlot(x=box.x + box.width - 1 - rest, y=box.y, width=rest)
         return TextSlot(x=box.x + 2, y=box.y, width=name), state
     indent = 2 if box.width >= name + 6 else 1
     title = TextSlot(x=box.x + indent, y=box.y, width=name + 2, middle=True)
