@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from flowctl.graph.glyphs import Glyphs
-from flowctl.graph.renderer import Picture
+from flowctl.graph.layout import Box
+from flowctl.graph.renderer import Picture, TextSlot
 
 EAST, SOUTH, WEST, NORTH = (1, 0), (0, 1), (-1, 0), (0, -1)
 SIDES = (EAST, SOUTH, WEST, NORTH)
@@ -40,7 +41,7 @@ class Reader:
     """One picture and what was read of it."""
 
     def __init__(self, rows: Sequence[str], picture: Picture, glyphs: Glyphs) -> None:
-        width = max(map(len, rows), default=0)
+        width = picture.layout.width
         self.glyphs = glyphs
         self.rows = [list(row.ljust(width)) for row in rows]
         self.labels: dict[tuple[int, int], str] = {}
@@ -48,12 +49,18 @@ class Reader:
             for x in range(slot.x, slot.x + slot.width):
                 assert (x, slot.y) not in self.labels, "two labels share a cell"
                 self.labels[x, slot.y] = name
+        for slot in (slot for slots in picture.captions.values() for slot in slots):
+            assert not picture.rows[slot.y][slot.x : slot.x + slot.width].strip(), (
+                "a caption covers something"
+            )
+            self.rows[slot.y][slot.x : slot.x + slot.width] = " " * slot.width
         styles = ("plain", "error", "back", "calls")
         self.across = {self._stroke(n).across: n for n in styles}
         self.down = {self._stroke(n).down: n for n in styles}
         self.owner: dict[tuple[int, int], str] = {}
         self.passed: Counter[tuple[int, int]] = Counter()
-        self._find_cards()
+        for name, box in picture.layout.boxes.items():
+            self._read_card(box, picture.cards[name][0])
 
     def _stroke(self, name: str):
         return getattr(self.glyphs, name)
@@ -66,39 +73,14 @@ class Reader:
 
     # Cards
 
-    def _find_cards(self) -> None:
-        for y in range(len(self.rows)):
-            for x in range(len(self.rows[0])):
-                if (x, y) not in self.owner:
-                    self._find_card(x, y)
-
-    def _find_card(self, x: int, y: int) -> None:
-        if self.at(x, y) == "[":
-            right = x
-            while self.at(right, y) != "]":
-                right += 1
-            self._own(x, y, right, y, "".join(self.rows[y][x + 1 : right]))
-        elif self._is_corner(x, y):
-            sides = self.glyphs.box[5] + self.glyphs.pins
-            bottom = y + 1
-            while (
-                self.at(x, bottom) in sides and self.at(x, bottom + 1) in sides + self.glyphs.box[3]
-            ):
-                bottom += 1
-            right = x + 1
-            while not (self.at(right, y) == self.glyphs.box[1] and self.at(right, y + 1) in sides):
-                right += 1
-            inside = ["".join(self.rows[n][x + 1 : right]) for n in range(y + 1, bottom)]
-            self._own(x, y, right, bottom, next(filter(str.strip, inside), ""))
-
-    def _is_corner(self, x: int, y: int) -> bool:
-        box, pins = self.glyphs.box, self.glyphs.pins
-        return (
-            self.at(x, y) == box[0]
-            and self.at(x + 1, y) in box[4] + pins
-            and self.at(x, y + 1) in box[5] + pins
-            and self.at(x, y - 1) not in box[5] + box[0]
-        )
+    def _read_card(self, box: Box, title: TextSlot) -> None:
+        right, bottom = box.x + box.width - 1, box.y + box.height - 1
+        places = (box.x, box.y), (right, box.y), (right, bottom), (box.x, bottom)
+        corners = "".join(self.at(x, y) for x, y in places)
+        if corners != ("[]][" if box.height == 1 else self.glyphs.box[:4]):
+            raise Unreadable(f"the card at {box.x},{box.y} has the corners {corners}")
+        name = "".join(self.rows[title.y][title.x : title.x + title.width])
+        self._own(box.x, box.y, right, bottom, name)
 
     def _own(self, left: int, top: int, right: int, bottom: int, name: str) -> None:
         for y in range(top, bottom + 1):

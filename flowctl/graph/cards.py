@@ -137,7 +137,9 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     took = duration(numbers.seconds) if numbers.seconds is not None else ""
     role = Role.RATE if numbers.rate else Role.DIM
     if height > 1:
-        words = first_fit(width - len(took) - 1, pace.replace("/s", " calls/s"), pace) or pace
+        words = first_fit(width - len(took) - 1, pace.replace("/s", " calls/s"), pace) or cut(
+            pace, width
+        )
         figures = (words, role), (_right(took, width - len(words)), Role.TIME)
         return [*_chart(numbers.history, width, height - 1), figures]
     if width < _CHART_IN_LINE:

@@ -115,7 +115,8 @@ def _enlarge(
     metrics, is_flat = _metrics(graph, options, choice), choice.orient is _LR
     layers = max((len(part.mesh.layers) for part in parts), default=1)
     free = options.width - layout.width if is_flat else options.height - layout.height
-    stretch = max(0, min(free // (layers + 1), _MOST_STRETCH[choice.orient]))
+    share = max(free // (layers + 1), min(2, free // max(1, layers - 1)))
+    stretch = max(0, min(share, _MOST_STRETCH[choice.orient]))
     # Labels on horizontal lines can use the additional length.
     label = stretch * 2 // 3 if is_flat and metrics.label else 0
     metrics = replace(metrics, label=metrics.label + label, stretch=stretch - label)
@@ -129,9 +130,12 @@ def _enlarge(
 
 def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMetrics:
     cards = {
-        vertex.name: (_live_size if options.live else _still_size)(vertex, choice) for vertex in graph.vertices
+        vertex.name: (_live_size if options.live else _still_size)(vertex, choice)
+        for vertex in graph.vertices
     }
-    if choice.line and choice.level is _SHORT and options.live and choice.orient is _TB:  # aligned like a table
+    if (
+        choice.line and choice.level is _SHORT and options.live and choice.orient is _TB
+    ):  # aligned like a table
         cards = dict.fromkeys(cards, max(cards.values(), default=(0, 0)))
     return LayoutMetrics(
         orient=choice.orient,
@@ -144,7 +148,7 @@ def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMet
 
 def _still_size(vertex: Vertex, choice: Choice) -> tuple[int, int]:
     texts = [vertex.name] if choice.line else [vertex.name, *vertex.rows]
-    return max(map(len, texts)) + 4, 1 if choice.line else len(texts) + 2
+    return max(map(len, texts)) + 4, 1 if choice.line and choice.orient is _TB else len(texts) + 2
 
 
 def _live_size(vertex: Vertex, choice: Choice) -> tuple[int, int]:

@@ -116,9 +116,15 @@ def _numbers(drawing: Drawing, overlay: Overlay | None, vertex: Vertex) -> Proce
         return numbers
     waiting, picture = numbers.waiting, drawing.picture
     for edge in drawing.graph.edges:
-        if edge.target == vertex.name and edge.name in picture.labels and edge.name in overlay.plugs:
+        if (
+            edge.target == vertex.name
+            and edge.name in picture.labels
+            and edge.name in overlay.plugs
+        ):
             slots = (picture.labels[edge.name], *picture.captions.get(edge.name, ()))
-            if any("wait" in label.text for label in _edge_texts(edge, slots, overlay, drawing.level)):
+            if any(
+                "wait" in label.text for label in _edge_texts(edge, slots, overlay, drawing.level)
+            ):
                 waiting -= overlay.plugs[edge.name].depth or 0
     return structs.replace(numbers, waiting=max(0, waiting))
 

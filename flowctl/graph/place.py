@@ -35,7 +35,13 @@ class Places:
 
 
 def place_mesh(
-    mesh: Mesh, sizes: Sequence[int], extent: Sequence[int], gap: int, limit: int = 0, *, centred: bool = False
+    mesh: Mesh,
+    sizes: Sequence[int],
+    extent: Sequence[int],
+    gap: int,
+    limit: int = 0,
+    *,
+    centred: bool = False,
 ) -> Places:
     """Return places for a mesh whose layers are in order.
 

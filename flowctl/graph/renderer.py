@@ -14,6 +14,8 @@ from flowctl.graph.layout import Box, Layout, Orient, Point, Wire
 
 NOTE = "*"
 """The sign of a description, in the border of a card."""
+_CAPTION = len("169 waiting")
+"""Columns to which a narrower caption is extended, where there is room."""
 _LEAST_WORDS, _MOST_WORDS = 9, 19
 """Columns for the state in a card of one line; with fewer, it shows only the sign."""
 _SIDES = ((1, 0), (0, 1), (-1, 0), (0, -1))
@@ -207,7 +209,7 @@ def _caption_slots(
             is_free = 0 <= y < len(canvas) and set(canvas[y][left:right]) == {" "}
             if is_free and (label.x, y) not in taken and len(found[name]) < most:
                 taken.add((label.x, y))
-                before = "".join(canvas[y][max(0, left - 2) : left])
+                before = "".join(canvas[y][max(0, right - _CAPTION) : left])
                 left -= len(before) - len(before.rstrip())
                 found[name] += (TextSlot(x=left, y=y, width=right - left, middle=True),)
     return found

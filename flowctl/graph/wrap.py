@@ -77,7 +77,7 @@ def _sheet(graph: Graph, options: PictureOptions, seed: Mapping[str, float] | No
         return GraphSheet(drawing)
     levels = [options.level] if options.level else [Level.SHORT, Level.NONE]
     for level in levels:
-        free = replace(options, width=0, height=0, orient=Orient.LR, level=level, spread=False)
+        free = replace(options, width=0, height=0, orient=Orient.LR, level=level, columns=21)
         wide = draw(graph, free, seed)
         where = cuts(wide.picture, options.width)
         if where:

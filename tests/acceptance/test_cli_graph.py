@@ -36,13 +36,13 @@ def test_graph_draws_a_network(shop: Command) -> None:
     assert (
         shop.ok("graph").out
         == """\
-                        ┌───────┐
-┌───────┐ ╭┄rows!>tell┄▶│ alert │
-│ parse ├┄╯             └───────┘
+                        ╭───────╮
+╭───────╮ ╭┄rows!>tell┄▶│ alert │
+│ parse ├┄╯             ╰───────╯
 │       ├─╮
-└───────┘ │             ┌───────┐
+╰───────╯ │             ╭───────╮
           ╰─rows>save──▶│ store │
-                        └───────┘
+                        ╰───────╯
 """
     )
 
@@ -76,7 +76,7 @@ def test_graph_as_a_json_document(shop: Command) -> None:
 
 
 def test_piped_graph_with_metrics_is_drawn_once(shop: Command) -> None:
-    assert "/s" in shop.ok("graph", "shop", "--live").out
+    assert "╭─ parse ─" in shop.ok("graph", "shop", "--live").out
 
 
 def test_narrow_graph_is_laid_out_vertically(shop: Command) -> None:

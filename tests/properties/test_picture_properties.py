@@ -32,6 +32,8 @@ options = st.builds(
     orient=st.sampled_from([None, *Orient]),
     ascii=st.booleans(),
     live=st.booleans(),
+    spread=st.booleans(),
+    rows=st.integers(1, 6),
     level=st.sampled_from([None, *Level]),
 )
 

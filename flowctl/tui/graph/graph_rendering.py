@@ -281,7 +281,11 @@ def box_tone(numbers: ProcessorLive | None) -> Tone:
     roles = {fact.role for fact in (state(numbers), *troubles(numbers))} if numbers else set()
     if Role.BAD in roles:
         return Tone.BAD
-    return Tone.WARN if numbers and (Role.WARN in roles or numbers.incomplete) else Tone.PLAIN
+    return (
+        Tone.WARN
+        if numbers and (Role.WARN in roles or numbers.incomplete or numbers.limiting)
+        else Tone.PLAIN
+    )
 
 
 def label_tone(numbers: PlugLive | None) -> Tone:

@@ -34,9 +34,9 @@ def test_a_group_is_drawn_as_a_frame_with_its_name() -> None:
     shape = with_groups(graph("a>b", "b>c"), {"a": "intake", "b": "intake"})
     assert text(draw(shape, PictureOptions(orient=Orient.LR))) == [
         "· intake ·········",
-        "·┌───┐      ┌───┐·      ┌───┐",
+        "·╭───╮      ╭───╮·      ╭───╮",
         "·│ a ├──e0─▶│ b ├───e1─▶│ c │",
-        "·└───┘      └───┘·      └───┘",
+        "·╰───╯      ╰───╯·      ╰───╯",
         "··················",
     ]
 

@@ -9,6 +9,7 @@ from flowctl.graph.build import VertexKind
 from flowctl.graph.glyphs import UNICODE
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Orient
+from flowctl.graph.live import Overlay, PlugLive, ProcessorLive
 from flowctl.graph.picture import PictureOptions, draw, text
 from flowctl.recipe.load.parse import parse
 from flowctl.services.monitoring import flow_graphs
@@ -50,14 +51,48 @@ def test_the_reference_fits_a_small_terminal_with_all_its_rates() -> None:
     assert (drawing.level, drawing.layout.orient) == (Level.RATE, Orient.TB)
     assert drawing.layout.width <= 60
     assert drawing.layout.height <= 24
-    assert "\n".join(text(drawing, overlay(reference))).count("/s") == len(R1)
+    flowing = Overlay(plugs={edge.name: PlugLive(out_rate=2.0) for edge in reference.edges})
+    assert "\n".join(text(drawing, flowing)).count("2/s") == len(R1)
 
 
-@pytest.mark.parametrize("live", [False, True])
-def test_the_reference_reads_left_to_right_in_160_columns(live: bool) -> None:
-    drawing = draw(graph(*R1), PictureOptions(width=160, live=live))
+@pytest.mark.parametrize("height", [13, 16, 20])
+@pytest.mark.parametrize(
+    "arrows",
+    [
+        ("parse>price", "price>stock", "stock>ship", "ship>mail", "mail>archive", "archive>db"),
+        ("parse>price", "parse>stock", "price>ship", "stock>ship", "ship>mail", "mail>db", "price!>alarm"),
+    ],
+)  # fmt: skip
+def test_seven_processors_keep_their_state_in_80_columns(
+    arrows: tuple[str, ...], height: int
+) -> None:
+    shape = graph(*arrows)
+    drawing = draw(shape, PictureOptions(width=78, height=height, live=True, spread=True))
+    paused = Overlay(processors={v.name: ProcessorLive(status="paused") for v in shape.vertices})
+    rows = text(drawing, paused)
+    assert len(rows) <= height
+    assert max(map(len, rows)) <= 78
+    assert "".join(rows).count("‖ paused") == 7
+
+
+def test_cards_grow_and_spread_with_the_space() -> None:
+    shape = graph("a>b", "b>c")
+    small, large = (
+        draw(
+            shape, PictureOptions(width=width, height=height, live=True, rows=6, spread=True)
+        ).layout
+        for width, height in ((78, 4), (198, 20))
+    )
+    assert (small.boxes["a"].height, large.boxes["a"].height) == (4, 8)
+    assert small.boxes["a"].width < large.boxes["a"].width
+    assert large.width > 160
+
+
+@pytest.mark.parametrize(("live", "width"), [(False, 160), (True, 200)])
+def test_the_reference_reads_left_to_right_in_a_wide_terminal(live: bool, width: int) -> None:
+    drawing = draw(graph(*R1), PictureOptions(width=width, live=live))
     assert drawing.layout.orient is Orient.LR
-    assert drawing.layout.width <= 160
+    assert drawing.layout.width <= width
     assert drawing.picture.labels
 
 
@@ -94,7 +129,11 @@ def test_metrics_never_change_the_layout() -> None:
     still, moving = text(drawing), text(drawing, overlay(reference))
     slots = {
         (x, slot.y)
-        for slots in [drawing.picture.labels.values(), *drawing.picture.cards.values()]
+        for slots in [
+            drawing.picture.labels.values(),
+            *drawing.picture.cards.values(),
+            *drawing.picture.captions.values(),
+        ]
         for slot in slots
         for x in range(slot.x, slot.x + slot.width)
     }

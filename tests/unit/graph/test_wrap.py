@@ -29,7 +29,9 @@ GRAPHS = [graph(*R1), graph(*FAN), *(scattered_graph(seed) for seed in range(6))
 @pytest.mark.parametrize("width", [48, 60, 80, 120])
 @pytest.mark.parametrize("plain", [False, True])
 def test_wrapped_picture_rejoins_to_the_original(of, width, plain):
-    drawing = draw(of, PictureOptions(orient=Orient.LR, live=True, level=Level.SHORT, ascii=plain))
+    drawing = draw(
+        of, PictureOptions(orient=Orient.LR, live=True, level=Level.SHORT, ascii=plain, columns=21)
+    )
     where = cuts(drawing.picture, width)
     assert where is not None
     rows = text(drawing, overlay(of))
