@@ -23,7 +23,7 @@ from flowctl.state.db.database import Database
 from tests import stores
 from tests.screen import TIMEOUT, Home, Screen
 
-VIEWS = ("graph", "queues", "logs", "events", "pulse", "processors")
+VIEWS = ("graph", "queues", "logs", "events", "overview", "processors")
 NAMES = ("parse", "store", "mail")
 
 

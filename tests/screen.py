@@ -92,6 +92,23 @@ class Screen:
         return ["".join(part.text for part in strip).rstrip() for strip in strips]
 
     @property
+    def heading(self) -> str:
+        """The top border of the view, with its title and note."""
+        return self.lines()[self.main_screen.view.region.y]
+
+    def content(self) -> list[str]:
+        """Return the lines within the frame of the view."""
+        x, y, width, height = self.main_screen.view.region
+        return [
+            line[x + 1 : x + width - 1].rstrip() for line in self.lines()[y + 1 : y + height - 1]
+        ]
+
+    @property
+    def message(self) -> str:
+        """The message that is shown, with its lines joined."""
+        return " ".join(line.text.strip() for line in self.main_screen.message.lines)
+
+    @property
     def text(self) -> str:
         return "\n".join(self.lines())
 

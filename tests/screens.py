@@ -1,78 +1,76 @@
-"""docs/screens.md: what every view looks like, as text, made from the pictures that the tests compare.
+"""The pictures of the cockpit in the README and the manual: real screens, as SVG in docs/pictures/.
 
-`make screens` writes the pictures and the page anew.
+`make screens` writes them.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
 
-from flowctl.tui.core.view import View
-from flowctl.tui.views import VIEWS
-from tests import svg
+from rich.segment import Segment
 
-ROOT = Path(__file__).parents[1]
-PAGE = ROOT / "docs" / "screens.md"
-PICTURES = ROOT / "tests" / "tui" / "pictures"
-BOXES = {
-    "help": "`?` explains the keys of the current view.",
-    "palette": "`;` finds any action by name, and shows its key and the command that does the same.",
-    "marked": "`space`, `V` and `*` mark objects. Marked objects that a filter hides are counted.",
-    "staged": "`+` and `-` stage a change of concurrency. Enter applies it, Esc discards it.",
-    "beside": "`|` shows details, logs or charts of the selected object beside the view; on a wide screen, to the right.",
-    "draft": "In the graph, `A` adds a processor and `C` connects it. Enter applies all edits as one change.",
-    "form": "`S` changes any setting in a form.",
-    "dialog": "Changes that are hard to undo need a confirmation. Enter alone means no.",
+from flowctl.tui.widgets.textual_internals import cells
+from tests import sample_cluster, screen, svg
+
+FOLDER = Path(__file__).parents[1] / "docs" / "pictures"
+_ID = re.compile(r'"?[0-9a-f]{32}"?')
+
+
+class Shot(NamedTuple):
+    """How to get to a screen from the start view."""
+
+    steps: tuple[str, ...]
+    """Keys, and commands that begin with a colon."""
+    shows: str
+    """A text that is on the screen when it is complete."""
+    size: tuple[int, int] = (120, 40)
+
+
+SHOTS = {
+    "overview": Shot((), "orders"),
+    "graph": Shot(("3",), "enrich"),
+    "call": Shot((f":call call/{sample_cluster.id_of('call', 7)}",), "ValueError", (100, 28)),
 }
-_INTRO = """# Cockpit views
-
-Every view of `flowctl ui` at 80x24 and 200x50 characters, without colours ([the pictures](../tests/tui/pictures/) have
-them) and without repeated empty lines. The data is an example: two networks and three hosts, one of which does not
-respond. [The cockpit](operating.md#the-cockpit) describes the most important keys.
-
-`make screens` generates this page.
-"""
-_EMPTY = re.compile(r"(?:[ ]*\n){3,}")
+"""By the name of the file."""
 
 
-def page() -> str:
-    """Return the whole page."""
-    return "\n".join([_INTRO, *_views(), *_boxes()])
+def picture(shown: screen.Screen, *, masked: bool = True) -> str:
+    """Return the screen as an SVG; if `masked`, all IDs are the same."""
+    rows = cells(shown.app.screen)
+    return svg.write([_mask_ids(row) if masked else row for row in rows], shown.app.ansi_theme)
 
 
-def _views() -> Iterator[str]:
-    keyed = sorted((view for view in VIEWS if view.key), key=lambda view: view.key)
-    for view in (*keyed, *(view for view in VIEWS if not view.key)):
-        shots = [PICTURES / f"{view.word}-{size}-dark.svg" for size in ("80x24", "200x50")]
-        if all(shot.exists() for shot in shots):
-            yield f"## {view.word.capitalize()}\n\n{view.words}. {_way(view)}\n"
-            yield from map(_text_of, shots)
+def _mask_ids(row: list[Segment]) -> list[Segment]:
+    return [
+        Segment(_ID.sub(lambda id_: ("x" * 32).ljust(len(id_[0])), text), style)
+        for text, style, _ in row
+    ]
 
 
-def _way(view: type[View]) -> str:
-    if view.key:
-        return f"`{view.key}` or `:{view.word}`."
-    return f"`:{view.word} KIND/NAME`." if view.needs else f"`:{view.word}`."
+async def _take(file: Path, shot: Shot, shown: screen.Screen) -> None:
+    for step in shot.steps:
+        if step.startswith(":"):
+            shown.main_screen.command_line.run(step)
+        else:
+            await shown.press(step)
+        await shown.ready()
+    await shown.until_shows(shot.shows)
+    await shown.until(lambda: "problem" in shown.lines()[0], "the number of problems")
+    await shown.read_again()
+    file.write_text(picture(shown, masked=False))
 
 
-def _boxes() -> Iterator[str]:
-    yield "## Keys, marks and questions\n"
-    for name, words in BOXES.items():
-        yield f"{words}\n"
-        yield _text_of(PICTURES / f"{name}-80x24-dark.svg")
-
-
-def _text_of(shot: Path) -> str:
-    """Return the text of a picture."""
-    lines = "\n".join(line.rstrip() for line in svg.read(shot.read_text()))
-    return f"```text\n{_EMPTY.sub(chr(10) * 2, lines + chr(10)).rstrip()}\n```\n"
-
-
-def write() -> None:
-    """Write the page."""
-    PAGE.write_text(page())
+def write(folder: Path = FOLDER) -> None:
+    """Write all pictures."""
+    folder.mkdir(exist_ok=True)
+    for name, shot in SHOTS.items():
+        with TemporaryDirectory() as temporary, screen.home(Path(temporary) / "home") as home:
+            sample_cluster.fill(home.control)
+            home.play(partial(_take, folder / f"{name}.svg", shot), size=shot.size)
 
 
 if __name__ == "__main__":

@@ -4,7 +4,8 @@ Every row of the screen is a line of the file: a `<text>` in which each run of o
 `<tspan>`, after the `<rect>`s that lie behind it. So a row that changed is a line that changed.
 Blanks are kept as they are; those at the end of a row are left out, and the width of the picture
 gives them back. A class is named after the style it stands for and not numbered: a style that
-comes or goes renames no other.
+comes or goes renames no other. Frames, blocks and braille dots are paths, because fonts leave gaps
+between them; their characters stay in the text, invisible.
 
     <text y="50"> <tspan class="c5fafff-b" x="9">NAME</tspan>   <tspan class="cafd7ff" x="72">orders</tspan></text>
 """
@@ -17,6 +18,7 @@ from functools import lru_cache
 from itertools import chain, groupby
 from operator import attrgetter
 from typing import NamedTuple
+from unicodedata import name as name_of
 from xml.etree import ElementTree
 from xml.sax.saxutils import escape
 
@@ -30,9 +32,10 @@ from textual.filter import dim_color
 WIDE, HIGH, FONT, BASE = 9, 18, 15, 14
 """The size of a cell, that of its letters (which are 0.6 as wide), and how far down they stand."""
 _SPACE = "http://www.w3.org/2000/svg"
-_HEAD = f"""<svg xmlns="{_SPACE}" width="{{width}}" height="{{height}}" xml:space="preserve">
+_HEAD = f"""<svg xmlns="{_SPACE}" width="{{width}}" height="{{height}}" viewBox="0 0 {{width}} {{height}}" xml:space="preserve">
 <style>
 text{{{{font:{FONT}px "DejaVu Sans Mono",Menlo,"Liberation Mono","Courier New",monospace;white-space:pre}}}}
+rect,.block{{{{shape-rendering:crispEdges}}}}.line,.drawn{{{{fill:none}}}}
 {{classes}}
 </style>
 <rect width="{{width}}" height="{{height}}" fill="{{ground}}"/>
@@ -112,7 +115,7 @@ def runs(row: Sequence[Segment], theme: TerminalTheme) -> Iterator[Run]:
 def _pieces(text: str) -> Iterator[str]:
     if text.isascii():
         return iter([text])
-    alike = groupby(text, key=lambda char: (cell_len(char), ord(char) >> 8))
+    alike = groupby(text, key=lambda char: (cell_len(char), ord(char) >> 8, _is_drawn(char)))
     return ("".join(chars) for _, chars in alike)
 
 
@@ -125,7 +128,7 @@ def write(rows: Sequence[Sequence[Segment]], theme: TerminalTheme) -> str:
     head = _HEAD.format(
         width=width * WIDE, height=len(rows) * HIGH, ground=ground, classes="\n".join(sorted(rules))
     )
-    lines = (_backs(y, row, ground) + _text(y, row) for y, row in enumerate(drawn))
+    lines = (_backs(y, row, ground) + _paths(y, row) + _text(y, row) for y, row in enumerate(drawn))
     return head + "\n".join(lines) + "\n</svg>\n"
 
 
@@ -150,6 +153,77 @@ def _backs(y: int, row: Sequence[Run], ground: str) -> str:
     return "".join(found)
 
 
+_ARMS = {
+    "LEFT": "l", "RIGHT": "r", "UP": "u", "DOWN": "d", "HORIZONTAL": "lr", "VERTICAL": "ud",
+}  # fmt: skip
+_DOTS = ((0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2), (0, 3), (1, 3))
+"""The column and the row of each bit of a braille character."""
+
+
+def _is_drawn(char: str) -> bool:
+    """Return whether a character is a solid line, a block or braille."""
+    if "─" <= char <= "╿":
+        return not {"DASH", "DIAGONAL"} & set(name_of(char).split())
+    return "▀" <= char <= "▐" or "\u2800" <= char <= "\u28ff"
+
+
+def _paths(y: int, row: Sequence[Run]) -> str:
+    """Return a path for each colour and kind of the drawn characters of a row."""
+    found: dict[str, str] = {}
+    for run in (run for run in row if _is_drawn(run.text[0])):
+        at, colour = run.at, run.paint.fore
+        for char, same in groupby(run.text):
+            count = len(list(same))
+            step = count if char in "─━═▀▁▂▃▄▅▆▇█" else 1
+            if char < "▀":
+                heavy = ' stroke-width="2.5"' * ("HEAVY" in name_of(char))
+                look, shape = f'class="line" stroke="{colour}"{heavy}', _line
+            else:
+                look, shape = f'class="block" fill="{colour}"', _block
+            for cell in range(at, at + count, step):
+                found[look] = found.get(look, "") + shape(char, cell * WIDE, y * HIGH, step * WIDE)
+            at += count
+    return "".join(f'<path {look} d="{path}"/>' for look, path in found.items() if path)
+
+
+def _line(char: str, x: int, y: int, width: int) -> str:
+    """Return the arms of a line character, which its Unicode name lists."""
+    words = name_of(char).split()
+    arms = "".join(_ARMS.get(word, "") for word in words)
+    found = ""
+    for shift in (-1.5, 1.5) if "DOUBLE" in words else (0,):
+        centre, middle = x + WIDE / 2 + shift, y + HIGH / 2 + 0.5 + shift
+        left, right = x if "l" in arms else centre, x + width if "r" in arms else centre
+        top, bottom = y if "u" in arms else middle, y + HIGH if "d" in arms else middle
+        if "ARC" in words:
+            side, end, bend = (
+                (x if "l" in arms else right),
+                *((top, -5) if "u" in arms else (bottom, 5)),
+            )
+            return (
+                f"M{side:g} {middle:g}Q{centre:g} {middle:g} {centre:g} {middle + bend:g}V{end:g}"
+            )
+        found += f"M{left:g} {middle:g}H{right:g}" * (left != right)
+        found += f"M{centre:g} {top:g}V{bottom:g}" * (top != bottom)
+    return found
+
+
+def _block(char: str, x: int, y: int, width: int) -> str:
+    """Return the rectangles of a block or of braille dots."""
+    code = ord(char)
+    if code >= 0x2800:
+        dots = (dot for bit, dot in enumerate(_DOTS) if code >> bit & 1)
+        areas = [(1 + column * 4.5, 1 + row * 4.5, 2.5, 2.5) for column, row in dots]
+    elif char in "▀▐":
+        areas = [(0, 0, width, HIGH / 2) if char == "▀" else (WIDE / 2, 0, WIDE / 2, HIGH)]
+    elif char <= "█":
+        height = HIGH * (code - 0x2580) / 8
+        areas = [(0, HIGH - height, width, height)]
+    else:
+        areas = [(0, 0, WIDE * (0x2590 - code) / 8, HIGH)]
+    return "".join(f"M{x + a:g} {y + b:g}h{w:g}v{h:g}h-{w:g}z" for a, b, w, h in areas)
+
+
 def _text(y: int, row: Sequence[Run]) -> str:
     return f'<text y="{y * HIGH + BASE}">{"".join(map(_span, row)).rstrip(" ")}</text>'
 
@@ -161,7 +235,8 @@ def _span(run: Run) -> str:
         return run.text
     # Letters that the font lacks come from others: they are told how much room there is.
     size = "" if seen.isascii() else f' textLength="{cell_len(seen) * WIDE}"'
-    span = f'<tspan class="{run.paint.name}" x="{run.at * WIDE}"{size}>{escape(seen)}</tspan>'
+    look = "drawn" if _is_drawn(seen[0]) else run.paint.name
+    span = f'<tspan class="{look}" x="{run.at * WIDE}"{size}>{escape(seen)}</tspan>'
     return span + run.text[len(seen) :]
 
 

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from textual import events
 from textual.screen import Screen
 
 from flowctl.model.local_run import Trial
-from flowctl.render.basics.lines import Line, Span, cut_off
+from flowctl.render.basics.lines import Line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.editing.draft_store import DraftStore, folder_of
 from flowctl.tui.commands import switch_context
@@ -22,11 +22,11 @@ from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.alert_notifier import AlertNotifier
 from flowctl.tui.commands.command_line import CommandLine
 from flowctl.tui.commands.editing import ObjectEditor
-from flowctl.tui.commands.helping import no_use
+from flowctl.tui.commands.helping import no_use, tabs
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.commands.plugin_runner import PluginRunner
 from flowctl.tui.commands.split_view import Panes, SplitView
-from flowctl.tui.core import bars
+from flowctl.tui.core import bars, header
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.background_reads import ThreadPool
 from flowctl.tui.core.confirmation import ActionState
@@ -52,18 +52,18 @@ from flowctl.tui.widgets.panels import Dialog, Panel
 from flowctl.tui.widgets.prompt import Prompt, Question
 from flowctl.tui.widgets.textual_internals import clear_style_caches, use_partial_compositor
 
-if TYPE_CHECKING:
-    from textual.widget import Widget
-
 
 class MainScreen(Screen[None], inherit_bindings=False):
     """The screen that contains everything else."""
 
     DEFAULT_CSS = """
-    MainScreen { layers: base over; layout: vertical; &:ansi { background: $background; } }
-    #heading { height: 1; }
+    MainScreen { layers: base over message; layout: vertical; &:ansi { background: $background; } }
+    #message { layer: message; position: absolute; display: none; }
     #offers { layer: over; position: absolute; display: none; }
     """
+
+    _before_panel: Notice | None = None
+    """The message that was shown when the panel opened; only newer ones may cover the panel."""
 
     def __init__(self, cockpit: Application, first: ViewPlace) -> None:
         super().__init__()
@@ -94,13 +94,13 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.alert_notifier, self.typeahead = AlertNotifier(self), TypeAhead(self)
         self.stage, self.drafts = ScaleStaging(), self._drafts()
         self.trials: dict[str, Trial] = {}
-        self.top, self.heading, self.bottom = Bar(id="top"), Canvas(id="heading"), Bar(id="bottom")
-        self.prompt = Prompt()
-        self.offers = Canvas(id="offers")
+        self.top, self.bottom, self.message = Bar(id="top"), Bar(id="bottom"), Canvas(id="message")
+        self.prompt, self.offers = Prompt(), Canvas(id="offers")
+        self.message.over = self.offers.over = "bar"
+        self._header: list[list[header.Label]] = []
         self._box: Panel | None = None
-        self.network = ""
+        self.network, self._full = "", False
         self.notices: list[Notice] = []
-        self._full = False
         self._view: View | None = None
 
     def _drafts(self) -> DraftStore:
@@ -121,7 +121,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     @property
     def context(self) -> str:
         """The network that is shown, or a word for all."""
-        return self.network or bars.ALL
+        return self.network or header.ALL
 
     def now(self) -> datetime:
         """Return the current time."""
@@ -130,12 +130,12 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def compose(self) -> Any:
         """Create the child widgets."""
         yield self.top
-        yield self.heading
         with self.panes:
             yield self.split_view
         yield self.bottom
         yield self.prompt
         yield self.offers
+        yield self.message
 
     def on_mount(self) -> None:
         """Show the first view."""
@@ -192,34 +192,49 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if view is None or not view.is_attached or not self.is_attached:
             return
         width = self.size.width
-        state = bars.State(
-            trail=[place.crumb for place in self.history.trail],
-            context=self.context,
-            readonly=self.cockpit.readonly,
+        self._header = header.rows(self._header_state(), width)
+        self.top.styles.height = len(self._header)
+        self.top.paint(header.lines(self._header, width))
+        view.paint_frame()
+        unused = "quit" if self.history.can_go_back else "back"
+        actions = [action for action in self.active() if action.id != unused]
+        keys = bars.hints(
+            actions, self.cockpit.keymap, view.target(), readonly=self.cockpit.readonly
+        )
+        self.bottom.paint([bars.bottom(self.stage.spans() or view.staged_spans(), keys, width)])
+        self._paint_message()
+        self.split_view.follow()
+
+    def _header_state(self) -> header.State:
+        cockpit, view, trail = self.cockpit, self.view, self.history.trail
+        return header.State(
+            trail=[place.crumb for place in trail],
+            network=self.context,
+            tabs=tabs(cockpit, trail[0].view),
+            readonly=cockpit.readonly,
+            problems=self.alert_notifier.problems(),
             alerts=self.alert_notifier.count,
             link=view.link(),
             age=view.age(),
-            cluster=self.cockpit.cluster,
-            production=self.cockpit.settings.production,
+            cluster=cockpit.cluster,
+            production=cockpit.settings.production,
             why=view.reading.error.message if view.reading.error else "",
         )
-        self.top.paint([bars.top(state, width)])
-        self.heading.paint([cut_off(Line((Span(" "), *view.headline())), width)])
-        now = self.now()
-        late = self.action_runner.pending_changes.late_notice(now) or self.typeahead.late_notice(
-            now
+
+    def _paint_message(self) -> None:
+        """Show the latest message on the lower edge of the view, so that the keys stay visible."""
+        now, (width, height) = self.now(), self.size
+        notice = (
+            self.action_runner.pending_changes.late_notice(now)
+            or self.typeahead.late_notice(now)
+            or bars.recent(self.notices, now)
         )
-        recent = late or bars.recent(self.notices, now)
-        hints = bars.hints(
-            self.active(), self.cockpit.keymap, view.target(), readonly=state.readonly
-        )
-        self.bottom.paint(
-            [bars.bottom(self.stage.spans() or view.staged_spans(), recent, hints, width)]
-        )
-        self.split_view.follow()
+        covered = self.offers.display or (self.panel is not None and notice is self._before_panel)
+        lines = bars.message_lines(notice, width - 4) if notice and not covered else []
+        self.message.show_at(2, height - 1 - len(lines), lines)
 
     def show_message(self, text: str, tone: Tone = Tone.PLAIN, command: str = "") -> None:
-        """Show a message in the bottom bar and add it to the list of messages."""
+        """Show a message for some seconds, and add it to the list of messages."""
         self.notices.append(Notice(self.now(), text, tone, self.in_shell(command)))
         del self.notices[:-500]
         self.repaint_bars()
@@ -232,6 +247,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
         """Show the message of a thread, and refresh the view."""
         self.show_message(text, tone, command)
         self.view.read_again()
+        self.alert_notifier.tick(at_once=True)
 
     # Keys
 
@@ -300,30 +316,19 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if self.prompt.question is not None:
             return
         self.typeahead.clear()
-        spans = event.bar.lines[0].spans
-        if event.bar is self.split_view.title:
-            self.split_view.open()
-        elif event.bar is self.top:
-            self._click_top_bar(spans, event.x)
-        elif key := bars.key_at(spans, event.x):
+        if event.bar is self.top:
+            click = header.clicked(self._header[event.y], event.x)
+            if isinstance(click, int):
+                self.navigation.out(click)
+            elif click:
+                self.run(self.cockpit.registry[click])
+        elif key := bars.key_at(event.bar.lines[0].spans, event.x):
             self.press(key_of(key))
-        elif self.notices:
-            self.navigation.do_messages()
 
-    def _click_top_bar(self, spans: Sequence[Span], x: int) -> None:
-        """Return to a parent view, or open the menu, the alerts or the choice of the network."""
-        number, _ = bars.span_at(spans, x)
-        span = spans[number]
-        if number < 0 or not span.text.strip():
-            return
-        if span.tone is Tone.HEAD:
-            self.navigation.out(sum(other.tone is Tone.HEAD for other in spans[number + 1 :]))
-        elif span.text == bars.NAME:
-            self.command_line.do_menu()
-        elif span.text.startswith("! ") and span.tone is Tone.BAD:
-            self.navigation.do_view("alerts")
-        elif span.tone in (Tone.NOTE, Tone.STRONG, Tone.CHIP):
-            self.command_line.do_context()
+    def on_click(self, event: events.Click) -> None:
+        """List all messages after a click on the latest."""
+        if event.widget is self.message and self.prompt.question is None:
+            self.navigation.do_messages()
 
     # Prompt and panels
 
@@ -345,14 +350,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if self.prompt.question is None:
             self.bottom.styles.display = "none" if self._full else "block"
         lines = self.prompt.offer_lines(8) if self.prompt.offers else []
-        self.offers.styles.display = "block" if lines else "none"
-        if lines:
-            width = min(self.size.width - 2, max(len(line.text) for line in lines) + 1)
-            self.offers.over = "bar"
-            self.offers.styles.width, self.offers.styles.height = width, len(lines)
-            self.offers.styles.offset = (1, self.size.height - 1 - len(lines))
-            self.offers.lines = lines
-            self.offers.refresh()
+        self.offers.show_at(1, self.size.height - 1 - len(lines), lines)
+        self._paint_message()
 
     @property
     def panel(self) -> Panel | None:
@@ -363,7 +362,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         """Open a panel; an open one is closed first."""
         if self.panel is not None:
             self.panel.close()
-        self._box = panel
+        self._box, self._before_panel = panel, bars.recent(self.notices, self.now())
+        self._paint_message()
         self.mount(panel)
         panel.place(self.size)
 
@@ -394,8 +394,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def do_full(self) -> None:
         """Hide or show the bars."""
         self._full = not self._full
-        bars_: tuple[Widget, ...] = (self.top, self.heading, self.bottom)
-        for bar in bars_:
+        for bar in (self.top, self.bottom):
             bar.styles.display = "none" if self._full else "block"
 
 

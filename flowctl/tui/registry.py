@@ -26,6 +26,7 @@ from flowctl.tui.editor.trial_runner import TrialRunner
 from flowctl.tui.graph.drafted_view import DraftedView
 from flowctl.tui.main_screen import MainScreen
 from flowctl.tui.views import VIEWS
+from flowctl.tui.views.alerts import Alerts
 from flowctl.tui.views.graph import Graph
 
 EVERYWHERE = (
@@ -34,7 +35,7 @@ EVERYWHERE = (
     Action("actions", (), "list the actions of the selected object", Group.GLOBAL, handler=on(CommandLine, lambda commands: commands.do_actions())),
     Action("prompt.filter", ("/",), "filter the list or search the text", Group.FILTER, handler=on(Navigation, lambda navigation: navigation.do_search())),
     Action("help", ("?", "f1"), "show the keys of this view", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_help())),
-    Action("back", ("escape",), "cancel or clear; otherwise leave the view like q", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_escape())),
+    Action("back", ("escape",), "cancel or clear; otherwise go back", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_escape())),
     Action("quit", ("q",), "leave the view; in the first view, quit", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_quit())),
     Action("view.back", ("[",), "previous view in the history", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_history(-1))),
     Action("view.forward", ("]",), "next view in the history", Group.GLOBAL, handler=on(Navigation, lambda navigation: navigation.do_history(1))),
@@ -108,7 +109,7 @@ _PROCESSOR = frozenset({"processor"})
 DRAFTING = (
     Action("draft.add", ("A",), "add a processor, or an entry of the library, to a draft", Group.CHANGE, "graph", _ANY, handler=on(AddMenu, lambda menu: menu.do_add_processor())),
     Action("draft.connect", ("C",), "connect a socket to another one, in a draft", Group.CHANGE, "graph", _CARDS, handler=on(PlugMenu, lambda menu: menu.do_connect())),
-    Action("library.save", ("X",), "save the processor, or the marked ones, to the library", Group.CHANGE, "graph", _PROCESSOR, handler=on(LibrarySaving, lambda saving: saving.do_save_to_library())),
+    Action("library.save", ("L",), "save the processor, or the marked ones, to the library", Group.GRAPH, "graph", _PROCESSOR, handler=on(LibrarySaving, lambda saving: saving.do_save_to_library())),
     Action("draft.begin", ("E",), "begin a draft; in one, list its changes", Group.GRAPH, "graph", handler=on(NetworkEditor, lambda editor: editor.do_draft())),
     Action("graph.try", ("t",), "try: run a socket on this machine with a test message", Group.GRAPH, "graph", _CARDS, handler=on(TrialRunner, lambda runner: runner.do_try())),
     Action("socket.send", ("J",), "send a message (JSON) to the socket", Group.GRAPH, "graph", _CARDS, handler=on(MessageSender, lambda sender: sender.do_send())),
@@ -132,7 +133,7 @@ def registry() -> Registry:
     actions = Registry()
     actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *dashboard.ACTIONS, *CHANGES)
     for view in VIEWS:
-        if view.key:
+        if view.key or view is Alerts:
             actions.add(switch(f"view.{view.word}", view.key, view.words, view.word))
         actions.add(*view.actions())
         if view is Graph:

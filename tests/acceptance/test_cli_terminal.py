@@ -144,7 +144,7 @@ def test_cockpit_takes_over_the_screen_at_once_and_restores_it_on_error(
 
 def test_terminated_cockpit_restores_the_terminal(command: Command) -> None:
     opened = Terminal(command, "ui")
-    opened.until("pulse")
+    opened.until("overview")
     opened.process.send_signal(signal.SIGTERM)
     opened.until("[?1049l")
     assert opened.end() == 0

@@ -80,7 +80,7 @@ def report(hours: float) -> None:
 
 def print_usage(screen: Screen, afternoon: Afternoon) -> None:
     """Print what is held now, but for where one was: that has a bound."""
-    screen.main_screen.history = History(ViewPlace("pulse"))
+    screen.main_screen.history = History(ViewPlace("overview"))
     objects, memory = sum(count_objects().values()), psutil.Process().memory_info()
     print(
         f"after {afternoon.seconds:6,} readings: {objects:,} objects, {sys.getallocatedblocks():,} blocks,"

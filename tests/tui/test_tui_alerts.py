@@ -1,4 +1,6 @@
-"""Alerts: a badge wherever one is, the news once, the pulse, and a way to what they are about."""
+"""Alerts: counted wherever one is, the news once, the overview, and a way to what they are about."""
+
+from msgspec.structs import replace
 
 from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
@@ -13,24 +15,24 @@ def alert(home: Home, name: str = "parse") -> Alert:
     )  # fmt: skip
 
 
-def test_existing_alerts_are_a_badge_and_new_ones_are_announced(home: Home) -> None:
+def test_existing_alerts_are_counted_and_new_ones_are_announced(home: Home) -> None:
     home.control.store.alerts.change([alert(home)], [])
 
     async def play(screen: Screen) -> None:
         rung: list[bool] = []
         screen.app.bell = lambda: rung.append(True)  # type: ignore[method-assign]
-        await screen.until_shows("! 1 alert ")
+        notifier = screen.main_screen.alert_notifier
+        await screen.until(lambda: notifier.count == 1, "the first alert")
         assert "alert: " not in screen.text
         home.control.store.alerts.change([alert(home, "mail")], [])
         screen.clock.pass_by(6)
         screen.main_screen.tick()
-        await screen.until_shows("! 2 alerts")
-        assert "alert: shop/mail has had no executor for 30s" in screen.text
-        assert rung == [True]
+        await screen.until_shows("alert: shop/mail has had no executor for 30s")
+        assert (notifier.count, rung) == (2, [True])
         home.control.store.alerts.change([], [alert(home), alert(home, "mail")])
         screen.clock.pass_by(6)
         screen.main_screen.tick()
-        await screen.until_gone("2 alerts")
+        await screen.until(lambda: not notifier.count, "no alerts")
 
     home.play(play, wishes=CockpitOptions(bell=True))
 
@@ -85,14 +87,22 @@ def test_alert_without_an_object_opens_its_own_description(home: Home) -> None:
     home.play(play)
 
 
-def test_top_bar_opens_alerts_and_ignores_clicks_on_blanks(home: Home) -> None:
-    home.control.store.alerts.change([alert(home)], [])
-
+def test_header_counts_the_problems_of_the_overview_in_every_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.until_shows("! 1 alert ")
+        before = screen.main_screen.view.reading.value.failures
+        assert f"✗ {before} problem" in screen.lines()[0]
+        await screen.press("5")
+        await screen.ready()
+        home.control.store.alerts.change([replace(alert(home), rule="own")], [])
+        screen.clock.pass_by(6)
+        await screen.read_again()
+        screen.main_screen.tick()
+        await screen.until_shows(f"✗ {before + 1} problems")
         await screen.pilot.click(offset=(screen.lines()[0].index("      ") + 3, 0))
-        assert (screen.main_screen.view.word, screen.main_screen.panel) == ("pulse", None)
-        await screen.pilot.click(offset=(screen.lines()[0].index("! 1 alert"), 0))
-        await screen.until(lambda: screen.main_screen.view.word == "alerts", "the alerts")
+        assert (screen.main_screen.view.word, screen.main_screen.panel) == ("processors", None)
+        await screen.pilot.click(offset=(screen.lines()[0].index("problems"), 0))
+        await screen.until(lambda: screen.main_screen.view.word == "overview", "the overview")
+        await screen.read_again()
+        assert screen.main_screen.view.reading.value.failures == before + 1
 
     home.play(play)

@@ -5,20 +5,77 @@ from textual import events
 from flowctl.render.basics.lines import line
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
+from pathlib import Path
+
 from tests.screen import Home, Screen
 
 
 def test_cockpit_opens_at_the_overview_and_confirms_quitting(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        assert "flowctl  pulse" in screen.lines()[0]
-        for key in ("escape", "q"):
-            await screen.press(key)
-            await screen.until_shows("Quit the cockpit?")
-            await screen.press("enter")
-            await screen.until_gone("Quit the cockpit?")
+        assert "flowctl  all networks ▸ overview" in screen.lines()[0]
+        await screen.press("q")
+        await screen.until_shows("Quit the cockpit?")
+        await screen.press("enter")
+        await screen.until_gone("Quit the cockpit?")
         assert screen.app.is_running
-        await screen.press("escape", "y")
+        await screen.press("q", "y")
         await screen.until(lambda: screen.app._exit, "the end")
+
+    home.play(play)
+
+
+def test_escape_goes_back_and_never_offers_to_quit(home: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await screen.press("2")
+        await screen.pilot.click(offset=(screen.lines()[1].index("Queues"), 1))
+        await screen.until(lambda: screen.main_screen.view.word == "queues", "the clicked tab")
+        for word in ("networks", "overview", "overview"):
+            await screen.press("escape")
+            assert (screen.main_screen.view.word, screen.main_screen.panel) == (word, None)
+        assert screen.message == "this is the first view; q quits"
+        assert screen.lines()[-1].endswith("? help  q quit")
+
+    home.play(play)
+
+
+def test_help_begins_with_the_views_and_scrolls(home: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await screen.press("question_mark")
+        panel = screen.main_screen.panel
+        assert [row.text.split()[1] for row in panel.lines[1:12]] == ["Views", *"1234567890"]
+        await screen.press("pagedown")
+        assert panel.top == panel.size.height - 3
+        await screen.press("G")
+        assert ":reload" in screen.text
+        await screen.press("g")
+        assert panel.top == 0
+
+    home.play(play)
+
+
+def test_former_names_of_views_and_actions_work(home: Home) -> None:
+    files = {
+        "keymap.toml": '[keys]\n"view.flows" = "f2"\n"view.pulse" = "f3"\n"flows.versions" = "f4"',
+        "views.toml": '[flows]\ncolumns = ["name"]',
+        "plugins.toml": '[start]\nkey = "h"\nin = "flows"\ncommand = ":pulse"',
+    }
+    folder = Path(home.settings.paths.config).parent
+    folder.mkdir(exist_ok=True)
+    for name, text in files.items():
+        (folder / name).write_text(text)
+
+    async def play(screen: Screen) -> None:
+        for key, word in (
+            ("f2", "networks"),
+            ("h", "overview"),
+            ("f2", "networks"),
+            ("f4", "versions"),
+            ("f3", "overview"),
+        ):
+            await screen.press(key)
+            await screen.ready()
+            assert screen.main_screen.view.word == word
+            assert word != "networks" or screen.content()[0].split() == ["NAME"]
 
     home.play(play)
 
@@ -27,10 +84,10 @@ def test_flows_can_be_entered_and_left(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("2")
         await screen.until_shows("1 network")
-        assert "shop" in screen.lines()[3]
+        assert "shop" in screen.content()[1]
         await screen.press("enter")
         await screen.until_shows("3 processors")
-        assert "flows > network shop processors" in screen.lines()[0]
+        assert "networks ▸ network shop processors" in screen.lines()[0]
         await screen.press("escape")
         await screen.until_shows("1 network")
 

@@ -122,7 +122,7 @@ def test_run_is_shown_as_a_live_waterfall(ran: Home) -> None:
         await screen.until_shows("1 run")
         await screen.press("enter")
         await screen.until_shows("3 calls  1 failed")
-        rows = {line.split()[0]: line for line in screen.lines() if ".do" in line}
+        rows = {line.split()[0]: line for line in screen.content() if ".do" in line}
         assert set(rows) == {"parse.do", "├", "└"}
         bars = {line.split("do ")[1].split()[0]: line for line in screen.lines() if ".do" in line}
         assert "✗" in bars["failed"]

@@ -107,8 +107,8 @@ def test_a_command_opens_a_view_with_its_filter(home: Home) -> None:
         await screen.press("enter")
         await screen.until_shows("of 8 queues")
         assert screen.main_screen.view.word == "queues"
-        assert "/mail ready>=0" in screen.lines()[1]
-        assert all("mail" in line for line in screen.lines()[3:6])
+        assert "/mail ready>=0" in screen.heading
+        assert all("mail" in line for line in screen.content()[1:4])
 
     home.play(play)
 

@@ -48,7 +48,7 @@ def test_navigating_back_never_reruns_a_command(home: Home) -> None:
         (call,) = screen.main_screen.view.reading.value
         for _ in range(2):
             await screen.press("[")
-            await screen.until(lambda: screen.main_screen.view.word == "pulse", "the pulse")
+            await screen.until(lambda: screen.main_screen.view.word == "overview", "the overview")
             await screen.press("]")
             await output_again(screen, call)
         for keys in (["`", "`"], ["4", "["], ["4", "`"]):

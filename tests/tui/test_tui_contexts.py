@@ -136,7 +136,7 @@ def test_copied_commands_name_their_target_cluster(named: Home) -> None:
 def test_all_clusters_are_listed_and_an_unreachable_one_blocks_no_other(named: Home) -> None:
     async def play(screen: Screen) -> None:
         def row(name: str) -> str:
-            return next((line for line in screen.lines()[3:] if line.startswith(f" {name} ")), "")
+            return next((line for line in screen.content()[1:] if line.startswith(f" {name} ")), "")
 
         await screen.type(":clusters")
         await screen.press("enter")
@@ -146,7 +146,7 @@ def test_all_clusters_are_listed_and_an_unreachable_one_blocks_no_other(named: H
         assert "Connection refused" in row("dead")
         await screen.until(lambda: screen.main_screen.view.target(), "a row under the cursor")
         await screen.press("j", "enter")
-        await screen.until(lambda: screen.main_screen.view.word == "pulse", "its pulse")
+        await screen.until(lambda: screen.main_screen.view.word == "overview", "its overview")
         await screen.until_shows("! prod")
         await screen.until_shows("mill/first")
 

@@ -18,7 +18,7 @@ def busy(home: Home) -> Home:
 
 
 async def outline(screen: Screen) -> Outline:
-    """Return the widget of the pulse once it shows something."""
+    """Return the widget of the overview once it shows something."""
     view = screen.main_screen.view
     assert isinstance(view, OverviewView)
     await screen.until(lambda: view.outline.item, "a line under the cursor")

@@ -5,7 +5,7 @@ from tests.screen import Home, Screen
 
 def test_only_a_dialog_with_a_command_offers_to_copy_it(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("escape")
+        await screen.press("q")
         await screen.until_shows("Quit the cockpit?")
         assert "copy the command" not in screen.text
         await screen.press("enter", "5")

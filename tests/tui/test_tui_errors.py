@@ -36,7 +36,7 @@ def test_failures_are_grouped_and_opened(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
         await screen.until_shows("3 failures")
-        row = next(line for line in screen.lines() if "KeyError" in line)
+        row = next(line for line in screen.content() if "KeyError" in line)
         assert row.split()[:3] == ["parse.do", "KeyError", "3"]
         await screen.press("/", *"KeyError", "enter", "enter")
         await screen.until_shows("3 calls")

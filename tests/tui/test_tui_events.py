@@ -31,7 +31,7 @@ def test_newest_event_is_first_and_followed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_events(screen)
         await screen.press("j")
-        assert "paused: s follows" in screen.lines()[1]
+        assert "paused: s follows" in screen.heading
         row = feed(screen).grid.row
         await screen.press("s")
         assert feed(screen).grid.at == 0
@@ -60,7 +60,7 @@ def test_events_are_filtered_and_lead_to_their_object(busy: Home) -> None:
         await at_events(screen)
         await screen.type("/kind=processor")
         await screen.press("enter")
-        assert "of" in screen.lines()[1]
+        assert "of" in screen.heading
         await screen.type("/ enrich")
         await screen.press("enter", "enter")
         await screen.until(lambda: screen.main_screen.view.word == "describe", "the object")
@@ -94,7 +94,7 @@ async def at_history(screen: Screen) -> None:
 def test_journal_shows_user_change_and_command(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_history(screen)
-        rows = "\n".join(screen.lines()[3:])
+        rows = "\n".join(screen.content()[1:])
         assert "ada@desk" in rows
         assert "processor enrich concurrency 2 > 4" in rows
         await screen.type("/scale")

@@ -35,6 +35,7 @@ def test_view_is_exported_in_every_format(home: Home, tmp_path: Path) -> None:
         assert "\x1b" not in text
         ansi = (tmp_path / "shown.ansi").read_text()
         assert "\x1b[" in ansi
+        assert ansi.count("\n") == len(screen.lines())
         assert "<svg" in (tmp_path / "shown.svg").read_text()
 
     home.play(play)
@@ -57,7 +58,7 @@ def test_export_failure_is_reported_and_nothing_is_overwritten(home: Home, tmp_p
         screen.main_screen.call_later(
             screen.main_screen.command_line.run, f"write {tmp_path}/pulse.csv"
         )
-        await screen.until_shows("pulse is not a list")
+        await screen.until_shows("overview is not a list")
         assert taken.read_text() == "mine"
         await screen.press(";")
         await screen.type("export the view")

@@ -74,7 +74,7 @@ def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
         await screen.press("2")
         await screen.until_shows("1 network")
         await screen.press("3")
-        await screen.until_shows("shop  parse")
+        await screen.until_shows("─ parse  ")
         assert "network shop graph" in screen.lines()[0]
         await screen.press("right")
         await screen.until_shows("parse > store")
@@ -85,7 +85,7 @@ def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
         await screen.press("G")
         await screen.until_shows("shop  mail")
         await screen.press("g")
-        await screen.until_shows("shop  parse")
+        await screen.until_shows("─ parse  ")
 
     play(home, act)
 
@@ -97,7 +97,7 @@ def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
         name = screen.main_screen.view.target().name  # type: ignore[union-attr]
         await screen.press("j", "3")
         await screen.until(lambda: screen.main_screen.view.word == "graph", "the graph")
-        await screen.until_shows("shop  ")
+        await screen.until_shows("╭─ shop ")
         assert view(screen).target().name not in ("", name)  # type: ignore[union-attr]
 
     play(home, act)
@@ -107,7 +107,7 @@ def test_concurrency_is_staged_on_the_card_and_applied(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await open_graph(screen)
         await screen.press("+", "+")
-        assert any("2>4" in line for line in screen.lines()[2:6])
+        assert any("2>4" in line for line in screen.lines()[3:7])
         await screen.press("escape")
         assert "2>4" not in screen.text
         await screen.press("+", "enter")
@@ -182,7 +182,7 @@ def test_around_shows_neighbours_and_then_the_whole_graph(ref: Home) -> None:
         await screen.press("a")
         assert "within 2 plugs of score" in screen.text
         await screen.press("escape")
-        assert "within" not in screen.lines()[1]
+        assert "within" not in screen.heading
         assert len(shown.graph_widget.sketch.graph.vertices) == 11  # type: ignore[union-attr]
         assert shown.graph_widget.cursor == Item("score")
 

@@ -38,7 +38,7 @@ def test_memory_does_not_grow_over_time(home: Home) -> None:
         for rounds in (1, 4, 4):
             await watch(screen, afternoon, rounds, SECONDS)
             # The history has a limit, which the next test checks.
-            screen.main_screen.history = History(ViewPlace("pulse"))
+            screen.main_screen.history = History(ViewPlace("overview"))
             counted.append(count_objects())
 
     home.play(play, size=(80, 24))
@@ -47,7 +47,7 @@ def test_memory_does_not_grow_over_time(home: Home) -> None:
 
 
 def test_navigation_history_is_bounded() -> None:
-    history = History(ViewPlace("pulse"))
+    history = History(ViewPlace("overview"))
     for number in range(3 * view_history.MOST):
         history.go(ViewPlace("queues", filter=str(number)), inside=False)
     assert history.here.place.filter == str(3 * view_history.MOST - 1)

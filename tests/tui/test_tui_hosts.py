@@ -28,10 +28,10 @@ def test_gauges_and_the_last_sentence_fit_into_80_columns(busy: Home) -> None:
         row = next(line for line in screen.lines() if line.startswith(" h1"))
         for expected in ("running", "71%", "75%", "40%", "5.2", "6 workers ready", "█"):
             assert expected in row, expected
-        assert "10 of 20 slots in use" in screen.lines()[1]
+        assert "10 of 20 slots in use" in screen.heading
         await screen.press("greater_than_sign")
         await screen.type("/cpu_percent>50")
-        assert "h2" not in "\n".join(screen.lines()[3:])
+        assert "h2" not in "\n".join(screen.content()[1:])
 
     busy.play(play, size=(80, 24))
 
@@ -42,7 +42,7 @@ def test_slots_of_a_gone_host_are_not_counted(busy: Home) -> None:
         beat(busy.control.store, "h4", slots=8, status=AgentStatus.STOPPED)
         await screen.read_again()
         await screen.until_shows("4 hosts")
-        assert "10 of 20 slots in use" in screen.lines()[1]
+        assert "10 of 20 slots in use" in screen.heading
 
     busy.play(play, size=(80, 24))
 
@@ -52,7 +52,7 @@ def test_enter_shows_the_workers_of_a_host(busy: Home) -> None:
         await at_hosts(screen)
         await screen.press("enter")
         await screen.until_shows("3 workers")
-        rows = "\n".join(screen.lines()[3:])
+        rows = "\n".join(screen.content()[1:])
         assert "h1.orders.enrich.worker.1" in rows
         assert "50%" in rows
         assert "MiB" in rows
@@ -99,7 +99,7 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
         await at_hosts(screen)
         await screen.press("s")
         await screen.until_shows("CPU usage, % of all cores")
-        assert "last 1h" in screen.lines()[1]
+        assert "last 1h" in screen.heading
         assert "100 ┤" in screen.text
         assert "1h ago" in screen.text
         assert any("⠀" < char <= "⣿" for char in screen.text)

@@ -18,7 +18,7 @@ def test_marked_processors_are_saved_to_the_library_as_drafted(home: Home) -> No
         for name in ("parse", "store"):
             view(shown).graph_widget.go(Item(name))
             await shown.press("space")
-        await shown.press("X")
+        await shown.press("L")
         await shown.until_shows("save parse, store to the library as: ")
         await shown.type("rows")
         await shown.press("enter")

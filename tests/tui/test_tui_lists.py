@@ -51,22 +51,22 @@ def test_rows_are_sorted_filtered_and_widened(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("greater_than_sign")
-        assert "NAME▲" in screen.lines()[2]
+        assert "NAME▲" in screen.content()[0]
         await screen.press("o")
-        assert "NAME▼" in screen.lines()[2]
+        assert "NAME▼" in screen.content()[0]
         assert here(screen) == "orders/store", "who sorts sees the first"
         await screen.press("less_than_sign")
-        assert "NAME▼" not in screen.lines()[2]
+        assert "NAME▼" not in screen.content()[0]
         await screen.press("w")
-        assert "RETRIES" in screen.lines()[2]
+        assert "RETRIES" in screen.content()[0]
         await screen.press("w", "F")
-        assert "problems only" in screen.lines()[1]
-        assert "enrich" not in "".join(screen.lines()[3:8])
+        assert "problems only" in screen.heading
+        assert "enrich" not in "".join(screen.content()[1:6])
         await screen.press("F")
         await screen.type("/mail|store")
-        assert "3 of 6 processors" in screen.lines()[1]
+        assert "3 of 6 processors" in screen.heading
         await screen.press("enter", "escape")
-        assert screen.lines()[1].startswith(" 6 processors")
+        assert screen.heading.startswith("╭─ 6 processors")
 
     busy.play(play, size=(160, 30))
 
@@ -75,16 +75,16 @@ def test_marks_apply_to_visible_rows_and_hidden_marks_are_reported(busy: Home) -
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("space", "j", "V")
-        assert "3 marked" in screen.lines()[1]
+        assert "3 marked" in screen.heading
         await screen.press("U")
-        assert "marked" not in screen.lines()[1]
+        assert "marked" not in screen.heading
         await screen.type("/orders")
         await screen.press("enter", "asterisk")
-        assert "4 marked" in screen.lines()[1]
+        assert "4 marked" in screen.heading
         await screen.press("escape")
         await screen.type("/parse")
         await screen.press("enter")
-        assert "4 marked, 3 hidden" in screen.lines()[1]
+        assert "4 marked, 3 hidden" in screen.heading
         await screen.press("K")
         await screen.until_shows("stop 1 processor in orders")
         assert "not included: 3 marked, hidden by the filter" in screen.text
@@ -165,8 +165,8 @@ def test_history_goes_back_forward_and_to_the_last(home: Home) -> None:
         await screen.press("5", "4")
         assert word() == "queues"
         for key, expected in (
-            ("[", "processors"), ("[", "pulse"), ("]", "processors"), ("`", "pulse"),
-            ("`", "processors"), ("2", "flows"),
+            ("[", "processors"), ("[", "overview"), ("]", "processors"), ("`", "overview"),
+            ("`", "processors"), ("2", "networks"),
         ):  # fmt: skip
             name = {"[": "left_square_bracket", "]": "right_square_bracket", "`": "grave_accent"}
             await screen.press(name.get(key, key))
@@ -183,7 +183,7 @@ def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path
         assert "processor shop/parse describe" in screen.lines()[0]
         await screen.type("/queue")
         await screen.press("enter", "n", "N", "ampersand")
-        assert "matching lines only" in screen.lines()[1]
+        assert "matching lines only" in screen.heading
         await screen.press("escape", "w", "right", "left", "G", "g")
         await screen.press("W")
         for _ in range(60):
@@ -209,7 +209,7 @@ def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path
 def test_dialogs_open_scroll_and_close(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("question_mark")
-        await screen.until_shows("Keys in pulse")
+        await screen.until_shows("Keys in overview")
         await screen.press("j", "pagedown", "k", "escape")
         await screen.press("semicolon")
         await screen.type("processors")
@@ -251,7 +251,7 @@ def test_help_is_searched(home: Home) -> None:
         assert "Esc close" in screen.text
         assert "mark all rows that match the filter" not in screen.text
         await screen.press("escape")
-        assert "mark" not in screen.lines()[3]
+        assert "mark" not in screen.content()[1]
         await screen.until_shows("Inspect")
         await screen.press("escape")
         await screen.until_gone("Keys in processors")
@@ -307,10 +307,10 @@ def test_inactive_key_shows_the_reason(home: Home) -> None:
             ("=", "= does nothing; ? shows the keys"),
         ):
             await screen.press(key)
-            assert why in screen.lines()[-1]
+            assert why in screen.message
         await screen.type("/nobody")
         await screen.press("enter", "+")
-        assert "+ does nothing without a selection" in screen.lines()[-1]
+        assert "+ does nothing without a selection" in screen.message
 
     home.play(play)
 
@@ -326,7 +326,7 @@ def test_a_filter_fills_the_page_from_above(busy: Home) -> None:
         grid = screen.main_screen.view.grid  # type: ignore[attr-defined]
         assert len(grid.rows) > 3
         assert here(screen) != last
-        assert screen.lines()[3].split()[0] == grid.rows[0].cells[0]
+        assert screen.content()[1].split()[0] == grid.rows[0].cells[0]
 
     busy.play(play, size=(120, 40))
 
@@ -378,7 +378,7 @@ def test_filter_persists_after_returning_to_a_view(home: Home) -> None:
         await screen.ready()
         await screen.press("escape")
         await screen.until_shows("1 of 3 processors")
-        assert "/name=mail" in screen.lines()[1]
+        assert "/name=mail" in screen.heading
         await screen.press("escape")
         await screen.until_shows("3 processors")
 

@@ -62,10 +62,10 @@ def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> Non
         await screen.press("7")
         await screen.until_shows("cannot place")
         await screen.press("pageup")
-        before = screen.lines()[2]
+        before = screen.content()[0]
         write(talk, "schedulerd", *(record(talk, 600 + n, text=f"more {n}") for n in range(3)))
         await screen.until_shows("paused, 3 new below")
-        assert screen.lines()[2] == before
+        assert screen.content()[0] == before
         await screen.press("G")
         await screen.until_shows("more 2")
         assert "following" in screen.text

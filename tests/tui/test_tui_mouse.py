@@ -35,7 +35,7 @@ def test_clicking_a_header_sorts_and_clicking_again_reverses(busy: Home) -> None
         for title, first in (("CONC.▼", "enrich"), ("CONC.▲", "mail"), ("CONC.▼", "enrich")):
             await click(screen, "CONC.")
             await screen.until_shows(title)
-            assert screen.lines()[3].split()[0] == first
+            assert screen.content()[1].split()[0] == first
         await click(screen, "NAME")
         await screen.until_shows("NAME▲")
 
@@ -107,6 +107,6 @@ def test_prompt_is_answered_only_by_clicking_its_labels(busy: Home) -> None:
 
 
 def test_hint_is_clickable_on_its_key_and_its_label() -> None:
-    spans = [Span(" "), Span("+ -", Tone.HEAD), Span(" scale  ", Tone.DIM), Span("rest")]
+    spans = [Span(" "), Span("+ -", Tone.KEY), Span(" scale  ", Tone.DIM), Span("rest")]
     assert [key_at(spans, x) for x in (0, 1, 3, 6, 13, 40)] == ["", "+", "-", "+", "", ""]
     assert span_at(spans, 40) == (-1, 0)

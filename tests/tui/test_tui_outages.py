@@ -69,7 +69,7 @@ def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) ->
             await screen.until_shows("changes are disabled")
             assert [staged.text for staged in screen.main_screen.stage.all()] == ["2>3"]
         await screen.press("2")
-        await screen.until(lambda: screen.main_screen.view.word == "flows", "another view")
+        await screen.until(lambda: screen.main_screen.view.word == "networks", "another view")
         line.store.lost = False
         screen.main_screen.view.read_again()
         await screen.until(lambda: screen.main_screen.view.link() is Link.CONNECTED, "it is back")
@@ -91,8 +91,8 @@ def test_unreadable_logs_are_not_labelled_live(home: Home) -> None:
         await screen.until_shows("disconnected")
         screen.clock.pass_by(7)
         screen.main_screen.tick()
-        assert "7s behind" in screen.lines()[1]
-        assert "live" not in screen.lines()[1]
+        assert "7s behind" in screen.heading
+        assert "live" not in screen.heading
 
     home.play(play, opener=nobody, ready=False)
 
@@ -203,6 +203,6 @@ def test_a_lost_broker_leaves_its_numbers_unknown(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("4")
         await screen.until_shows("the broker does not respond: ? means unknown")
-        assert "?" in screen.lines()[3]
+        assert "?" in screen.content()[1]
 
     home.play(play, size=(120, 24))

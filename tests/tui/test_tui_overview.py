@@ -1,4 +1,4 @@
-"""The pulse: what is wrong comes first, and every line leads to what it is about."""
+"""The overview: what is wrong comes first, and every line leads to what it is about."""
 
 import pytest
 
@@ -15,9 +15,9 @@ def busy(home: Home) -> Home:
     return home
 
 
-async def at_pulse(screen: Screen) -> None:
+async def at_overview(screen: Screen) -> None:
     await screen.press("1")
-    await screen.until(lambda: screen.main_screen.view.word == "pulse", "the pulse")
+    await screen.until(lambda: screen.main_screen.view.word == "overview", "the overview")
     await screen.ready()
     await screen.until_shows(" problems | ")
 
@@ -34,12 +34,12 @@ async def down_to(screen: Screen, key: str) -> None:
         if here(screen) == key:
             return
         await screen.press("j")
-    raise AssertionError(f"{key} is not in the pulse\n{screen.text}")
+    raise AssertionError(f"{key} is not in the overview\n{screen.text}")
 
 
 def test_problems_come_first_with_their_reason(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         lines = screen.lines()
         assert lines[2].startswith("! ")
         text = "\n".join(lines[2:12])
@@ -60,7 +60,7 @@ def test_problems_come_first_with_their_reason(busy: Home) -> None:
 @pytest.mark.parametrize("readonly", [False, True])
 def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         assert ("Q requeues them" in screen.text) is not readonly
         await screen.press("0")
         await screen.until_shows("dead letters")
@@ -76,19 +76,19 @@ def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool
 
 def test_overflow_is_indicated(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         assert "\nScheduler" not in screen.text
-        assert screen.lines()[1].endswith("↓ more")
+        assert "↓ more" in screen.heading
         await screen.press("G")
         await screen.until_shows("\nScheduler")
-        assert "more" not in screen.lines()[1]
+        assert "more" not in screen.heading
 
     busy.play(play, size=(80, 24))
 
 
 def test_n_jumps_to_the_next_problem_and_b_to_the_bottleneck(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         await screen.until(lambda: here(screen), "a line under the cursor")
         await screen.press("g")
         first = here(screen)
@@ -110,7 +110,7 @@ def test_n_jumps_to_the_next_problem_and_b_to_the_bottleneck(busy: Home) -> None
 
 def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         for title in ("Calls", "Networks", "Fullest queues", "Hosts", "Scheduler"):
             assert f"\n{title}" in screen.text, title
         assert "ended" in screen.text
@@ -131,13 +131,13 @@ def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
 )  # fmt: skip
 def test_every_line_opens_a_view_and_returns(busy: Home, key: str, word: str) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         await down_to(screen, key)
         await screen.press("enter")
         await screen.until(lambda: screen.main_screen.view.word == word, f"{key} leads to {word}")
         await screen.ready()
         await screen.press("escape")
-        await screen.until(lambda: screen.main_screen.view.word == "pulse", "back")
+        await screen.until(lambda: screen.main_screen.view.word == "overview", "back")
         await screen.until(lambda: here(screen) == key, "the cursor is where it was")
 
     busy.play(play, size=(120, 40))
@@ -145,7 +145,7 @@ def test_every_line_opens_a_view_and_returns(busy: Home, key: str, word: str) ->
 
 def test_moving_filtering_and_staging(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         first = await screen.until(lambda: here(screen), "a line under the cursor")
         await screen.press("G")
         last = here(screen)
@@ -156,7 +156,7 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
         assert here(screen) == first
         await screen.type("/mail")
         await screen.press("enter")
-        assert "/mail" in screen.lines()[1]
+        assert "/mail" in screen.heading
         assert "h3" not in screen.text
         await screen.press("plus", "plus")
         await screen.until_shows("1>3")
@@ -170,7 +170,7 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
 
 def test_staged_changes_are_applied_in_the_overview(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         await down_to(screen, "processor orders/mail")
         await screen.press("plus", "enter")
         await screen.until_shows("orders/mail scaled to concurrency 2")
@@ -181,7 +181,7 @@ def test_staged_changes_are_applied_in_the_overview(busy: Home) -> None:
 
 def test_empty_cluster_shows_how_to_get_started(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await at_pulse(screen)
+        await at_overview(screen)
         assert "no active scheduler: no workers are placed, no schedules run" in screen.text
         assert "no running agent" in screen.text
         assert "none; start one with `flowctl up -d`" in screen.text

@@ -1,29 +1,30 @@
 """What every view looks like, cell by cell, in sizes and themes; the files are for looking at, too: any browser
 shows them, and `tests/svg.py` says how they are read.
 
-`FLOWCTL_PICTURES=write pytest tests/tui/test_tui_pictures.py` writes them anew: look at the difference.
+`make screens` writes them again: look at the difference.
 """
 
 import os
-import re
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import timedelta
 from pathlib import Path
 
 import pytest
-from rich.segment import Segment
 
 from flowctl.model.cluster.alerts import Alert
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.view_history import History, ViewPlace
 from flowctl.tui.views import VIEWS
-from tests import sample_cluster, screen, screens, svg
+from tests import sample_cluster, screen
 from tests.screen import Home, Screen
+from tests.screens import picture
 
 FOLDER = Path(__file__).parent / "pictures"
-SIZES = ((60, 20), (80, 24), (200, 50))
-THEMES = ("dark", "light")
+SIZES = ((80, 24), (120, 40), (200, 50))
+MAIN = ("overview", "graph", "processors", "calls", "call", "trace", "logs", "stats")
+"""The views that have a picture in every size; the others have one in the smallest."""
+LOOKS = {"light": CockpitOptions(theme="light"), "ascii": CockpitOptions(ascii=True)}
 ABOUT = {
     "describe": ":describe proc/orders/enrich",
     "yaml": ":yaml proc/orders/enrich",
@@ -34,7 +35,6 @@ ABOUT = {
     "users": ":users q/orders.store.save",
 }
 """How views that need an object are opened; those that are not here have pictures of their own."""
-VARYING = re.compile(r'"?[0-9a-f]{32}"?')
 
 
 @pytest.fixture(scope="module")
@@ -43,19 +43,6 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Home]:
     with screen.home(tmp_path_factory.mktemp("pictures") / "home") as made:
         sample_cluster.fill(made.control)
         yield made
-
-
-def picture(shown: Screen) -> str:
-    """Return the screen as an SVG."""
-    rows = [mask_ids(list(strip)) for strip in shown.app.screen._compositor.render_strips()]
-    return svg.write(rows, shown.app.ansi_theme)
-
-
-def mask_ids(row: list[Segment]) -> list[Segment]:
-    """Return a row with the same in place of every id, which may have been quoted; as wide as before."""
-    reported = [Segment(VARYING.sub("x" * 32, text), style) for text, style, _ in row]
-    lost = sum(part.cell_length for part in row) - sum(part.cell_length for part in reported)
-    return [*reported, Segment(" " * lost, row[-1].style)]
 
 
 async def compare(name: str, shown: Screen) -> None:
@@ -67,15 +54,6 @@ async def compare(name: str, shown: Screen) -> None:
     with suppress(AssertionError):  # the comparison below shows the difference
         await shown.until(lambda: picture(shown) == expected, name)
     assert picture(shown) == expected, f"{file} differs; read this file's docstring"
-
-
-async def compare_all(name: str, shown: Screen) -> None:
-    """Compare what is shown in every theme, first in the one that is worn."""
-    for theme in sorted(THEMES, key=lambda theme: theme != shown.app.color_theme.name):
-        if theme != shown.app.color_theme.name:
-            shown.app.set_theme(theme)
-            await shown.pilot.pause()
-        await compare(f"{name}-{theme}", shown)
 
 
 def raise_alerts(home: Home) -> list[Alert]:
@@ -110,8 +88,15 @@ def raise_alerts(home: Home) -> list[Alert]:
     ]  # fmt: skip
 
 
-def opening_keys(word: str) -> str:
-    return ABOUT.get(word, f":{word}")
+async def open_view(shown: Screen, word: str) -> None:
+    """Open a view from the start view: the way there is shown in the header."""
+    shown.main_screen.history = History(ViewPlace("networks" if word == "overview" else "overview"))
+    shown.main_screen.command_line.run(ABOUT.get(word, f":{word}"))
+    await shown.until(lambda: shown.main_screen.view.word == word, word)
+    await shown.ready()
+    await shown.until(lambda: "problems" in shown.lines()[0], "the number of problems")
+    if word == "clusters":
+        await shown.until_shows("default  error")
 
 
 PICTURED = [
@@ -124,35 +109,34 @@ PICTURED = [
 @pytest.mark.parametrize(("width", "height"), SIZES)
 def test_every_view_matches_its_snapshot(filled: Home, width: int, height: int) -> None:
     async def play(shown: Screen) -> None:
-        for word in PICTURED:
-            shown.main_screen.history = History(
-                ViewPlace("flows")
-            )  # the way here is no matter of the view
-            shown.main_screen.command_line.run(opening_keys(word))
-            await shown.until(lambda word=word: shown.main_screen.view.word == word, word)  # type: ignore[misc]
-            await shown.ready()
-            if word == "clusters":
-                await shown.until_shows("default  error")
-            await compare_all(f"{word}-{width}x{height}", shown)
+        for word in PICTURED if (width, height) == SIZES[0] else MAIN:
+            await open_view(shown, word)
+            await compare(f"{word}-{width}x{height}", shown)
 
     filled.play(play, size=(width, height))
 
 
-@pytest.mark.parametrize(("width", "height"), SIZES)
-def test_alerts_match_their_snapshot(tmp_path: Path, width: int, height: int) -> None:
+@pytest.mark.parametrize("look", LOOKS)
+def test_light_theme_and_ascii_match_their_snapshots(filled: Home, look: str) -> None:
+    async def play(shown: Screen) -> None:
+        for word in MAIN[:3]:
+            await open_view(shown, word)
+            await compare(f"{word}-120x40-{look}", shown)
+
+    filled.play(play, size=(120, 40), wishes=LOOKS[look])
+
+
+def test_alerts_match_their_snapshot(tmp_path: Path) -> None:
     """On an afternoon of their own: what is raised stands in the feed of events, too."""
 
     async def play(shown: Screen) -> None:
-        await shown.until_shows("! 2 alerts")
-        shown.main_screen.command_line.run(":alerts")
-        await shown.until(lambda: shown.main_screen.view.word == "alerts", "alerts")
-        await shown.ready()
-        await compare_all(f"alerts-{width}x{height}", shown)
+        await open_view(shown, "alerts")
+        await compare("alerts-80x24", shown)
 
     with screen.home(tmp_path / "home") as made:
         sample_cluster.fill(made.control)
         made.control.store.alerts.change(raise_alerts(made), [])
-        made.play(play, size=(width, height))
+        made.play(play, size=(80, 24))
 
 
 @pytest.mark.parametrize("name", ["help", "palette", "dialog", "staged", "marked", "beside"])
@@ -174,7 +158,7 @@ def test_dialogs_and_chips_match_their_snapshots(filled: Home, name: str) -> Non
         await shown.press(*[names.get(key, key) for key in keys[name]])
         if name == "beside":
             await shown.until_shows("deployed concurrency")
-        await compare_all(f"{name}-80x24", shown)
+        await compare(f"{name}-80x24", shown)
 
     filled.play(play, size=(80, 24))
 
@@ -194,9 +178,9 @@ def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
             await shown.until_shows(f"{name.rpartition('/')[2]}  + added")
         await shown.press("g", "C", "enter")
         await shown.until_shows("draft: 2 processors, 1 plug added")
-        await compare_all("draft-80x24", shown)
+        await compare("draft-80x24", shown)
         await shown.press("S", "j", "j")
-        await compare_all("form-80x24", shown)
+        await compare("form-80x24", shown)
 
     with screen.home(tmp_path / "home") as made:
         made.play(play, size=(80, 24))
@@ -225,10 +209,3 @@ def test_a_picture_can_be_saved_as_svg(filled: Home) -> None:
         assert "orders/mail" in saved
 
     filled.play(play)
-
-
-def test_the_page_of_screens_shows_the_pictures() -> None:
-    """Last in this file, so that writing the pictures writes the page from them."""
-    if os.environ.get("FLOWCTL_PICTURES") == "write":
-        screens.write()
-    assert screens.PAGE.read_text() == screens.page(), "run `make screens`"

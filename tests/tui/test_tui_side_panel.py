@@ -96,6 +96,6 @@ def test_keys_typed_while_the_cockpit_closes_are_ignored(home: Home) -> None:
         screen.app.exit()
         await screen.until(lambda: not main_screen.is_attached, "the end")
         main_screen.on_key(events.Key("7", "7"))
-        assert main_screen.view.word == "pulse"
+        assert main_screen.view.word == "overview"
 
     home.play(play)

@@ -27,7 +27,7 @@ def test_start_without_a_terminal_suggests_a_remedy(tmp_path: Path) -> None:
 def test_cockpit_starts_in_the_requested_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.until_shows("1 of 3 processors")
-        assert "/parse" in screen.lines()[1]
+        assert "/parse" in screen.heading
 
     home.play(play, wishes=CockpitOptions(command=":processors /parse"))
 

@@ -59,6 +59,23 @@ def test_colours_are_those_of_the_terminal(style: str, fore: str, back: str) -> 
     assert f'fill="{back}"' in picture
 
 
+@pytest.mark.parametrize(
+    ("text", "path"),
+    [
+        ("───", "M0 9.5H27"),
+        ("│", "M4.5 0V18"),
+        ("╭─", "M9 9.5Q4.5 9.5 4.5 14.5V18M9 9.5H18"),
+        ("┤", "M0 9.5H4.5M4.5 0V18"),
+        ("▄▄█", "M0 9h18v9h-18zM18 0h9v18h-9z"),
+        ("⠁", "M1 1h2.5v2.5h-2.5z"),
+    ],
+)
+def test_lines_and_blocks_are_paths_that_reach_the_edges_of_their_cells(
+    text: str, path: str
+) -> None:
+    assert re.findall(r' d="([^"]+)"', draw_row(text)) == [path]
+
+
 def test_dim_text_is_blended_with_its_background() -> None:
     dim, plain = (svg.paint(Style.parse(style), LIGHT) for style in ("dim", "none"))
     assert plain.fore == "#000000" < dim.fore < plain.back == dim.back

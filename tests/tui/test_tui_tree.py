@@ -31,7 +31,7 @@ def test_a_tree_folds_and_unfolds(home: Home) -> None:
         await screen.type("/kind=worker worker.1 on h2")
         await screen.press("enter")
         await screen.until_shows("/kind=worker")
-        names = [line.split()[0] for line in screen.lines()[3:9] if line]
+        names = [line.split()[0] for line in screen.content()[1:7] if line]
         assert "mail" in screen.text
         assert "enrich.one" not in screen.text, names
         await screen.press("escape", "F")

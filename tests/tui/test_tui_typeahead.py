@@ -60,7 +60,7 @@ def test_keys_are_applied_in_order_through_several_views(
         store.answers.clear()
         # Networks, into the network, the last processor, its description, scrolled to the end.
         await screen.press("2", "enter", "G", "d")
-        assert screen.main_screen.view.word == "flows"
+        assert screen.main_screen.view.word == "networks"
         store.answers.set()
         await screen.until_shows("> processor shop/store describe")
 

@@ -19,15 +19,15 @@ def test_only_changed_cells_are_sent(home: Home) -> None:
         )
         processors.scale(home.control, "shop/store", "7")
         await screen.read_again()
-        cell = screen.lines()[5].rindex("7")
-        assert sent == [Region(cell, 3, 1, 1)]
+        cell = screen.lines()[6].rindex("7")
+        assert sent == [Region(cell - 1, 3, 1, 1)]
 
         compositor = main_screen._compositor
         compositor._dirty_regions.clear()
-        compositor._dirty_regions.add(Region(cell, 5, 1, 1))
+        compositor._dirty_regions.add(Region(cell, 6, 1, 1))
         update = compositor.render_partial_update()
         assert update is not None
-        assert update.render_segments(screen.app.console) == f"\x1b[6;{cell + 1}H7"
+        assert update.render_segments(screen.app.console) == f"\x1b[7;{cell + 1}H7"
 
     home.play(play)
 

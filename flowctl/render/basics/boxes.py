@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import zip_longest
 
-from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off, join_cells
+from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off, join_cells, line, wrap_words
 from flowctl.render.basics.text_width import size
 from flowctl.render.basics.tones import Tone
 
@@ -67,6 +67,39 @@ def top_border(
     right = _label(note, width - 5 - _size(left), 8)
     rule = "─" * (width - 4 - _size(left) - _size(right))
     return Line((Span("╭─", tone), *left, Span(rule, tone), *right, Span("─╮", tone)))
+
+
+def with_scroll_bar(frame: Sequence[Line], top: int, page: int, total: int) -> list[Line]:
+    """Return a box whose right border marks the visible part of `total` lines.
+
+    >>> "".join(row.text[-1] for row in with_scroll_bar(box([], 6, 6, []), 4, 4, 8))
+    '╮││┃┃╯'
+    """
+    found, rows = list(frame), len(frame) - 2
+    if total > page and rows > 0:
+        length = max(1, rows * page // total)
+        first = 1 + round((rows - length) * min(1, top / (total - page)))
+        for y in range(first, first + length):
+            *spans, edge = found[y].spans
+            found[y] = Line((*spans, Span(" ┃", edge.tone)), found[y].over)
+    return found
+
+
+def centered(text: str, width: int, height: int, tone: Tone = Tone.STRONG) -> list[Line]:
+    """Return a statement and its advice, which follows a semicolon, in the middle of an empty panel.
+
+    Text between backticks is shown as something to type.
+
+    >>> [row.text for row in centered("no calls; `J` sends one", 16, 4)]
+    ['    no calls', '', '  J sends one']
+    """
+    statement, _, advice = text.partition("; ")
+    pieces = [(part, Tone.KEY if n % 2 else Tone.DIM) for n, part in enumerate(advice.split("`"))]
+    room = max(8, min(width - 2, 76))
+    rows = wrap_words(line((statement, tone)), room)
+    rows += [EMPTY, *wrap_words(line(*pieces), room)] if advice else []
+    placed = [line(" " * ((width - size(r.text)) // 2), *r.spans) if r.spans else r for r in rows]
+    return [EMPTY] * ((height - len(rows)) * 2 // 5) + placed
 
 
 def beside(*columns: Sequence[Line]) -> list[Line]:

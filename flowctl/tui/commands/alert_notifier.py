@@ -1,14 +1,16 @@
-"""Count active alerts and report new ones, in any view."""
+"""Count problems and active alerts, and report new alerts, in any view."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 
 from flowctl.errors import FlowError
 from flowctl.model.cluster.alerts import Alert
+from flowctl.model.summaries import Overview
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.monitoring import alerts
+from flowctl.services.monitoring import alerts, checks
 from flowctl.tui.core.screen_protocols import PartScreen
 
 PERIOD = 5.0
@@ -16,31 +18,47 @@ PERIOD = 5.0
 
 
 class AlertNotifier:
-    """Reads the active alerts periodically."""
+    """Reads the problems and the active alerts periodically."""
 
     def __init__(self, screen: PartScreen) -> None:
         self._screen = screen
         self._known: frozenset[str] | None = None
         self._next = 0.0
+        self._problems: int | None = None
+        self._is_reading = False
         self.count = 0
 
-    def tick(self) -> None:
-        """Read the alerts if it is time."""
-        now = self._screen.cockpit.clock.monotonic()
-        if now >= self._next:
-            self._next = now + PERIOD
-            self._screen.threads.submit(self._look)
+    def problems(self) -> int | None:
+        """Return the number of problems that the overview lists; None before the first read."""
+        if isinstance(shown := self._screen.view.reading.value, Overview):
+            self._problems = shown.failures
+        return self._problems
+
+    def tick(self, *, at_once: bool = False) -> None:
+        """Read again if it is time, or `at_once`."""
+        screen = self._screen
+        now = screen.cockpit.clock.monotonic()
+        if (at_once or now >= self._next) and not self._is_reading:
+            self._next, self._is_reading = now + PERIOD, True
+            network = None if screen.view.word == "overview" else screen.network
+            screen.threads.submit(partial(self._look, network), self._fail)
 
     def forget(self) -> None:
-        """Discard the alerts of the former cluster."""
-        self._known, self._next, self.count = None, 0.0, 0
+        """Discard what was read of the former cluster."""
+        self._known, self._next, self.count, self._problems = None, 0.0, 0, None
+        self._is_reading = False
 
-    def _look(self, control: Control) -> None:
-        """Read the active alerts; keep the former ones if that fails."""
-        try:
-            self._screen.call_later(self._take, alerts.list_alerts(control))
-        except FlowError:
-            return
+    def _look(self, network: str | None, control: Control) -> None:
+        """Read the active alerts, and the problems of a network unless the view has them."""
+        self._screen.call_later(self._take, alerts.list_alerts(control))
+        if network is not None:
+            found = checks.run(checks.observe(control, network, may_write=False))
+            self._problems = sum(finding.is_failure for finding in found)
+            self._screen.call_later(self._screen.repaint_bars)
+        self._is_reading = False
+
+    def _fail(self, _error: FlowError) -> None:
+        self._is_reading, self._problems = False, None
 
     def _take(self, found: Sequence[Alert]) -> None:
         """Report alerts that are new since the last read; the first read reports none."""

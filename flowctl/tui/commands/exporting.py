@@ -9,7 +9,7 @@ from typing import Any
 
 import msgspec
 from rich.console import Console
-from rich.segment import Segments
+from rich.segment import Segment, Segments
 from textual.screen import Screen
 
 from flowctl.errors import InvalidInput
@@ -73,7 +73,7 @@ def _ansi(screen: Screen[Any]) -> str:
         legacy_windows=False,
     )  # fmt: skip
     for row in cells(screen):
-        console.print(Segments(row))
+        console.print(Segments([*row, Segment.line()]))
     return out.getvalue()
 
 

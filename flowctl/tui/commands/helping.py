@@ -14,13 +14,16 @@ from flowctl.render.basics.tones import Tone
 from flowctl.services.operations import Danger
 from flowctl.text.formatting import with_article
 from flowctl.tui.core.actions import Action, Group
+from flowctl.tui.core.header import Tab
 from flowctl.tui.core.keymap import Keymap, format_key
+from flowctl.tui.core.protocols import Application
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
 
 _ORDER = (
+    "Views",
     "Inspect",
     "Change",
     "Plugins",
@@ -38,15 +41,13 @@ def help_lines(
 ) -> list[Line]:
     """Return the keys of a view by section; disabled actions are dimmed, with the reason."""
 
-    def rank(action: Action) -> tuple[int, str]:
+    def rank(action: Action) -> tuple[int, str, str]:
         group = str(action.group)
-        return (_ORDER.index(group) if group in _ORDER else len(_ORDER), group)
+        digit = action.keys[0].replace("0", "a") if group == Group.VIEWS and action.keys else ""
+        return (_ORDER.index(group) if group in _ORDER else len(_ORDER), group, digit)
 
     keymap = keymap.among(actions)
-    found = [line((view.words, Tone.STRONG)), line("")]
-    if view.signs:
-        signs = (line(f"  {sign:<16} ", meaning) for sign, meaning in view.signs)
-        found += [line(("Symbols", Tone.HEAD)), *signs, line("")]
+    found = []
     for group, members in groupby(sorted(actions, key=rank), key=lambda a: a.group):
         refused = readonly and group is Group.CHANGE
         why = "  read-only mode: changes are disabled" if refused else ""
@@ -55,12 +56,23 @@ def help_lines(
             if keys := keymap.of(action):
                 shown = "  ".join(format_key(key) for key in keys)
                 tone = Tone.WARN if action.danger >= Danger.MODERATE else Tone.PLAIN
-                under = Tone.DIM if refused else Tone.PLAIN
+                under = Tone.DIM if refused else Tone.KEY
                 description = (action.words, Tone.DIM if refused else tone)
                 found.append(line((f"  {shown:<16} ", under), description))
         found.append(line(""))
+        if group is Group.VIEWS and view.signs:
+            signs = (line(f"  {sign:<16} ", meaning) for sign, meaning in view.signs)
+            found += [line(("Symbols", Tone.HEAD)), *signs, line("")]
     found += [line(text) for text in _FOOT]
     return found
+
+
+def tabs(cockpit: Application, current: str) -> list[Tab]:
+    """Return the views with a digit, and the menu, which stands for all others."""
+    keyed = sorted((view.key, word) for word, view in cockpit.views.items() if view.key)
+    entries = [(word.capitalize(), f"view.{word}", word == current) for _, word in keyed]
+    entries.append(("More", "menu", not any(entry[2] for entry in entries)))
+    return [Tab(cockpit.keymap.key_label(cockpit.registry[entry[1]]), *entry) for entry in entries]
 
 
 def every_key(actions: Iterable[Action], keymap: Keymap, file: Path) -> list[Line]:
@@ -70,7 +82,7 @@ def every_key(actions: Iterable[Action], keymap: Keymap, file: Path) -> list[Lin
     rows = [
         line(
             (f"{action.id:<{room}}  ", Tone.NAME),
-            (f"{'  '.join(map(format_key, keymap.of(action))) or '-':<14}  ", Tone.HEAD),
+            (f"{'  '.join(map(format_key, keymap.of(action))) or '-':<14}  ", Tone.KEY),
             action.words,
         )
         for action in known
@@ -111,6 +123,7 @@ def no_use(
 
 
 _FOOT = (
+    "l shows logs; with `flowctl ui --keymap vim` it moves right, and L shows logs.",
     "Filter: text (regex)  !not  ~fuzzy  key=value  ready>1k  \"two words\"",
     "Mouse: click titles to sort, double-click to open, right-click for all actions",
     "of an object, Shift+drag to select text.",
@@ -172,7 +185,7 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
         key = keymap.key_label(action)
         command = action.effect.command(target, "N") if action.effect and target else ""
         shown = line(
-            (f"{key:>6}  ", Tone.HEAD), f"{action.words}  ", (command or action.id, Tone.DIM)
+            (f"{key:>6}  ", Tone.KEY), f"{action.words}  ", (command or action.id, Tone.DIM)
         )
         found.append((shown, partial(screen.run, action)))
     return found
@@ -184,6 +197,6 @@ def view_options(screen: PartScreen) -> list[Option]:
     for word, view in screen.cockpit.views.items():
         if view.needs:
             continue
-        shown = line((f"{view.key:>6}  ", Tone.HEAD), f"{word:<14}", (view.words, Tone.DIM))
+        shown = line((f"{view.key:>6}  ", Tone.KEY), f"{word:<14}", (view.words, Tone.DIM))
         found.append((shown, partial(screen.navigation.go, ViewPlace(word))))
     return found

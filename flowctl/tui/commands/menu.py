@@ -53,7 +53,7 @@ def _others(screen: CommandScreen) -> list[Option]:
     dead = ViewPlace("queues", filter="role=dead ready>0")
     readonly = "on until you quit" if cockpit.readonly else "off; Enter turns it on"
     key = {name: cockpit.keymap.key_label(cockpit.registry[name]) for name in _ACTIONS}
-    remedy = "" if cockpit.readonly else f"; {key['queue.requeue']} requeues them"
+    remedy = "" if cockpit.readonly else f"; {key['queue.requeue']} retries them"
     act = {name: partial(screen.run, cockpit.registry[name]) for name in _ACTIONS}
     apply = _option("", "apply", "apply a recipe", partial(_start_command, screen, "apply -y "))
     target = screen.view.target()
@@ -73,7 +73,7 @@ def _others(screen: CommandScreen) -> list[Option]:
 
 
 def _option(key: str, word: str, words: str, act: Callable[[], None]) -> Option:
-    return line((f"{key:>6}  ", Tone.HEAD), f"{word:<14}", (words, Tone.DIM)), act
+    return line((f"{key:>6}  ", Tone.KEY), f"{word:<14}", (words, Tone.DIM)), act
 
 
 def _start_command(screen: CommandScreen, start: str) -> None:

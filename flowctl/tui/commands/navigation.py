@@ -150,13 +150,17 @@ class Navigation:
             self.go(ViewPlace("logs", _bare(target), FORMER_LIFE), inside=True)
 
     def do_escape(self) -> None:
-        """Discard staged changes, the filter or the marks; else go to the parent view."""
+        """Discard staged changes, the filter or the marks; else go to the parent or the previous view."""
         if self._screen.stage:
             self._screen.stage.take()
             self._screen.view.staged_changed()
             self._screen.repaint_bars()
-        elif not self._screen.view.clear():
-            self.do_quit()
+        elif not self._screen.view.clear() and not self.out(1):
+            cockpit = self._screen.cockpit
+            key = cockpit.keymap.key_label(cockpit.registry["quit"]) or ":quit"
+            self._jump(
+                lambda: self._screen.history.step(-1), f"this is the first view; {key} quits"
+            )
 
     def do_quit(self) -> None:
         """Go to the parent view; at the top, quit after a confirmation."""
@@ -198,7 +202,7 @@ class Navigation:
     def move(self, cluster: str) -> None:
         """Connect to another cluster and show its overview."""
         self._screen.run_command(f"ctx {cluster}")
-        self.go(ViewPlace("pulse"))
+        self.go(ViewPlace("overview"))
 
     def set_network(self, name: str) -> None:
         """Show only this network; an empty name means all."""
@@ -231,7 +235,8 @@ class Navigation:
         lines = help_lines(
             screen.active(), screen.cockpit.keymap, screen.view, readonly=screen.cockpit.readonly
         )
-        screen.open_panel(TextSheet(f"Keys in {screen.view.word}", lines))
+        foot = "j k PgDn G scroll   / search   Esc close"
+        screen.open_panel(TextSheet(f"Keys in {screen.view.word}", lines, foot))
 
     def do_messages(self) -> None:
         """Show all messages, the newest last."""

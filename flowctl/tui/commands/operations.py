@@ -165,7 +165,7 @@ CHANGES = (
     _change("network.copy", "B", "copy with everything in it", _copied_message, argument="name of the copy"),
     _change("network.delete", "D", "delete the network and everything in it", _deleted_message),
     _change("queue.purge", "X", "purge: move all waiting messages to the trash", _purged_message, warning=_waiting_warning),
-    _change("queue.requeue", "Q", "requeue: send dead letters back to their socket", _requeued_message, warning=_waiting_warning),
+    _change("queue.requeue", "Q", "retry: send dead letters back to their socket", _requeued_message, warning=_waiting_warning),
     _change("queue.move", "M", "move waiting messages to another queue", _moved_message, argument="to queue", warning=_waiting_warning),
     _change("agent.drain", "C", "drain: keep running workers, accept no new ones", _agent_message, when=_has_requested_status("running")),
     _change("agent.resume", "C", "resume: accept new workers again", _agent_message, when=_has_requested_status("paused", "stopped")),

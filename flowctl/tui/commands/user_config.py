@@ -43,7 +43,9 @@ def load(registry: Registry, folder: Path, preset: str, views: Sequence[type[Vie
             raise plugins.clash(source, plugin.name, reason)
     keys = replace(keys, own=keys.own | {plugin.action.id for plugin in own})
     listings = [view.word for view in views if "list" in view.scopes]
-    looks = layouts.layouts_of(toml_source.read(folder / layouts.FILE), listings)
+    looks = layouts.layouts_of(toml_source.read(folder / layouts.FILE), [*listings, "flows"])
+    if "flows" in looks.looks:  # the former name
+        looks = Layouts(looks.source, {"networks": looks.of("flows"), **looks.looks})
     return UserConfig(registry, keys, looks)
 
 

@@ -44,13 +44,18 @@ class Effect:
     act: Callable[[Control, Target, str], str]
     """Changes a target, and returns a report."""
     verb: str
-    """Its name in commands and confirmations."""
+    """Its name in commands."""
     argument: str = ""
     """Description of the argument; empty if it has none."""
     whole: bool = False
     """Whether it is one transaction: if the database does not respond, nothing was changed."""
     warning: Callable[[Target], str] = lambda _target: ""
     """Returns a warning about a target for the confirmation."""
+
+    @property
+    def label(self) -> str:
+        """Its name in confirmations."""
+        return "retry" if self.verb == "requeue" else self.verb
 
 
 @dataclass(frozen=True)
@@ -119,6 +124,14 @@ def change(
     )
 
 
+_RENAMED = {
+    "view.pulse": "view.overview",
+    "view.flows": "view.networks",
+    "flows.versions": "networks.versions",
+}
+"""Former IDs of actions, which the key settings of users may still contain."""
+
+
 class Registry:
     """All actions by ID."""
 
@@ -137,11 +150,11 @@ class Registry:
 
     def __getitem__(self, name: str) -> Action:
         """Return the action with this ID."""
-        return self._actions[name]
+        return self._actions[_RENAMED.get(name, name)]
 
     def get(self, name: str) -> Action | None:
         """Return the action with this ID, or None."""
-        return self._actions.get(name)
+        return self._actions.get(_RENAMED.get(name, name))
 
     def active(self, scopes: frozenset[str], kind: str = "") -> list[Action]:
         """Return the actions of these scopes for a kind."""

@@ -68,7 +68,7 @@ def no_target_reason(hidden: Sequence[Target]) -> str:
 
 
 def _not_applicable(action: Action, target: Target) -> str:
-    verb = action.effect.verb if action.effect else action.id
+    verb = action.effect.label if action.effect else action.id
     if not action.applies(target.kind):
         return f"{verb} does not apply to {with_article(target.kind)}"
     state = target.document.get("requested_status") or target.document.get("status")
@@ -93,7 +93,7 @@ def question(
 ) -> list[Line]:
     """Return the text of a confirmation: operation, objects, place, and hidden marks."""
     effect = action.effect
-    verb = effect.verb if effect else action.words
+    verb = effect.label if effect else action.words
     kind = targets[0].kind
     place = place_of(targets, cluster)
     found = [

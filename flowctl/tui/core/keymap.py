@@ -47,7 +47,7 @@ _NEWER = frozenset(
         "draft.mark",
         "draft.copy",
         "library.save",
-        "flows.versions",
+        "networks.versions",
         "processors.versions",
         "panel.next",
         "panel.previous",
@@ -59,6 +59,8 @@ _NEWER = frozenset(
 
 _DELETED = ("network", "processor", "socket", "plug", "message")
 _SCROLLED = ("list", "text", "graph", "outline", "panel")
+_LEFT = dict.fromkeys(("move.left", "text.left", "tree.left", "users.left"), ("left", "h"))
+"""`l` shows logs, as in k9s; only the preset `vim` makes it the counterpart of `h`."""
 PRESETS: dict[str, dict[str, tuple[str, ...]]] = {
     "default": {},
     "plain": {},
@@ -70,9 +72,9 @@ PRESETS: dict[str, dict[str, tuple[str, ...]]] = {
         **{f"{kind}.delete": ("D", "ctrl+d") for kind in _DELETED},
     },
     "vim": {
-        **dict.fromkeys(("move.left", "text.left", "tree.left", "users.left"), ("left", "h")),
         **dict.fromkeys(("move.right", "text.right", "tree.right", "users.right"), ("right", "l")),
         "look.logs": ("L",),
+        "library.save": ("I",),
     },
 }
 """The differences of each preset from the defaults."""
@@ -131,15 +133,16 @@ def load(registry: Registry, path: Path | None, preset: str = "") -> Keymap:
         if preset:
             raise Misconfigured(wrong, remedy=f"one of {near}")
         raise source.wrong(["preset"], wrong, remedy=f"one of {near}")
-    keys = dict(PRESETS[chosen])
+    keys = {**_LEFT, **PRESETS[chosen]}
     own = document.get("keys", {})
     if not isinstance(own, dict):
         raise source.wrong(["keys"], "[keys] must be a table of action IDs", remedy="id = [keys]")
     for name, value in own.items():
-        keys[name] = _own(registry, source, name, value, frozenset(keys.get(name, ())))
+        its_keys = _own(registry, source, name, value, frozenset(keys.get(name, ())))
+        keys[registry[name].id] = its_keys
     if chosen == "plain":
         keys |= {action.id: _plain(keys.get(action.id, action.keys)) for action in registry}
-    return Keymap(keys, frozenset(own))
+    return Keymap(keys, frozenset(registry[name].id for name in own))
 
 
 def _own(
@@ -210,13 +213,13 @@ def clash(
         if (key in CHANGING) != changes:
             return f"{format_key(key)}: the keys {_reserved_keys()} are for changes only, and changes use no others"
         for other in _neighbours(action, registry, places):
-            if key in keys.of(other) and not _gives_way(other):
+            if key in keys.of(other) and not _gives_way(other, key):
                 return f"{format_key(key)} is already bound to {other.id} ({other.words})"
     return ""
 
 
-def _gives_way(action: Action) -> bool:
-    return action.id in _NEWER or action.id.startswith(("draft.", "past."))
+def _gives_way(action: Action, key: str) -> bool:
+    return key == "h" or action.id in _NEWER or action.id.startswith(("draft.", "past."))
 
 
 def _neighbours(

@@ -21,6 +21,8 @@ from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.grid import Grid
 
+FIRST_NETWORK = "press `3` to build a network in the graph, or enter `:apply RECIPE`"
+
 
 class ListView(View):
     """A live list of the objects of one kind."""
@@ -120,11 +122,11 @@ class ListView(View):
         grid, keys = self.grid, self.main_screen.cockpit.keymap
         hidden = plural(len(grid.board.rows), self.kind)
         if grid.board.rows and grid.filter.text:
-            return f"the filter hides {hidden}: Esc clears the filter"
+            return f"the filter hides {hidden}; `Esc` clears the filter"
         if grid.board.rows:
             key = keys.key_label(self.main_screen.cockpit.registry["list.faults"])
-            return f"no problems: {key} shows all ({hidden})"
-        return self.none or f"no {self.word}"
+            return f"no problems; `{key}` shows all ({hidden})"
+        return self.none or f"no {self.word}; {FIRST_NETWORK}"
 
     def headline(self) -> list[Span]:
         """Return the heading; before the layout, when rows cannot be counted, the description."""

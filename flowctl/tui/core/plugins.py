@@ -31,6 +31,7 @@ from flowctl.services.operations import Danger
 from flowctl.text.formatting import with_article
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import RENAMED
 
 FILE = "plugins.toml"
 _FIELD = re.compile(r"\{([\w.-]+)\}")
@@ -178,6 +179,7 @@ def _action(
     source: Written, name: str, declaration: Mapping[str, Any], views: frozenset[str]
 ) -> Action:
     view, kinds = declaration.get("in", ""), _as_list(declaration.get("on", []))
+    view = RENAMED.get(view, view)
     if view and view not in views:
         raise source.wrong([name, "in"], f'{name}: unknown view "{view}"',
                            remedy="one of " + ", ".join(sorted(views)))  # fmt: skip

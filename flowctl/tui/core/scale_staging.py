@@ -81,8 +81,8 @@ class ScaleStaging:
 
 
 _HINT = (
-    Span(" ", Tone.DIM), Span("Enter", Tone.HEAD), Span(" applies  ", Tone.DIM),
-    Span("Esc", Tone.HEAD), Span(" discards", Tone.DIM),
+    Span(" ", Tone.DIM), Span("Enter", Tone.KEY), Span(" applies  ", Tone.DIM),
+    Span("Esc", Tone.KEY), Span(" discards", Tone.DIM),
 )  # fmt: skip
 
 

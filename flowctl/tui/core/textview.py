@@ -20,6 +20,7 @@ from flowctl.tui.widgets.scroll import Scroll
 class SearchableView(View):
     """A text that can be searched, copied and saved."""
 
+    DEFAULT_CSS = "SearchableView > .framed { margin: 1 2; }"
     scopes = frozenset({"text"})
     body: Pager | Scroll
 
@@ -92,7 +93,8 @@ class TextView(SearchableView):
         pager = self.pager
         last = min(pager.top + pager.page, len(pager.shown))
         found = [Span(self.place.crumb, Tone.STRONG)]
-        found.append(Span(f"  {last}/{len(pager.shown)}", Tone.DIM))
+        if len(pager.shown) > pager.page:
+            found.append(Span(f"  {last}/{len(pager.shown)}", Tone.DIM))
         if self._searched:
             found += [Span("  /"), Span(self._searched, Tone.MATCH)]
             found.append(Span(f" {pager.matches()} lines", Tone.DIM))

@@ -9,6 +9,7 @@ from typing import Any, ClassVar, cast
 from textual.message import Message
 from textual.widget import Widget
 
+from flowctl.render.basics.boxes import box, centered, inside, with_scroll_bar
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, Handler, on
@@ -16,13 +17,17 @@ from flowctl.tui.core.background_reads import FeedReading, Link, PeriodicReader,
 from flowctl.tui.core.protocols import ViewScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.widgets.canvas import Scrollable
+from flowctl.tui.widgets.canvas import Canvas, Scrollable
 
 
 class View(Widget, inherit_bindings=False):
     """The widget between the bars."""
 
-    DEFAULT_CSS = "View { height: 1fr; width: 1fr; layout: vertical; }"
+    DEFAULT_CSS = """
+    View { height: 1fr; width: 1fr; layout: vertical; layers: frame content; }
+    View > .frame { layer: frame; }
+    View > .framed { layer: content; margin: 1 2 1 1; }
+    """
 
     word: ClassVar[str] = ""
     """Its name in commands and breadcrumbs."""
@@ -66,6 +71,10 @@ class View(Widget, inherit_bindings=False):
         self.reading = FeedReading()
         self.answered = False
         """Whether the first read has ended, successfully or not."""
+        self.frame = Canvas()
+        self.is_beside = False
+        """Whether it is the second view of a split screen."""
+        self._framed: object = None
         self._feed: PeriodicReader | None = None
         self._since: datetime | None = None
 
@@ -92,13 +101,8 @@ class View(Widget, inherit_bindings=False):
         """Show data; `stale` if it may be outdated."""
 
     def headline(self) -> list[Span]:
-        """Return the heading; before the first data the description, or the error."""
-        if self.reading.at is not None:
-            return self.heading()
-        if (error := self.reading.error) is None:
-            return [Span(self.words, Tone.DIM)]
-        again = "; retrying every second" if is_outage(error) else ""
-        return [Span(f"{error.message}{again}", Tone.BAD)]
+        """Return the heading; before the first data, the description."""
+        return self.heading() if self.reading.at is not None else [Span(self.words, Tone.DIM)]
 
     def target(self) -> Target | None:
         """Return the object under the cursor."""
@@ -114,7 +118,7 @@ class View(Widget, inherit_bindings=False):
         return []
 
     def heading(self) -> list[Span]:
-        """Return the line above the view."""
+        """Return the title of the frame and, from a span that begins with two spaces, its note."""
         return [Span(self.words)]
 
     def command(self) -> str:
@@ -157,8 +161,31 @@ class View(Widget, inherit_bindings=False):
     # Common to all views
 
     def compose(self) -> Iterator[Widget]:
-        """Create the widgets."""
-        yield self.body
+        """Create the frame, and the body within it."""
+        yield self.frame.add_class("frame")
+        yield self.body.add_class("framed")
+
+    def paint_frame(self) -> None:
+        """Paint the heading into the frame, and the error if the first read failed."""
+        if not self.frame.is_attached:
+            return
+        (width, height), spans = self.size, self.headline()
+        error = self.reading.error if self.reading.at is None else None
+        state = (width, height, spans, self.body.extent, error and error.message)
+        if state == self._framed:
+            return
+        self._framed, self.body.visible = state, error is None
+        lines = []
+        if error is not None:
+            advice = "retrying every second" if is_outage(error) else error.remedy
+            lines = centered(f"{error.message}; {advice}", *inside(width, height), Tone.BAD)
+        frame = box(lines, width, height, *_title_and_note(spans), focused=not self.is_beside)
+        top, total = self.body.extent
+        self.frame.paint(with_scroll_bar(frame, top, self.body.page, total))
+
+    def on_resize(self) -> None:
+        """Fit the frame to the new size."""
+        self.paint_frame()
 
     def on_scrollable_moved(self) -> None:
         """Update the bars."""
@@ -267,6 +294,16 @@ class View(Widget, inherit_bindings=False):
             self._feed.read, self._feed.period = self.reader(), self.period or 3600.0
 
 
+def _title_and_note(heading: list[Span]) -> tuple[list[Span], list[Span]]:
+    """Split a heading before the first span that begins with two spaces."""
+    end = next((n for n, span in enumerate(heading) if span.text.startswith("  ")), len(heading))
+    title = [
+        Span(text, Tone.PLAIN if tone is Tone.STRONG else tone) for text, tone in heading[:end]
+    ]
+    first = [Span(text.lstrip(), tone) for text, tone in heading[end : end + 1]]
+    return title, [*first, *heading[end + 1 :]]
+
+
 def opens(word: str) -> Handler:
     """Return the handler that opens a view about the object under the cursor."""
     return on(View, lambda view: view.do_open(word))
@@ -275,7 +312,9 @@ def opens(word: str) -> Handler:
 def switch(name: str, key: str, words: str, word: str, scope: str = "global") -> Action:
     """Return the action that switches to the view `word`."""
     handler = on(View, lambda view: view.main_screen.navigation.do_view(word))
-    return Action(name, (key,), words, Group.VIEWS, scope, handler=handler, switches_view=True)
+    return Action(
+        name, (key,) if key else (), words, Group.VIEWS, scope, handler=handler, switches_view=True
+    )
 
 
 def moves(scope: str, group: Group, first: str, last: str) -> tuple[Action, ...]:

@@ -12,6 +12,8 @@ from flowctl.tui.core.targets import Target
 
 FORMER_LIFE = "former life"
 """The filter that opens logs at the end of the previous worker."""
+RENAMED = {"pulse": "overview", "flows": "networks"}
+"""Former names of views, which commands and settings of users may still contain."""
 _ID = re.compile(r"[0-9a-f]{32}")
 
 
@@ -26,6 +28,10 @@ class ViewPlace:
     filter: str = ""
     execution: Execution | None = None
     """The execution of a command whose output is shown; returning does not repeat it."""
+
+    def __post_init__(self) -> None:
+        """Replace a former name of the view."""
+        object.__setattr__(self, "view", RENAMED.get(self.view, self.view))
 
     @property
     def crumb(self) -> str:
@@ -67,6 +73,11 @@ class History:
     def trail(self) -> list[ViewPlace]:
         """The breadcrumbs, from the top level to the present place."""
         return list(self._trail)
+
+    @property
+    def can_go_back(self) -> bool:
+        """Whether there is a parent or an earlier place."""
+        return self._at > 0 or len(self._trail) > 1
 
     def go(self, place: ViewPlace, *, inside: bool) -> Stop:
         """Go to a place; `inside` appends it to the breadcrumbs, otherwise they start again."""

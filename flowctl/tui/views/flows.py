@@ -13,10 +13,9 @@ from flowctl.tui.core.listview import ListView
 class Networks(ListView):
     """A row for each network."""
 
-    word, also = "flows", ("networks", "fl")
+    word, also = "networks", ("flows", "fl")
     words = "All networks: processors, waiting messages, problems"
     key = "2"
-    none = "no networks; `:apply RECIPE` creates one"
     kind = "network"
 
     def reader(self) -> Read:

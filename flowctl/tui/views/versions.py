@@ -13,7 +13,7 @@ class Versions(ListView):
 
     word = "versions"
     words = "Versions of networks: who changed what and why, compare, restore"
-    none = "no versions: every change of a recipe makes one"
+    none = "no versions; every change of a recipe makes one"
     kind = "version"
     takes = True
     period = 2.0
@@ -26,7 +26,7 @@ class Versions(ListView):
                 f"{view}.versions", ("v",), "versions: compare and restore", Group.LOOK, view,
                 frozenset({kind}), handler=opens("versions"),
             )
-            for view, kind in (("flows", "network"), ("processors", "processor"))
+            for view, kind in (("networks", "network"), ("processors", "processor"))
         )  # fmt: skip
 
     def command(self) -> str:

@@ -65,6 +65,18 @@ class Canvas(Widget, inherit_bindings=False):
         if dirty:
             self.refresh(*dirty)
 
+    def show_at(self, x: int, y: int, lines: Sequence[Line]) -> None:
+        """Show lines at a position over other widgets, in the size that they need; hide it without lines."""
+        self.display = bool(lines)
+        if lines:
+            width = max(cell_len(line.text) for line in lines)
+            self.styles.width = min(width, self.screen.size.width - x)
+            self.styles.height, self.styles.offset = len(lines), (x, y)
+        if list(lines) != self.lines:
+            # The size on the screen follows only with the next layout: paint all, not what changed.
+            self.lines = list(lines)
+            self.refresh()
+
     def render_line(self, y: int) -> Strip:
         """Return a line in the format of Textual."""
         found = self.lines[y] if y < len(self.lines) else EMPTY
@@ -90,6 +102,11 @@ class Scrollable(Canvas):
     def page(self) -> int:
         """The number of visible lines."""
         return max(1, self.size.height)
+
+    @property
+    def extent(self) -> tuple[int, int]:
+        """The first visible line and the number of all lines, for a scroll bar; zeros without one."""
+        return 0, 0
 
     def move(self, step: int) -> None:
         """Move by some items."""
@@ -117,7 +134,7 @@ class Scrollable(Canvas):
 
 
 class Bar(Canvas):
-    """One line with a background."""
+    """A line or two with a background."""
 
     DEFAULT_CSS = "Bar { height: 1; }"
     over = "bar"
@@ -125,13 +142,13 @@ class Bar(Canvas):
     class Clicked(Message):
         """The bar was clicked."""
 
-        def __init__(self, bar: Bar, x: int) -> None:
+        def __init__(self, bar: Bar, x: int, y: int) -> None:
             super().__init__()
-            self.bar, self.x = bar, x
+            self.bar, self.x, self.y = bar, x, y
 
     def on_click(self, event: events.Click) -> None:
         """Report the clicked cell."""
-        self.post_message(self.Clicked(self, event.x))
+        self.post_message(self.Clicked(self, event.x, event.y))
 
 
 def strip(

@@ -6,8 +6,9 @@ from collections.abc import Callable, Mapping
 
 from textual import events
 
+from flowctl.render.basics.boxes import centered
 from flowctl.render.basics.filters import EVERYTHING, Filter
-from flowctl.render.basics.lines import EMPTY, Line, Span, line
+from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.listing import (
     Board,
     ColumnSlot,
@@ -63,6 +64,11 @@ class Grid(Scrollable):
         """The number of rows that fit."""
         return max(1, self.size.height - 1)
 
+    @property
+    def extent(self) -> tuple[int, int]:
+        """The first visible row and the number of rows."""
+        return self.top, len(self.rows)
+
     def set_board(self, board: Board, *, stale: bool = False) -> None:
         """Show new data."""
         if board.kind != self.board.kind or board.columns != self.board.columns:
@@ -106,7 +112,8 @@ class Grid(Scrollable):
 
     def _empty_lines(self) -> list[Line]:
         """Return the lines for an empty listing; before the first data there are none."""
-        return [EMPTY, line("  ", (self.empty_reason(), Tone.DIM))] if self.board.kind else []
+        width, _ = self.size
+        return centered(self.empty_reason(), width, self.page) if self.board.kind else []
 
     def _titles(self, slots: list[ColumnSlot]) -> Line:
         shown = []
@@ -116,7 +123,7 @@ class Grid(Scrollable):
             if column.key and column.key == self.order.column:
                 title += "▼" if self.order.reverse else "▲"
             shown.append(title)
-        return Line((Span(" "), *_place_cells(slots, shown, [Tone.HEAD] * len(slots))))
+        return Line((Span(" "), *_place_cells(slots, shown, [Tone.TITLE] * len(slots))))
 
     def _line(self, row: Row, slots: list[ColumnSlot]) -> Line:
         cells = [row.cells[slot.index] for slot in slots]

@@ -26,6 +26,11 @@ class Pager(Scrollable):
         self.only_matches = False
         self.pattern: re.Pattern[str] | None = None
 
+    @property
+    def extent(self) -> tuple[int, int]:
+        """The first visible line and the number of lines."""
+        return self.top, len(self.shown)
+
     def set_text(self, lines: Sequence[Line]) -> None:
         """Show another text."""
         self.source = list(lines)

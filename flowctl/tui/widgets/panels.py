@@ -7,11 +7,15 @@ from collections.abc import Callable, Sequence
 from textual import events
 from textual.geometry import Size
 
-from flowctl.render.basics.lines import Line, Span, cut_off, line, wrap_words
+from flowctl.render.basics.boxes import box, with_scroll_bar
+from flowctl.render.basics.lines import Line, Span, line, wrap_words
 from flowctl.render.basics.text_width import size
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Canvas
 from flowctl.tui.widgets.prompt import InputText
+
+_FAR = 10**6
+"""More than any number of lines."""
 
 
 class Panel(Canvas):
@@ -31,7 +35,12 @@ class Panel(Canvas):
 
     def key(self, key: str, character: str | None) -> None:
         """Handle a key; the keys that scroll are the same in all panels."""
-        steps = {"j": 1, "down": 1, "k": -1, "up": -1, "pagedown": 10, "pageup": -10, "space": 10}
+        page = max(1, self.size.height - 3)
+        steps = {
+            "j": 1, "down": 1, "pagedown": page, "space": page, "ctrl+f": page,
+            "k": -1, "up": -1, "pageup": -page, ")": page // 2, "ctrl+d": page // 2,
+            "(": -page // 2, "ctrl+u": -page // 2, "G": _FAR, "end": _FAR, "g": -_FAR, "home": -_FAR,
+        }  # fmt: skip
         if key in steps or character in steps:
             self.top += steps.get(key, steps.get(character or "", 0))
             self.draw()
@@ -93,9 +102,11 @@ class Panel(Canvas):
         self.top = max(0, min(self.top, len(lines) - room))
         seen = lines[self.top : self.top + room]
         more = " ↓ more" if self.top + room < len(lines) else ""
-        fresh = [_edge(f" {self.title} " if self.title else "", width, "┌┐")]
-        fresh += [_frame(row, width) for row in seen]
-        fresh += [_edge(f" {self.foot}{more} " if self.foot or more else "", width, "└┘")]
+        fresh = box(seen, width, height, [Span(self.title)], focused=True)
+        fresh = with_scroll_bar(fresh, self.top, room, len(lines))
+        foot = f" {self.foot}{more} "[: width - 3] if self.foot or more else ""
+        rest = "─" * (width - 3 - len(foot))
+        fresh[-1:] = [line(("╰─", Tone.FOCUS), (foot, Tone.DIM), (f"{rest}╯", Tone.FOCUS))]
         # The size on the screen follows only with the next layout: paint all, not what changed.
         self.lines = fresh
         self.refresh()
@@ -121,21 +132,6 @@ def key_in(foot: str, x: int) -> tuple[str, str | None]:
 
 _NAMED = {"Enter": "enter", "Esc": "escape", "Space": "space", "Tab": "tab", "→": "right"}
 """The keys that footers name, without those that are a character."""
-
-
-def _edge(text: str, width: int, corners: str) -> Line:
-    text = text[: width - 2]
-    rest = "─" * (width - 3 - len(text))
-    tone = Tone.HEAD if corners[0] == "┌" else Tone.DIM
-    return line((f"{corners[0]}─", Tone.DIM), (text, tone), (rest + corners[1], Tone.DIM))
-
-
-def _frame(inside: Line, width: int) -> Line:
-    shown, room = cut_off(inside, width - 4), width - 4
-    room -= size(shown.text)
-    return Line(
-        (Span("│ ", Tone.DIM), *shown.spans, Span(" " * room), Span(" │", Tone.DIM)), inside.over
-    )
 
 
 class Dialog(Panel):
@@ -211,7 +207,7 @@ class TextSheet(Panel):
     ) -> None:  # fmt: skip
         super().__init__()
         self.title, self.foot, self._lines = title, foot, lines
-        self.top = 10**6 if end else 0
+        self.top = _FAR if end else 0
         self.search: InputText | None = None
         """The search text; None if there is no search."""
 

@@ -102,7 +102,7 @@ THEMES = {
             {
                 Tone.STRONG: "bold", Tone.DIM: "color(247)", Tone.HEAD: "bold color(75)",
                 Tone.NAME: "color(153)", Tone.GOOD: "color(114)", Tone.WARN: "color(221)",
-                Tone.BAD: "bold color(210)", Tone.NOTE: "color(117)",
+                Tone.BAD: "color(210)", Tone.NOTE: "color(117)",
                 Tone.CHIP: "bold color(16) on color(221)", Tone.MATCH: "color(16) on color(221)",
                 Tone.ERROR_LINE: "color(210)", Tone.BACK_LINE: "color(117)",
                 Tone.HERE: "bold color(16) on color(117)",
@@ -110,7 +110,7 @@ THEMES = {
                 Tone.KEY: "bold color(117)", Tone.IN: "color(75)", Tone.OUT: "color(114)",
                 Tone.WAITING: "color(221)", Tone.TIME: "color(183)", Tone.VALUE: "color(80)",
             },
-            cursor="on color(238)", marked="bold color(221)", bar="on color(236)",
+            cursor="on color(237)", marked="bold color(221)", bar="on color(235)",
         ),
         ColorTheme(
             "light",
@@ -161,7 +161,7 @@ THEMES = {
                 Tone.KEY: "bold color(117)", Tone.IN: "color(252)", Tone.OUT: "color(74)",
                 Tone.WAITING: "color(227)", Tone.TIME: "color(183)", Tone.VALUE: "color(152)",
             },
-            cursor="on color(238)", marked="bold color(214)", bar="on color(236)",
+            cursor="on color(237)", marked="bold color(214)", bar="on color(235)",
         ),
         ColorTheme(
             "ansi",

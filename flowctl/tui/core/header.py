@@ -1,0 +1,162 @@
+"""The header: where the user is, the state of the cluster and of the connection, and the tabs. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from flowctl.render.basics.boxes import fit
+from flowctl.render.basics.lines import Line, Span
+from flowctl.render.basics.text_width import size
+from flowctl.render.basics.tones import Tone
+from flowctl.text.formatting import duration, one_line, plural, without_address
+from flowctl.tui.core.background_reads import Link
+
+ALL = "all networks"
+"""Shown instead of a network if none is selected."""
+ONE_ROW = 190
+"""From this width, the tabs are in the first row."""
+_TONES = {
+    Link.CONNECTED: Tone.DIM,
+    Link.STREAMING: Tone.DIM,
+    Link.WAITING: Tone.DIM,
+    Link.STALE: Tone.WARN,
+    Link.GONE: Tone.WARN,
+    Link.FAILED: Tone.BAD,
+    Link.LOST: Tone.BAD,
+}
+
+
+class Label(NamedTuple):
+    """A text of the header, and what a click on it does."""
+
+    text: str
+    tone: Tone = Tone.PLAIN
+    click: str | int = ""
+    """The ID of an action, or a number of levels to go up in the trail."""
+
+
+class Tab(NamedTuple):
+    """A view, or the menu, with the key and the ID of the action that opens it."""
+
+    key: str
+    name: str
+    action: str
+    current: bool = False
+
+
+@dataclass(frozen=True, kw_only=True)
+class State:
+    """The content of the header."""
+
+    trail: Sequence[str]
+    network: str
+    link: Link
+    tabs: Sequence[Tab] = ()
+    readonly: bool = False
+    problems: int | None = None
+    """None if it is unknown."""
+    alerts: int = 0
+    age: float = 0.0
+    why: str = ""
+    """Why the last read failed."""
+    cluster: str = ""
+    """The name of the cluster; empty for the default one."""
+    production: bool = False
+
+
+def rows(state: State, width: int) -> list[list[Label]]:
+    """Return the rows of the header, each `width` cells wide if the right end fits."""
+    if width < ONE_ROW:
+        return [_status(state, [], width), _tabs(state.tabs, width)]
+    return [_status(state, _tabs(state.tabs, width), width)]
+
+
+def lines(header: Sequence[Sequence[Label]], width: int) -> list[Line]:
+    """Return the rows as lines."""
+    return [fit(Line(tuple(Span(*label[:2]) for label in row)), width) for row in header]
+
+
+def clicked(row: Sequence[Label], x: int) -> str | int:
+    """Return what a click on a cell does; empty for nothing."""
+    for label in row:
+        if (x := x - size(label.text)) < 0:
+            return label.click
+    return ""
+
+
+def _size(labels: Sequence[Label]) -> int:
+    return sum(size(label.text) for label in labels)
+
+
+def _tabs(tabs: Sequence[Tab], width: int) -> list[Label]:
+    """Return the tabs that fit: the first ones, the current one, and the last, which leads to the others."""
+    shown = list(tabs)
+    while len(shown) > 2 and sum(len(tab.key + tab.name) + 3 for tab in shown) > width:
+        shown.pop(-3 if shown[-2].current else -2)
+    found: list[Label] = []
+    for key, name, action, current in shown:
+        tones = (Tone.HERE, Tone.HERE) if current else (Tone.KEY, Tone.PLAIN)
+        found += [Label(f" {key}", tones[0], action), Label(f" {name} ", tones[1], action)]
+    return found
+
+
+def _status(state: State, tabs: Sequence[Label], width: int) -> list[Label]:
+    """Return the place at the left and the state at the right. The current view is cut last."""
+    right = [*tabs, Label("  "), *_health(state, tabs=bool(tabs))]
+    room = width - _size(right)
+    why = without_address(state.why)
+    left = _place(state, max(room // 2, room - size(why) - 2) if why else room)
+    if why and (spare := room - _size(left) - 2) > 9:
+        text = state.why if size(state.why) <= spare else one_line(why, spare)
+        left.append(Label(f"  {text}", Tone.BAD))
+    return [*left, Label(" " * (room - _size(left))), *right]
+
+
+def _health(state: State, *, tabs: bool) -> list[Label]:
+    found = []
+    if state.readonly:
+        found.append(Label("read-only  ", Tone.WARN))
+    if state.link.fresh and state.problems is not None:
+        found.append(_problems(state.problems, state.alerts))
+    since = duration(float(int(state.age)))
+    age = f", {since}" if state.link is Link.WAITING else f", {since} old"
+    link = f"{state.link}{'' if state.link.fresh or state.age < 1 else age} "
+    found.append(Label(link, _TONES[state.link]))
+    # Tabs in the same row stay in their place while these texts change.
+    return [Label(" " * (27 + 11 * state.readonly - _size(found)) * tabs), *found]
+
+
+def _problems(problems: int, alerts: int) -> Label:
+    if problems:
+        return Label(f"✗ {plural(problems, 'problem')}  ", Tone.BAD, "view.overview")
+    if alerts:
+        return Label(f"▲ {plural(alerts, 'alert')}  ", Tone.WARN, "view.alerts")
+    return Label("✓ no problems  ", Tone.GOOD, "view.overview")
+
+
+def _place(state: State, room: int) -> list[Label]:
+    """Return program, cluster, network and trail; omit what matters least until they fit."""
+    program = [Label(" flowctl ", Tone.HEAD, "menu")]
+    mark, tone = ("! ", Tone.CHIP) if state.production else ("", Tone.STRONG)
+    name = f" {mark}{state.cluster} " if mark else state.cluster
+    cluster = [Label(name, tone, "context")] if state.cluster else []
+    network = [Label(state.network, Tone.NAME, "context")]
+    chosen = [] if state.network == ALL else network
+    *parents, here = [
+        Label(crumb, Tone.PLAIN if up else Tone.STRONG, up or "")
+        for up, crumb in reversed(list(enumerate(reversed(state.trail))))
+    ]
+    folded = [Label("…", Tone.DIM, 1)] if parents else []
+    for start, crumbs in (
+        (program, [*cluster, *network, *parents]),
+        (program, [*cluster, *chosen, *parents]),
+        (program, [*cluster, *chosen, *folded]),
+        ([], [*cluster, *chosen, *folded]),
+    ):
+        found = [*start, Label(" ")]
+        found += [label for crumb in crumbs for label in (crumb, Label(" ▸ ", Tone.DIM))]
+        if _size(found) + size(here.text) <= room:
+            break
+    return [*found, here._replace(text=one_line(here.text, max(1, room - _size(found))))]
