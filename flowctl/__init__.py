@@ -11,14 +11,18 @@ if TYPE_CHECKING:
     from flowctl.authoring import Route
     from flowctl.client import Flow, Handle, funnel, parallel, pipeline, segment
     from flowctl.errors import CallFailed, FlowError, TimedOut
+    from flowctl.portable.app import App, Context, Task
 
 __version__ = "0.3.0"
 __all__ = [
+    "App",
     "CallFailed",
+    "Context",
     "Flow",
     "FlowError",
     "Handle",
     "Route",
+    "Task",
     "TimedOut",
     "__version__",
     "funnel",
@@ -28,11 +32,14 @@ __all__ = [
 ]
 
 _PLACES = {
+    "App": "flowctl.portable.app",
     "CallFailed": "flowctl.errors",
+    "Context": "flowctl.portable.app",
     "Flow": "flowctl.client",
     "FlowError": "flowctl.errors",
     "Handle": "flowctl.client",
     "Route": "flowctl.authoring",
+    "Task": "flowctl.portable.app",
     "TimedOut": "flowctl.errors",
     "funnel": "flowctl.client",
     "parallel": "flowctl.client",

@@ -1,18 +1,31 @@
-"""Replaces `flowctl` and `flowctl.authoring` in environments without flowctl.
+"""Provides `flowctl` to the code of users, whose environment may have any version of it, or none.
 
 It imports nothing from this folder: processes started by multiprocessing load it alone.
 """
 
 from __future__ import annotations
 
+import importlib
 import importlib.machinery
 import os
+import sys
 import types
 from collections.abc import Iterable
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
 _FLOWCTL = os.path.abspath(os.path.join(__file__, "..", "..", "..", "flowctl"))
 """The folder that contains `portable`; in a container, `runtime` and `portable` are in /run/flowctl."""
+_REPLACED = ("flowctl", "flowctl.authoring", "flowctl.client", "flowctl.errors")
+_PORTABLE = dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.app")
+"""The module of each public name that works here as it does everywhere."""
+_CLIENT = ("Flow", "Handle", "LocalRun", "Pattern", "Processor", "Socket", "Trace")
+_CANVASES = ("funnel", "parallel", "pipeline", "segment")
+
+
+def provide_flowctl() -> None:
+    """Make `flowctl` importable, with the `flowctl.portable` that belongs to this executor."""
+    sys.meta_path.insert(0, _OwnPortable)
+    sys.meta_path.append(Unmarked)
 
 
 class Route(NamedTuple):
@@ -22,16 +35,69 @@ class Route(NamedTuple):
     plugs: Iterable[str]
 
 
+class _OwnPortable:
+    """Finds `flowctl.portable` beside this folder, and completes an installed flowctl that is older."""
+
+    @staticmethod
+    def find_spec(name: str, *_: Any) -> Any:
+        """Return a spec for `flowctl.portable` only; Python uses this finder first."""
+        if name != "flowctl.portable":
+            return None
+        getattr(sys.modules["flowctl"], "_PLACES", {}).update(_PORTABLE)
+        return importlib.machinery.PathFinder.find_spec(name, [_FLOWCTL])
+
+
+class _Client:
+    """Replaces the classes of the client: a module may import and create them, but not use them."""
+
+    def __init__(self, *_: Any, **__: Any) -> None:
+        pass
+
+    def __class_getitem__(cls, _: Any) -> type:
+        return cls
+
+    def __getitem__(self, _: str) -> _Client:
+        return self
+
+    def __getattr__(self, name: str) -> _Client:
+        if name.startswith("_"):
+            raise AttributeError(name)
+        return self
+
+    def __call__(self, *_: Any, **__: Any) -> NoReturn:
+        raise RuntimeError(
+            "a task has no access to the cluster, so it cannot use Flow; "
+            "send with the task of an App (other.send(...)), or connect the sockets with a plug"
+        )
+
+    __enter__ = __exit__ = __call__
+
+
+class FlowError(Exception):
+    """Replaces the base class of flowctl's errors."""
+
+
+_errors: dict[str, type] = {"FlowError": FlowError}
+
+
 class Unmarked(types.ModuleType):
-    """The replacement module: its decorators return the function unchanged."""
+    """The replacement of a module of flowctl: its decorators return the function unchanged."""
+
+    def __getattr__(self, name: str) -> Any:
+        if name in _PORTABLE:
+            return getattr(importlib.import_module(_PORTABLE[name]), name)
+        if name in _CLIENT + _CANVASES:
+            return _Client
+        is_error = self.__name__ == "flowctl.errors" and name[0].isupper()
+        if is_error or name in ("CallFailed", "FlowError", "TimedOut"):
+            return _errors.setdefault(name, type(name, (FlowError,), {}))
+        raise AttributeError(f"module {self.__name__!r} has no attribute {name!r} in executors")
 
     @classmethod
     def find_spec(cls, name: str, *_: Any) -> Any:
-        """Return a spec for the two names, or for `flowctl.portable`; Python asks this finder last."""
-        if name == "flowctl.portable":
-            return importlib.machinery.PathFinder.find_spec(name, [_FLOWCTL])
+        """Return a spec for the replaced modules; Python uses this finder last."""
         spec = importlib.machinery.ModuleSpec(name, cls, is_package=True)  # type: ignore[arg-type]
-        return spec if name in {"flowctl", "flowctl.authoring"} else None
+        return spec if name in _REPLACED else None
 
     @classmethod
     def create_module(cls, spec: Any) -> types.ModuleType:

@@ -27,4 +27,4 @@ if __name__ == "__main__":
         load("process").become(int(sys.argv[2]), sys.argv[3:])
     sys.exit(load("main").main())
 elif __name__ == "__mp_main__":  # a process that multiprocessing started for the user's code
-    sys.meta_path.append(load("authoring").Unmarked)
+    load("authoring").provide_flowctl()

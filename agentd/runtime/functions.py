@@ -40,6 +40,9 @@ class Python:
         self._name, _, self._class = str(setup.get("module") or "").partition(":")
         self._texts: dict[str, Any] = {}
         """The entries of `linecache` for code without a file."""
+        self._is_typed = bool(setup.get("typed"))
+        if self._is_typed:  # first: it adds `App` to an installed flowctl that is older
+            importlib.import_module("flowctl.portable")
         self._module = self._load(setup)
         self._owner = self._instantiate() if self._class else self._module
         self._tasks: dict[str, Task] = {}
@@ -131,35 +134,52 @@ class Python:
         return maker()
 
     def _find(self, name: str) -> Task:
-        own = getattr(self._owner, name, None)
-        function = self._override(name) if name in self._overrides else own
+        module, owner, word = self._place(name)
+        function = self._override(name) if name in self._overrides else getattr(owner, word, None)
         if not callable(function):
-            where = f"class {self._class}" if self._class else f"module {self._name}"
-            raise Fault("task", _describe_missing(name, self._owner, where))
+            where = f"module {module.__name__}" if owner is module else f"class {self._class}"
+            raise Fault("task", _describe_missing(word, owner, where))
+        if self._is_typed or type(function).__module__ == "flowctl.portable.app":
+            from .typed import TypedTask  # its imports take time
+
+            return self._tasks.setdefault(name, TypedTask(function))
         return self._tasks.setdefault(name, Task(function))
 
+    def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
+        """Return the module of `function` or `module:function`, the object that has it, and its name."""
+        other, _, word = name.rpartition(":")
+        module = importlib.import_module(other) if other else self._module
+        return module, module if other else self._owner, word
+
     def _override(self, name: str) -> Any:
-        before = vars(self._module).get(name)
+        module, owner, word = self._place(name)
+        before = vars(module).get(word)
         try:
-            self._execute(self._overrides[name], f"<override of {name}>", self._module)
+            self._execute(self._overrides[name], f"<override of {name}>", module)
         except Exception as error:
             message = f'the override of "{name}": {type(error).__name__}: {explain(error)}'
             raise Fault("override", message) from error
-        function = vars(self._module).get(name)
+        function = vars(module).get(word)
         if function is before or not callable(function):
             raise Fault("override", f'the override of "{name}" does not define it')
-        return types.MethodType(function, self._owner) if self._class else function
+        return function if owner is module else types.MethodType(function, owner)
 
     def _show(self, name: str) -> dict[str, Any]:
+        module, owner, word = self._place(name)
         try:
             task = self._find(name)
         except Fault as fault:
             if fault.kind != "override":
                 raise
             # Only the calls of this task fail, each with this reason.
-            task = Task(getattr(self._owner, name, None) or (lambda: None))
-        text = source_of(task.function)
-        return {"name": name, "module": self._name, "arguments": task.arguments, "source": text}
+            task = Task(getattr(owner, word, None) or (lambda: None))
+        return {
+            "name": name,
+            "module": module.__name__ if ":" in name else self._name,
+            "arguments": task.arguments,
+            "result": task.result_schema,
+            "source": source_of(task.function),
+        }
 
     def _unfold(self, result: Any, emitter: Emitter) -> tuple[Any, bool]:
         if inspect.isgenerator(result):

@@ -11,7 +11,7 @@ import time
 from json.encoder import encode_basestring as _quote
 from typing import TYPE_CHECKING, Any
 
-from .authoring import Unmarked
+from .authoring import provide_flowctl
 from .console import Console
 from .failures import failure_of
 from .functions import Python
@@ -43,7 +43,7 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
 
         return Command(setup)
     sys.path[:0] = setup.get("paths") or []
-    sys.meta_path.append(Unmarked)
+    provide_flowctl()
     sys.argv[:] = [setup.get("module") or "processor"]
     return Python(setup)
 

@@ -25,12 +25,15 @@ if sys.version_info >= (3, 14):
 class Task:
     """A function, and how its parameters are filled."""
 
+    result_schema = ""
+    """The JSON Schema of the result, if the task is typed."""
+
     def __init__(self, function: Callable[..., Any]) -> None:
         self.function, parameters = function, _parameters(function)
         names = {parameter.name for parameter in parameters}
         self.offers = tuple(name for name in OFFERED if name in names)
         data = [parameter for parameter in parameters if parameter.name not in OFFERED]
-        self.arguments = [_describe(position, parameter) for position, parameter in enumerate(data)]
+        self.arguments = [describe(position, parameter) for position, parameter in enumerate(data)]
         self._single = [
             parameter.name for parameter in data if parameter.kind is parameter.POSITIONAL_ONLY
         ]
@@ -69,7 +72,8 @@ def _parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
         return [inspect.Parameter("args", inspect.Parameter.VAR_POSITIONAL)]
 
 
-def _describe(position: int, parameter: inspect.Parameter) -> dict[str, Any]:
+def describe(position: int, parameter: inspect.Parameter) -> dict[str, Any]:
+    """Return a parameter as the worker records it."""
     many = parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
     return {
         "name": parameter.name,

@@ -26,12 +26,41 @@ class NetworkOptions(TypedDict, total=False):
     deployments: Mapping[str, Mapping[str, Json]]
 
 
-class ProcessorOptions(TypedDict, total=False):
-    """Options of `processor`."""
+class ProcessorSettings(TypedDict, total=False):
+    """The options that an `App` can set for all its processors."""
 
     source: Mapping[str, Json]
     """Source of the code for other hosts, such as `{"git": URL, "ref": TAG}`; by default this file."""
     requirements: Sequence[str]
+    concurrency: int | Literal["auto"]
+    cpus: int | Literal["auto"]
+    """The older name of `concurrency`."""
+    scale: Mapping[str, Json]
+    idle_after: str | float | timedelta
+    timeout: str | float | timedelta
+    retry: int | Mapping[str, Json]
+    rate: str | Mapping[str, Json]
+    env: Mapping[str, str | Mapping[str, str]]
+    """A text, or `{"secret": NAME}`."""
+    labels: Mapping[str, str]
+    host: str
+    container: str | Mapping[str, Json]
+    """An image, or `{"image": NAME, ...}`."""
+    memory: str | int
+    resources: Mapping[str, Json]
+    """What each executor reserves: `memory`, `gpu`."""
+    track: Literal["all", "errors", "none"]
+    enabled: bool
+    group: str
+
+
+class AppOptions(NetworkOptions, ProcessorSettings, total=False):
+    """Options of `App`."""
+
+
+class ProcessorOptions(ProcessorSettings, total=False):
+    """Options of `processor`."""
+
     type: Literal[
         "task", "router", "gate", "data", "schema", "pipeline", "parallel", "funnel", "segment"
     ]
@@ -45,35 +74,27 @@ class ProcessorOptions(TypedDict, total=False):
     network: str
     """The network that is this processor; then its methods only have plugs."""
     open_sockets: Mapping[str, str]
-    concurrency: int | Literal["auto"]
-    cpus: int | Literal["auto"]
-    """The older name of `concurrency`."""
-    scale: Mapping[str, Json]
-    idle_after: str | float | timedelta
-    timeout: str | float | timedelta
-    retry: int | Mapping[str, Json]
-    rate: str | Mapping[str, Json]
-    env: Mapping[str, str | Mapping[str, str]]
-    """A text, or `{"secret": NAME}`."""
-    labels: Mapping[str, str]
-    host: str
+    typed: bool
     run_as: str
-    container: str | Mapping[str, Json]
-    """An image, or `{"image": NAME, ...}`."""
-    memory: str | int
-    resources: Mapping[str, Json]
-    """What each executor reserves: `memory`, `gpu`."""
-    track: Literal["all", "errors", "none"]
-    enabled: bool
     library: str
     description: str
     """By default the first line of the docstring."""
-    group: str
+
+
+class ProcessorKeys(ProcessorOptions, total=False):
+    """Options of `App.processor`."""
+
+    sockets: Mapping[str, str | SocketOptions]
+    """Sockets other than tasks, as in a recipe."""
 
 
 class SocketOptions(TypedDict, total=False):
-    """Options of `socket`."""
+    """Options of `socket` and `App.task`."""
 
+    task: str
+    timeout: str | float | timedelta
+    retry: int | Mapping[str, Json]
+    rate: str | Mapping[str, Json]
     cron: str
     every: str | float | timedelta
     at: str | datetime

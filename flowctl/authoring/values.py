@@ -5,8 +5,9 @@ from __future__ import annotations
 import posixpath
 import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any, NamedTuple
 
 from flowctl.authoring.decorators import NETWORK, PLUGS, PROCESSOR, SOCKET, Edge, Mark
@@ -28,12 +29,13 @@ class DecoratedFunction(NamedTuple):
 
 
 class Member(NamedTuple):
-    """A decorated class with its sockets."""
+    """A processor with its sockets: a decorated class, or tasks of an `App`."""
 
     name: str
-    cls: type
     options: Mapping[str, Any]
     entries: tuple[DecoratedFunction, ...]
+    source: Callable[[Mapping[str, Any] | None], Values]
+    """Completes the declared source, if the processor has code."""
 
 
 def recipe_of(cls: type) -> Values:
@@ -50,12 +52,22 @@ def recipe_of(cls: type) -> Values:
     name = mark.name or snake(cls.__name__)
     members = list(_members(cls)) if network else [_member(name, cls, mark)]
     _refuse_repeats(cls, [member.name for member in members])
+    return network_values(name, network.options if network else {}, members)
+
+
+def network_values(
+    name: str,
+    options: Mapping[str, Any],
+    members: list[Member],
+    plugs: Iterable[tuple[object, Edge]] = (),
+) -> Values:
+    """Return the recipe of a network; `plugs` are those that no decorator declares, with their sources."""
     values = {
         "version": 1,
         "network": name,
-        **(network.options if network else {}),
+        **options,
         "processors": {member.name: _processor(member, members) for member in members},
-        "plugs": [_plug(*edge, members) for edge in _edges(members)],
+        "plugs": [_plug(*edge, members) for edge in (*_edges(members), *plugs)],
     }
     return {key: _with_plain_times(value) for key, value in values.items()}
 
@@ -96,21 +108,31 @@ def place_of(cls: type) -> tuple[str, str]:
     Raises:
         InvalidInput: other processes cannot import it.
     """
-    module = sys.modules.get(cls.__module__)
-    file = getattr(module, "__file__", None)
-    if module is None or not file:
-        remedy = "move it to a file, or give its source: source={...}"
-        raise InvalidInput(f"{_title(cls)} is not in a file that workers can import", remedy=remedy)
+    folder, module = import_place(cls.__module__, _title(cls))
     if "." in cls.__qualname__:
         raise InvalidInput(
             f"{_title(cls)} is not at the top level of its module", remedy="move it there"
         )
+    return folder, f"{module}:{cls.__name__}"
+
+
+def import_place(loaded: str, title: str) -> tuple[str, str]:
+    """Return the folder of the import path and the import name of the loaded module that contains `title`.
+
+    Raises:
+        InvalidInput: the module has no file.
+    """
+    module = sys.modules.get(loaded)
+    file = getattr(module, "__file__", None)
+    if module is None or not file:
+        remedy = "move it to a file, or give its source: source={...}"
+        raise InvalidInput(f"{title} is not in a file that workers can import", remedy=remedy)
     name = _module_name(module, file)
     folder = posixpath.dirname(file)
     above = name.split(".") if _is_package(file) else name.split(".")[1:]
     for _ in above:
         folder = posixpath.dirname(folder)
-    return folder or ".", f"{name}:{cls.__name__}"
+    return folder or ".", name
 
 
 def _module_name(module: Any, file: str) -> str:
@@ -143,7 +165,8 @@ def _members(cls: type) -> Iterator[Member]:
 def _member(name: str, cls: type, mark: Mark) -> Member:
     entries = tuple(_entries(cls))
     _refuse_repeats(cls, [entry.name for entry in entries])
-    return Member(name, cls, mark.options, entries)
+    options = {"description": _first_line(cls), **mark.options}
+    return Member(name, options, entries, partial(_source, cls))
 
 
 def _attributes(cls: type) -> dict[str, Any]:
@@ -171,18 +194,19 @@ def _entries(cls: type) -> Iterator[DecoratedFunction]:
 
 def _processor(member: Member, members: list[Member]) -> Values:
     options = dict(member.options)
-    description = options.pop("description", _first_line(member.cls))
+    description = options.pop("description", "")
     is_canvas, is_network = options.get("type") in CANVASES, "network" in options
     for key in options.keys() & {"steps", "final"}:
         options[key] = _step(f"{member.name}.{key}", options[key], members)
     declared_source = options.pop("source", None)
     # A canvas has no code, and its sockets are implicit; so are those of a network.
-    sockets = {
+    sockets = dict(options.pop("sockets", {})) | {
         entry.name: {**({} if is_canvas else {"task": entry.task}), **entry.options}
         for entry in member.entries
     }
+    source = {} if is_canvas or is_network else member.source(declared_source)
     return {
-        **({} if is_canvas or is_network else {"source": _source(member.cls, declared_source)}),
+        **({"source": source} if source else {}),
         **options,
         **({"description": description} if description else {}),
         **({} if is_network else {"sockets": sockets}),
@@ -193,11 +217,7 @@ def _step(where: str, declaration: object, members: list[Member]) -> object:
     """Return a step, or a list of steps, as in a recipe."""
     if isinstance(declaration, list | tuple):
         return [_step(where, part, members) for part in declaration]
-    return (
-        declaration
-        if isinstance(declaration, str)
-        else _address(f"{where} has a step", declaration, members)
-    )
+    return _address(f"{where} has a step to", declaration, members)
 
 
 def _first_line(cls: type) -> str:
@@ -223,13 +243,10 @@ def _edges(members: list[Member]) -> Iterator[tuple[str, Edge]]:
                 yield f"{member.name}.{entry.name}", edge
 
 
-def _plug(source: str, edge: Edge, members: list[Member]) -> Values:
-    target = (
-        edge.target
-        if isinstance(edge.target, str)
-        else _address(f"{source} has a plug", edge.target, members)
-    )
-    return {"from": source, "to": target, **edge.options}
+def _plug(source: object, edge: Edge, members: list[Member]) -> Values:
+    start = _address("a plug leads from", source, members)
+    end = _address(f"{start} has a plug to", edge.target, members)
+    return {"from": start, "to": end, **edge.options}
 
 
 def _address(complaint: str, target: object, members: list[Member]) -> str:
@@ -238,6 +255,8 @@ def _address(complaint: str, target: object, members: list[Member]) -> str:
     Raises:
         InvalidInput: no socket has the function, or several.
     """
+    if isinstance(target, str):
+        return target
     function = getattr(target, "__func__", target)
     found = [
         f"{member.name}.{entry.name}"
@@ -250,7 +269,7 @@ def _address(complaint: str, target: object, members: list[Member]) -> str:
     what = f"{len(found)} sockets of the network" if found else "no socket of the network"
     shown = getattr(function, "__qualname__", repr(function))
     raise InvalidInput(
-        f"{complaint} to {shown}, which is {what}",
+        f"{complaint} {shown}, which is {what}",
         remedy='write the target as "processor.socket"',
     )
 

@@ -1,4 +1,4 @@
-"""Durations as callers give them: seconds, a `timedelta`, or the `datetime` at which they end."""
+"""Durations as callers give them: seconds, text, a `timedelta`, or the `datetime` at which they end."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import SupportsFloat, cast, overload
 from flowctl.clock import SystemClock
 from flowctl.errors import InvalidInput
 
-Duration = float | timedelta | datetime
-"""A `datetime` without a time zone is local time."""
+Duration = float | str | timedelta | datetime
+"""Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""
 LONGEST_DELAY = timedelta(days=36_500).total_seconds()
 _INSTANT = 1e-6
 
@@ -53,6 +53,10 @@ def _seconds(value: object, name: str) -> float:
             return value.total_seconds()
         if isinstance(value, datetime):
             return max(0.0, value.timestamp() - SystemClock().now().timestamp())
+        if isinstance(value, str):
+            from flowctl.recipe.syntax.units import seconds_of
+
+            return seconds_of(value)
         if hasattr(value, "__float__"):
             return float(cast("SupportsFloat", value))
     except (OverflowError, TypeError, ValueError) as error:

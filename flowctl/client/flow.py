@@ -9,7 +9,7 @@ from types import MappingProxyType, TracebackType
 from typing import Self
 
 from flowctl.client.durations import Duration, timeout_seconds
-from flowctl.client.handles import Handle
+from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.local import LocalRun, run_local
 from flowctl.client.patterns import Pattern
 from flowctl.client.session import ClientSession
@@ -17,10 +17,9 @@ from flowctl.client.sockets import Processor, Socket
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
-from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.portable.app import App
 from flowctl.services.calls import canvases
-from flowctl.services.calls.results import RecordedCall
 from flowctl.services.cluster import processors
 from flowctl.services.networks import applying, recipes, sockets
 from flowctl.services.networks.recipes import Recipe
@@ -120,13 +119,11 @@ class Flow:
 
         The call is not looked up, because its record exists only once a worker has received it.
         """
-        if not call_id:
-            raise InvalidInput("the call ID is empty")
-        return Handle(self._session, RecordedCall(CallId(call_id)))
+        return Handle(self._session, recorded_call(call_id))
 
     def apply(
         self,
-        recipe: str | PathLike[str] | NetworkSpec | type,
+        recipe: str | PathLike[str] | NetworkSpec | App | type,
         *,
         wait: bool = False,
         timeout: Duration = 0.0,
@@ -134,7 +131,7 @@ class Flow:
     ) -> bool:
         """Apply recipes, and return whether anything changed.
 
-        A recipe is a file, a folder of them, a `NetworkSpec`, or a class with the decorators of
+        A recipe is a file, a folder of them, a `NetworkSpec`, an `App`, or a class with the decorators of
         `flowctl.authoring`. With `wait` it returns when all processors are ready. `flowctl versions`
         shows the `comment`. Warnings go to the logger `flowctl`.
 
@@ -164,7 +161,7 @@ class Flow:
 
     @staticmethod
     def run_local(
-        recipe: str | PathLike[str] | NetworkSpec | type,
+        recipe: str | PathLike[str] | NetworkSpec | App | type,
         inputs: Mapping[str, Iterable[object]] = MappingProxyType({}),
         *,
         timeout: Duration = 0.0,
@@ -216,14 +213,14 @@ class Flow:
             )
 
 
-def _read(recipe: str | PathLike[str] | NetworkSpec | type) -> list[Recipe]:
+def _read(recipe: str | PathLike[str] | NetworkSpec | App | type) -> list[Recipe]:
     if isinstance(recipe, NetworkSpec):
         return [recipes.from_spec(recipe)]
-    if isinstance(recipe, type):
-        from flowctl.services.networks import python_flows
+    from flowctl.services.networks import python_flows
 
+    if isinstance(recipe, App | type):
         return [python_flows.recipe(recipe)]
-    return recipes.read(str(recipe))
+    return python_flows.read(str(recipe))
 
 
 def _warn(sentences: Iterable[str]) -> None:

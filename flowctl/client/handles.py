@@ -9,20 +9,32 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any, Generic
 
 from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.session import ClientSession
 from flowctl.client.values import value_of
 from flowctl.clock import within
-from flowctl.errors import NotFound, Refused, TimedOut, Unavailable
+from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.values import NULL
+from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.render.calls.traces import trace_text
 from flowctl.services.calls import calls, cancellations
 from flowctl.services.calls.replies import PendingCall
+from flowctl.services.calls.results import RecordedCall
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeVar
+
+    T_co = TypeVar("T_co", covariant=True, default=Any)  # a bare `Handle` stays valid
+else:
+    from typing import TypeVar
+
+    T_co = TypeVar("T_co", covariant=True)
 
 QUEUED = "queued"
 """The status of a call that no worker has received yet."""
@@ -44,15 +56,27 @@ class Trace:
         return trace_text(self.calls)
 
 
-class Handle:
-    """A call that was sent."""
+def recorded_call(call_id: str) -> RecordedCall:
+    """Return a call by its ID, which is not looked up: its record exists only once a worker has received it."""
+    if not call_id:
+        raise InvalidInput("the call ID is empty")
+    return RecordedCall(CallId(call_id))
+
+
+class Handle(Generic[T_co]):
+    """A call that was sent; `Handle[Invoice]` is one whose result is an `Invoice`."""
 
     def __init__(
-        self, session: ClientSession, pending: PendingCall, record: Record | None = None
+        self,
+        session: ClientSession,
+        pending: PendingCall,
+        record: Record | None = None,
+        converter: Converter | None = None,
     ) -> None:
         self._session = session
         self._pending = pending
         self._record = record
+        self._converter = converter
 
     @property
     def id(self) -> str:
@@ -71,7 +95,7 @@ class Handle:
     def __hash__(self) -> int:
         return hash(self._pending.ids)
 
-    def result(self, timeout: Duration | None = None) -> Any:
+    def result(self, timeout: Duration | None = None) -> T_co:
         """Wait for the result of the function, without a limit unless `timeout` is given.
 
         Raises:
@@ -91,7 +115,7 @@ class Handle:
             raise self._late(timeout) from error
         return self._value()
 
-    async def aresult(self, timeout: Duration | None = None) -> Any:
+    async def aresult(self, timeout: Duration | None = None) -> T_co:
         """Return the same as `result`, without blocking the event loop. It can be cancelled.
 
         Raises:
@@ -145,11 +169,16 @@ class Handle:
             remedy=f'the call continues; ask again: flow.handle("{self.id}").result()',
         )
 
-    def _value(self) -> Any:
+    def _value(self) -> T_co:
         answer = self._pending.answer
         assert answer is not None
         calls.refuse_failed(answer)
-        return value_of(answer.result or NULL)
+        value = value_of(answer.result or NULL)
+        try:
+            return self._converter.load(value) if self._converter else value  # type: ignore[no-any-return]
+        except Mismatch as error:
+            message = f"call {self.id} does not match the annotation: {error.inside('result')}"
+            raise Malformed(message, remedy="apply the code that this program has") from None
 
     @property
     def call(self) -> Call:

@@ -10,6 +10,7 @@ import json
 from typing import Any
 
 from flowctl.errors import InvalidInput, Malformed
+from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Payload
 from flowctl.model.calls.values import BYTES, JSON, Value
 from flowctl.services.calls import json_text
@@ -44,6 +45,16 @@ def payload(value: object, argument: str = "") -> Payload:
     json_text.refuse_deep(body)
     _refuse_keys(value)
     return Payload(body=body, argument=argument)
+
+
+def arguments(values: dict[str, Any]) -> Payload:
+    """Return the body of a message for the checked arguments of a task, which never start a join."""
+    try:
+        body = _encode(values).encode()
+    except ValueError as error:  # half a surrogate, or an integer with too many digits
+        raise InvalidInput(f"these arguments cannot be sent: {error}") from error
+    json_text.refuse_deep(body)
+    return Payload(body=body, content_type=ARGUMENTS)
 
 
 def _refuse_keys(value: object) -> None:

@@ -264,7 +264,7 @@ def test_entries_load_with_only_the_standard_library() -> None:
     program = (
         "import json, runpy, sys\n"
         f"load = runpy.run_path({str(PROGRAM)!r})['load']\n"
-        "sys.meta_path.append(load('authoring').Unmarked)\n"
+        "load('authoring').provide_flowctl()\n"
         "for code in json.load(sys.stdin): exec(code, {})\n"
     )
     specs = [item for entry in library.builtin() for item in entry.recipe.processors]

@@ -271,7 +271,9 @@ def _read(argument: str, option: str) -> list[recipes.Recipe]:
     place = argument or option
     if not place:
         raise InvalidInput("no recipe given", remedy="give a file or folder, or - for stdin")
-    return recipes.read(place, stdin=read_stdin() if place == "-" else b"")
+    from flowctl.services.networks import python_flows
+
+    return python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
 
 
 def show_plans(session: Session, plans: Sequence[Plan]) -> None:

@@ -161,7 +161,9 @@ def given_inputs(
 
 def one_recipe(place: str) -> recipes.Recipe:
     """Read the only recipe in a file, a folder or stdin."""
-    found = recipes.read(place, stdin=read_stdin() if place == "-" else b"")
+    from flowctl.services.networks import python_flows
+
+    found = python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
     if len(found) > 1:
         raise InvalidInput(
             f"{place} contains {len(found)} recipes",

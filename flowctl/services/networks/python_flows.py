@@ -1,62 +1,119 @@
-"""Reads recipes from decorated Python classes."""
+"""Reads recipes from Python: an `App`, or decorated classes."""
 
 from __future__ import annotations
 
+import re
 import sys
 import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
+from types import ModuleType
 
 from flowctl.authoring import recipe_of
+from flowctl.authoring.apps import home_of, place_of_app, recipe_of_app
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.naming import nearest
+from flowctl.portable.app import App
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
 
+_PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
+
+
+def read(place: str, *, stdin: bytes = b"") -> list[Recipe]:
+    """Return the recipes that a user names: `module:app`, or what `recipes.read` takes."""
+    is_python = re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists()
+    return [load(place)] if is_python else recipes.read(place, stdin=stdin)
+
 
 def load(place: str) -> Recipe:
-    """Return the recipe of `module:Class`; the module is searched in the current directory first.
+    """Return the recipe of `module:app` or `module:Class`; the module is searched in the current directory first.
 
     Raises:
-        InvalidInput: there is no such class, its module cannot be imported, or it has no decorators.
-        RecipeError: what it says has problems.
+        InvalidInput: there is no such object, its module cannot be imported, or it has no decorators.
+        RecipeError: its declarations are invalid.
     """
     module_name, colon, name = place.partition(":")
     if not (module_name and colon and name):
-        raise InvalidInput(f'"{place}" does not name a class', remedy="write module:Class")
-    module = _import_module(module_name)
-    found = getattr(module, name, None)
-    if not isinstance(found, type):
-        known = [key for key, value in vars(module).items() if isinstance(value, type)]
-        near = nearest(name, known)
-        hint = f' (did you mean "{near}"?)' if near else ""
-        raise InvalidInput(f'module {module_name} has no class "{name}"{hint}')
-    return recipe(found)
+        remedy = "write module:app or module:Class"
+        raise InvalidInput(f'"{place}" does not name a class or an App', remedy=remedy)
+    with _importing_from(Path.cwd(), Path.cwd() / "src"):
+        module = _import_module(module_name.removesuffix(".py").replace("/", "."))
+        found = getattr(module, name, None)
+        if isinstance(found, App | type):
+            return recipe(found)
+    apps = [key for key, value in vars(module).items() if isinstance(value, App)]
+    classes = [key for key, value in vars(module).items() if isinstance(value, type)]
+    near = nearest(name, apps + classes) or next(iter(apps), "")
+    hint = f' (did you mean "{near}"?)' if near else ""
+    raise InvalidInput(f'module {module_name} has no App or class "{name}"{hint}')
 
 
-def recipe(cls: type) -> Recipe:
-    """Return the recipe of a decorated class.
+def recipe(declared: App | type) -> Recipe:
+    """Return the recipe of an app or a decorated class.
 
     Raises:
-        InvalidInput: it has no decorators.
-        RecipeError: what it says has problems.
+        InvalidInput: the class has no decorators, or a module of the app cannot be imported.
+        RecipeError: its declarations are invalid.
     """
-    return recipes.from_values(recipe_of(cls), f"{cls.__module__}:{cls.__qualname__}")
+    if not isinstance(declared, App):
+        source = f"{declared.__module__}:{declared.__qualname__}"
+        return recipes.from_values(recipe_of(declared), source)
+    for name in declared.include:
+        _import_module(name)
+    project = project_of(declared)
+    values = recipe_of_app(declared, str(project))
+    return recipes.from_values(values, place_of_app(declared), project)
 
 
-def _import_module(name: str) -> object:
-    sys.path.insert(0, here := str(Path.cwd()))
+def project_of(app: App) -> Path:
+    """Return the root of an app's project: the nearest with a mark such as pyproject.toml, else the import root."""
+    root = Path(home_of(app)[0]).absolute()
+    # A repository of dotfiles must not make the home directory a project.
+    above = (folder for folder in root.parents if not Path.home().is_relative_to(folder))
+    marked = (f for f in (root, *above) if any((f / mark).exists() for mark in _PROJECT_MARKS))
+    return next(marked, root)
+
+
+@contextmanager
+def _importing_from(*folders: Path) -> Iterator[None]:
+    sys.path[:0] = added = [str(folder) for folder in folders]
+    try:
+        yield
+    finally:
+        for folder in added:
+            if folder in sys.path:
+                sys.path.remove(folder)
+
+
+def _import_module(name: str) -> ModuleType:
     try:
         return import_module(name)
     except (Exception, SystemExit) as error:
         raise InvalidInput(
-            f"cannot import {name}: {_format_error(error)}",
-            remedy="run this where `python -c 'import ...'` finds it",
+            f"cannot import {name}: {_format_error(error)}", remedy=_remedy(name, error)
         ) from error
-    finally:
-        if here in sys.path:
-            sys.path.remove(here)
 
 
 def _format_error(error: BaseException) -> str:
-    return traceback.format_exception_only(error)[-1].strip()
+    """Return an exception with the last line of the user's code that led to it."""
+    frames = traceback.extract_tb(error.__traceback__)
+    files = [(Path(frame.filename), frame.lineno) for frame in frames]
+    if isinstance(error, SyntaxError):
+        files.append((Path(error.filename or ""), error.lineno))
+    own = [
+        f" ({file.relative_to(Path.cwd())}:{line})"
+        for file, line in files
+        if file.is_relative_to(Path.cwd()) and "site-packages" not in file.parts
+    ]
+    return traceback.format_exception_only(error)[-1].strip() + "".join(own[-1:])
+
+
+def _remedy(name: str, error: BaseException) -> str:
+    if not isinstance(error, ModuleNotFoundError):
+        return ""
+    if f"{name}.".startswith(f"{error.name}."):
+        return f"run this where `python -c 'import {name}'` finds it"
+    return "install flowctl in the environment of the project, and run it from there"

@@ -77,7 +77,7 @@ def test_values_that_a_recipe_cannot_hold_are_refused(here: Path) -> None:
     [
         ("authored_any", "does not name a class"),
         (":Shop", "does not name a class"),
-        ("authored_any:Shpo", r'no class "Shpo" \(did you mean "Shop"\?\)'),
+        ("authored_any:Shpo", r'no App or class "Shpo" \(did you mean "Shop"\?\)'),
         ("authored_none:Shop", "cannot import authored_none: ModuleNotFoundError"),
         ("authored_exits:Shop", "cannot import authored_exits: SystemExit: 3"),
         ("authored_broken:Shop", "cannot import authored_broken: ZeroDivisionError"),

@@ -1,0 +1,112 @@
+"""Typed tasks: their annotations convert and check arguments and results."""
+
+from __future__ import annotations
+
+import inspect
+import json
+from collections.abc import Callable
+from typing import Any
+
+from flowctl.portable import app
+from flowctl.portable.scalar_types import Converter, Mismatch
+from flowctl.portable.signatures import Signature, schema_of
+
+from .authoring import Route
+from .outputs import PLAIN, is_route
+from .tasks import MAKE, OFFERED, Task, describe
+from .values import Fault
+
+_BINARY = (bytes, bytearray, memoryview)
+
+
+class TypedTask(Task):
+    """A function of a processor with `typed: true`, or the task of an `App`, which has no reserved parameters."""
+
+    def __init__(self, function: Callable[..., Any]) -> None:
+        declared = function if isinstance(function, app.Task) else None
+        super().__init__(declared.function if declared else function)
+        try:
+            self._signature = declared.signature if declared else Signature(function, 0, OFFERED)
+        except Mismatch as error:
+            raise Fault("task", f"{getattr(function, '__name__', function)}(): {error}") from None
+        self._takes_context = bool(declared and declared.takes_context)
+        self.offers = () if declared else self.offers
+        parameters, converters = self._signature.parameters, self._signature.converters
+        self._optional = all(describe(0, item)["has_default"] for item in parameters)
+        self.arguments = [
+            {**describe(position, item), "schema": _schema_text(converters[item.name])}
+            for position, item in enumerate(parameters)
+        ]
+        self.result_schema = _schema_text(self._signature.result)
+
+    def call(self, value: Any, form: dict[str, Any], offered: dict[str, Any]) -> Any:
+        """Call the function with converted arguments; what it returns or yields becomes JSON values."""
+        signature = self._signature
+        try:
+            args, kwargs = signature.load(self._by_name(value, form), **offered)
+        except Mismatch as error:
+            raise Fault("schema", str(error)) from None
+        if self._takes_context:
+            args.insert(0, _context(form))
+        result = self.function(*args, **kwargs)
+        if type(result) in PLAIN:
+            return _dump(signature.result, result)
+        if inspect.isgenerator(result):
+            return self._generate(result)
+        if inspect.isasyncgen(result):
+            return self._generate_async(result)
+        is_pending = inspect.isawaitable(result)
+        return self._await(result) if is_pending else _dump(signature.result, result)
+
+    def _by_name(self, value: Any, form: dict[str, Any]) -> dict[str, Any]:
+        if form.get("named"):
+            if not isinstance(value, dict):
+                raise Fault("malformed", "the input must be an object of arguments")
+            return value
+        if "args" in form:
+            return self._signature.by_name(value)
+        return {} if value is None and self._optional else self._signature.by_name([value])
+
+    async def _await(self, awaitable: Any) -> Any:
+        return _dump(self._signature.result, await awaitable)
+
+    def _generate(self, generator: Any) -> Any:
+        try:
+            while True:
+                yield _dump(self._signature.yields, next(generator))
+        except StopIteration as end:
+            return _dump(self._signature.result, end.value)
+        finally:
+            generator.close()
+
+    async def _generate_async(self, generator: Any) -> Any:
+        try:
+            async for value in generator:
+                yield _dump(self._signature.yields, value)
+        finally:
+            await generator.aclose()
+
+
+def _dump(converter: Converter, value: Any) -> Any:
+    """Return a result as JSON values; bytes that are the whole result stay bytes."""
+    if type(value) not in PLAIN and is_route(value):
+        return Route(_dump(converter, value.result), value.plugs)
+    try:
+        if isinstance(value, _BINARY) and converter.name in ("Any", "bytes", "bytearray"):
+            return value
+        return converter.dump(value)
+    except Mismatch as error:
+        raise Fault("result", str(error.inside("result"))) from None
+    except RecursionError:
+        raise Fault("result", "the result is nested too deeply, or contains itself") from None
+
+
+def _context(call: dict[str, Any]) -> app.Context:
+    known = MAKE["context"](call)
+    names = ("call_id", "run_id", "socket", "network", "parent", "attempt")
+    values = {name: value for name, value in vars(known).items() if name in names}
+    return app.Context(**values, due_at=known.due_at, emit=MAKE["emit"](call))
+
+
+def _schema_text(converter: Converter) -> str:
+    return json.dumps(schema_of(converter), separators=(",", ":"))

@@ -1,0 +1,129 @@
+"""The recipe of an `App`: its tasks become the members that decorated classes also give."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any
+
+from flowctl.authoring.decorators import PLUGS, Edge
+from flowctl.authoring.options import NetworkOptions, ProcessorOptions, SocketOptions
+from flowctl.authoring.values import DecoratedFunction, Member, Values, import_place, network_values
+from flowctl.errors import InvalidInput
+from flowctl.model.networks.nodes import SOURCELESS
+from flowctl.portable.app import App, Task
+from flowctl.portable.record_types import check_names
+from flowctl.portable.scalar_types import Mismatch
+
+_NETWORK_KEYS = NetworkOptions.__optional_keys__
+_PROCESSOR_KEYS = ProcessorOptions.__optional_keys__ - SocketOptions.__optional_keys__
+
+
+def recipe_of_app(app: App, project: str) -> Values:
+    """Return the recipe of an app as plain values; `project` is the directory that contains its code.
+
+    Raises:
+        InvalidInput: its declarations are invalid, or executors could not import a task.
+    """
+    if not (app.tasks or app.processors):
+        remedy = 'name the modules that declare them: App(..., include=["shop.billing"])'
+        raise InvalidInput(f"{place_of_app(app)} has no tasks", remedy=remedy)
+    names = dict.fromkeys([*(task.processor for task in app.tasks.values()), *app.processors])
+    members = [_member(app, name, project) for name in names]
+    options = {key: value for key, value in app.recipe_keys.items() if key in _NETWORK_KEYS}
+    plugs = [(source, Edge(target, keys)) for source, target, keys in app.plugs]
+    for _, edge in plugs:
+        _check_argument(edge)
+    return network_values(app.name, options, members, plugs)
+
+
+def home_of(app: App) -> tuple[str, str]:
+    """Return the folder of the import path from which the module of an app can be imported, and its name.
+
+    Raises:
+        InvalidInput: it is not in a file.
+    """
+    return import_place(app.module, repr(app))
+
+
+def place_of_app(app: App) -> str:
+    """Return `module:name` of an app, as commands take it."""
+    module = sys.modules.get(app.module)
+    name = home_of(app)[1] if getattr(module, "__file__", None) else app.module
+    return f"{name}:{_attribute(app.module, app) or 'app'}"
+
+
+def _member(app: App, name: str, project: str) -> Member:
+    tasks = [task for task in app.tasks.values() if task.processor == name]
+    own = app.processors.get(name, {})
+    if not (tasks or own.keys() & {"sockets", "type", "network"}):
+        remedy = f'assign one to it: @app.task(processor="{name}")'
+        raise InvalidInput(f'processor "{name}" has no tasks', remedy=remedy)
+    if not tasks and not _runs_functions(own):
+        return Member(name, own, (), lambda declared: dict(declared or {}))
+    shared = {key: value for key, value in app.recipe_keys.items() if key not in _NETWORK_KEYS}
+    options = {"typed": True, **shared, **own}
+    if "env" in shared and "env" in own:
+        options["env"] = {**shared["env"], **own["env"]}
+    entries = tuple(_entry(app, task) for task in tasks)
+    return Member(name, options, entries, partial(_source, app, project))
+
+
+def _runs_functions(options: Mapping[str, Any]) -> bool:
+    """Return whether a processor without tasks runs functions of the app, as a router does."""
+    if "network" in options or "source" in options:
+        return False
+    sockets = options.get("sockets", {}).values()
+    names_one = any(isinstance(keys, str) or "task" in keys for keys in sockets)
+    return names_one or options.get("type") not in SOURCELESS
+
+
+def _source(app: App, project: str, declared: Mapping[str, Any] | None) -> Values:
+    folder, module = home_of(app)
+    if declared and declared.keys() & {"git", "path", "project"}:
+        return {"module": module, **declared}
+    return {"path": folder, "module": module, **(declared or {})}
+
+
+def _entry(app: App, task: Task[..., Any]) -> DecoratedFunction:
+    if misplaced := sorted(task.recipe_keys.keys() & _PROCESSOR_KEYS):
+        raise InvalidInput(
+            f'{task.name}(): "{misplaced[0]}" is a key of processors, not of tasks',
+            remedy=f'write @app.task(processor="{task.name}") and '
+            f'app.processor("{task.name}", {misplaced[0]}=...), or set it for all in App(...)',
+        )
+    _checked(task, lambda: task.signature)
+    edges = tuple(getattr(task, PLUGS, ()))
+    return DecoratedFunction(task.name, _function_name(app, task), task, task.recipe_keys, edges)
+
+
+def _function_name(app: App, task: Task[..., Any]) -> str:
+    """Return the name by which executors find a task: `function`, or `module:function`."""
+    for module in (task.__module__, app.module, *app.include):
+        if name := _attribute(module, task):
+            return name if module == app.module else f"{import_place(module, repr(task))[1]}:{name}"
+    raise InvalidInput(
+        f"the task {task.__qualname__} is not at the top level of {task.__module__}",
+        remedy="move it there, and put @app.task above its other decorators",
+    )
+
+
+def _attribute(module: str, value: object) -> str:
+    names = vars(sys.modules[module]) if module in sys.modules else {}
+    return next((name for name, found in names.items() if found is value), "")
+
+
+def _check_argument(edge: Edge) -> None:
+    target, argument = edge.target, edge.options.get("argument")
+    if argument and isinstance(target, Task):
+        kinds = {item.name: item.kind.name for item in target.signature.parameters}
+        if "VAR_KEYWORD" not in kinds.values():
+            _checked(target, lambda: check_names([argument], kinds, (), "argument"))
+
+
+def _checked(task: Task[..., Any], action: Callable[[], object]) -> None:
+    try:
+        action()
+    except Mismatch as error:
+        raise InvalidInput(f"{task.__module__}.{task.__name__}(): {error}") from None

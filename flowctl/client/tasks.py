@@ -1,0 +1,105 @@
+"""Sends the calls of an `App` to its cluster; the connections are opened at the first call."""
+
+from __future__ import annotations
+
+import asyncio
+import atexit
+from typing import Any
+
+from flowctl.client.durations import delay_seconds, timeout_seconds
+from flowctl.client.handles import Handle, recorded_call
+from flowctl.client.session import ClientSession
+from flowctl.client.values import arguments
+from flowctl.clock import within
+from flowctl.config.settings import load
+from flowctl.errors import NotFound
+from flowctl.forking import Lock
+from flowctl.model.calls.messages import SendOptions
+from flowctl.model.networks.flow import Socket
+from flowctl.portable.app import App, Task
+from flowctl.portable.sending import Dispatcher, Request
+from flowctl.services.calls import calls
+from flowctl.services.calls.replies import to_pending_call
+
+
+class ClusterDispatcher(Dispatcher):
+    """Keeps one session for each app."""
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._sessions: dict[App, ClientSession] = {}
+
+    def send(self, request: Request) -> Handle[Any]:
+        """Send a call; it is durable when this returns."""
+        task, session = request.task, self._session(request.task.app)
+        options = SendOptions(key=request.key, delay=delay_seconds(request.delay))
+        with within(timeout_seconds(request.timeout)):
+            record = _find(session, task)
+            ids = calls.send(session.control, record, [arguments(request.arguments)], options)
+        return Handle(session, to_pending_call(record, ids), record, task.signature.result)
+
+    def call(self, request: Request) -> Any:
+        """Send a call that requests a reply, and return its result."""
+        timeout = timeout_seconds(request.timeout)
+        with within(timeout):
+            return self._send_awaited(request, may_block=True).result(timeout)
+
+    async def asend(self, request: Request) -> Handle[Any]:
+        """Do the same as `send`, in a thread."""
+        return await asyncio.to_thread(self.send, request)
+
+    async def acall(self, request: Request) -> Any:
+        """Do the same as `call`, without blocking the event loop."""
+        timeout = timeout_seconds(request.timeout)
+        with within(timeout):
+            return await (await asyncio.to_thread(self._send_awaited, request)).aresult(timeout)
+
+    def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
+        """Return the handle of a call by its ID."""
+        return Handle(self._session(task.app), recorded_call(call_id), None, task.signature.result)
+
+    def close(self, app: App) -> None:
+        """Close the session of an app."""
+        with self._lock:
+            session = self._sessions.pop(app, None)
+        if session:
+            atexit.unregister(session.close)
+            session.close()
+
+    def _send_awaited(self, request: Request, *, may_block: bool = False) -> Handle[Any]:
+        task, session = request.task, self._session(request.task.app)
+        record = _find(session, task, is_awaited=True)
+        if request.delay:
+            return self.send(request)
+        requester, payloads = session.requester, [arguments(request.arguments)]
+        will_wait = may_block or requester.is_idle
+        pending = requester.send(
+            record, payloads, SendOptions(key=request.key), will_wait=will_wait
+        )
+        return Handle(session, pending, record, task.signature.result)
+
+    def _session(self, app: App) -> ClientSession:
+        if session := self._sessions.get(app):
+            return session
+        with self._lock:
+            if app not in self._sessions:
+                given = {"network": app.name, "state": app.state, "broker": app.broker}
+                session = ClientSession(load(overrides=given, given="App"))
+                session.open()
+                atexit.register(session.close)
+                self._sessions[app] = session
+            return self._sessions[app]
+
+
+def _find(session: ClientSession, task: Task[..., Any], *, is_awaited: bool = False) -> Socket:
+    try:
+        return session.socket(task.socket, is_awaited=is_awaited)
+    except NotFound as error:
+        from flowctl.authoring.apps import place_of_app
+
+        remedy = f"run `flowctl apply {place_of_app(task.app)}`"
+        message = f"the task {task.app.name}/{task.socket} is not applied; {remedy}"
+        raise NotFound("socket", task.socket, message=message, remedy=remedy) from error
+
+
+CLUSTER = ClusterDispatcher()

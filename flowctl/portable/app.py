@@ -1,0 +1,300 @@
+"""Tasks in code: `App` declares a network, and each `Task` is a function that can be sent to it.
+
+The module of an app is imported by the programs that send, and by the executors that run its tasks. This code only
+records declarations and checks arguments: `flowctl.authoring` makes the recipe, and `sending` delivers calls.
+"""
+
+from __future__ import annotations
+
+import functools
+import inspect
+import sys
+from collections.abc import Coroutine, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, TypeVar, overload
+
+from flowctl.portable import sending
+from flowctl.portable.conversion import ANY
+from flowctl.portable.scalar_types import Mismatch
+from flowctl.portable.signatures import Signature
+
+if TYPE_CHECKING:
+    from typing import Concatenate, ParamSpec, Protocol, Unpack
+
+    from flowctl import Handle
+    from flowctl.authoring.options import AppOptions, PlugOptions, ProcessorKeys, SocketOptions
+
+    P = ParamSpec("P")
+else:
+    import typing
+
+    P = getattr(typing, "ParamSpec", TypeVar)("P")  # since Python 3.10
+R = TypeVar("R")
+
+SHARED = "tasks"
+"""The processor of the tasks that name none."""
+
+
+@dataclass(frozen=True)
+class Context:
+    """The running call: the first argument of a task that is declared with `context=True`."""
+
+    call_id: str = ""
+    run_id: str = ""
+    socket: str = ""
+    network: str = ""
+    parent: str = ""
+    """The call that sent this one; empty for calls from clients and schedules."""
+    attempt: int = 1
+    due_at: datetime | None = None
+    """The due time of a scheduled run."""
+    emit: Callable[[str, Any], None] = field(default=lambda channel, value: None, repr=False)
+    """Sends a JSON value to the followers of the call, on the channel `log` or `data`."""
+
+    def progress(self, value: object) -> None:
+        """Report a JSON value, which `Handle.progress` returns until the next one."""
+        self.emit("data", ANY.dump(value))
+
+
+class Sender(Generic[P, R]):
+    """Sends calls of a task, with options. Wrong arguments raise `TypeError`, and nothing is sent."""
+
+    def __init__(self, task: Task[Any, Any], options: dict[str, Any]) -> None:
+        self._task, self._options = task, options
+
+    def options(
+        self,
+        *,
+        delay: float | str | timedelta | datetime | None = None,
+        key: str | None = None,
+        timeout: float | str | timedelta | datetime | None = None,
+    ) -> Sender[P, R]:
+        """Return a sender with options; the task itself is unchanged.
+
+        `delay` holds the call back, for a duration or until a time. All sends with one `key` run the task once.
+        `timeout` limits how long `call` waits; the call itself continues.
+        """
+        if not isinstance(key, (str, type(None))):
+            raise TypeError(f"the key must be text, got {key!r}")
+        given = {"delay": delay, "key": key, "timeout": timeout}
+        chosen = {name: value for name, value in given.items() if value is not None}
+        return Sender(self._task, {**self._options, **chosen})
+
+    def send(self, /, *args: P.args, **kwargs: P.kwargs) -> Handle[R]:
+        """Send a call without waiting for it. It is durable when this returns."""
+        return sending.dispatcher().send(self._request(args, kwargs))  # type: ignore[no-any-return]
+
+    def call(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Send a call, wait, and return its result; raises `CallFailed` or `TimedOut`."""
+        return sending.dispatcher().call(self._request(args, kwargs))  # type: ignore[no-any-return]
+
+    async def asend(self, /, *args: P.args, **kwargs: P.kwargs) -> Handle[R]:
+        """Do the same as `send`, without blocking the event loop."""
+        return await sending.dispatcher().asend(self._request(args, kwargs))  # type: ignore[no-any-return]
+
+    async def acall(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Do the same as `call`, without blocking the event loop."""
+        return await sending.dispatcher().acall(self._request(args, kwargs))  # type: ignore[no-any-return]
+
+    def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> sending.Request:
+        task = self._task
+        try:
+            return sending.Request(task, task.signature.dump(args, kwargs), **self._options)
+        except Mismatch as error:
+            raise TypeError(f"{task.name}(): {error}") from None
+
+
+class Task(Sender[P, R]):
+    """A function that `App.task` declared. Calling it runs the plain function in this process."""
+
+    __name__: str
+    __qualname__: str
+
+    def __init__(
+        self, app: App, function: Any, name: str, processor: str, context: bool, keys: Any
+    ) -> None:
+        functools.update_wrapper(self, function)
+        super().__init__(self, {})
+        self.app, self.takes_context = app, context
+        self.function: Callable[..., Any] = function
+        self.name: str = name or function.__name__
+        self.processor = processor
+        self.socket = f"{processor}.{self.name}"
+        """Its name in commands, such as `tasks.invoice`."""
+        self.recipe_keys: dict[str, Any] = keys
+
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Run the function here, without checks; with `context=True` it gets an empty `Context`."""
+        first = [Context(socket=self.socket, network=self.app.name)] * self.takes_context
+        return self.function(*first, *args, **kwargs)  # type: ignore[no-any-return]
+
+    def __repr__(self) -> str:
+        return f"Task({self.app.name + '/' + self.socket!r})"
+
+    def __reduce__(self) -> str:
+        return self.__qualname__  # by name, like a function
+
+    @functools.cached_property
+    def signature(self) -> Signature:
+        """The converters; compiled at the first use, when the classes in the annotations exist."""
+        return Signature(self.function, int(self.takes_context))
+
+    def handle(self, call_id: str) -> Handle[R]:
+        """Return the handle of a call of this task, which any process may have sent."""
+        return sending.dispatcher().handle(self, call_id)  # type: ignore[no-any-return]
+
+
+if TYPE_CHECKING:
+
+    class AsyncTask(Task[P, R]):
+        """The task of an `async def` function, for type checkers."""
+
+        def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R]:  # type: ignore[override]
+            """Return the coroutine of the function."""
+            ...
+
+    class _Decorator(Protocol):
+        @overload
+        def __call__(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> AsyncTask[P, R]: ...
+        @overload
+        def __call__(self, function: Callable[P, R], /) -> Task[P, R]: ...
+
+    class _ContextDecorator(Protocol):
+        @overload
+        def __call__(
+            self, function: Callable[Concatenate[Context, P], Coroutine[Any, Any, R]], /
+        ) -> AsyncTask[P, R]: ...
+        @overload
+        def __call__(self, function: Callable[Concatenate[Context, P], R], /) -> Task[P, R]: ...
+
+
+class App:
+    """A network that is declared in code; `flowctl apply shop.tasks:app` applies it.
+
+    Options are the keys of a recipe (see `flowctl explain`): those of the network, and those of processors, which
+    apply to each processor with tasks. `include` names further modules with tasks, which `apply` imports.
+    The first send connects, to `state` and `broker` or else to those of the settings.
+
+    >>> app = App("shop", concurrency=4)
+    >>> @app.task(retry=3)
+    ... def total(prices: list[int]) -> int:
+    ...     return sum(prices)
+    >>> total, total([1, 2])
+    (Task('shop/tasks.total'), 3)
+    >>> total.send([1, "2"])
+    Traceback (most recent call last):
+        ...
+    TypeError: total(): prices[1]: expected int, got str '2'
+    """
+
+    def __init__(
+        self,
+        name: str,
+        *,
+        include: Sequence[str] = (),
+        state: str = "",
+        broker: str = "",
+        **options: Unpack[AppOptions],
+    ) -> None:
+        self.name, self.state, self.broker = name, state, broker
+        self.include = [include] if isinstance(include, str) else list(include)
+        self.module: str = sys._getframe(1).f_globals.get("__name__", "")  # noqa: SLF001
+        self.recipe_keys: dict[str, Any] = dict(options)
+        self.tasks: dict[str, Task[..., Any]] = {}
+        """By the names of their sockets."""
+        self.processors: dict[str, dict[str, Any]] = {}
+        self.plugs: list[tuple[object, object, dict[str, Any]]] = []
+
+    def __repr__(self) -> str:
+        return f"App({self.name!r})"
+
+    @overload
+    def task(self, function: Callable[P, Coroutine[Any, Any, R]], /) -> AsyncTask[P, R]: ...
+    @overload
+    def task(self, function: Callable[P, R], /) -> Task[P, R]: ...
+    @overload
+    def task(
+        self,
+        /,
+        *,
+        context: Literal[True],
+        name: str = "",
+        processor: str = SHARED,
+        **options: Unpack[SocketOptions],
+    ) -> _ContextDecorator: ...
+    @overload
+    def task(
+        self,
+        /,
+        *,
+        context: Literal[False] = False,
+        name: str = "",
+        processor: str = SHARED,
+        **options: Unpack[SocketOptions],
+    ) -> _Decorator: ...
+    def task(
+        self,
+        function: Any = None,
+        /,
+        *,
+        context: bool = False,
+        name: str = "",
+        processor: str = SHARED,
+        **options: Any,
+    ) -> Any:
+        """Declare a function as a task: `@app.task`, or `@app.task(retry=3, cron="0 3 * * *")`.
+
+        Options are the keys of a socket in a recipe. Tasks share the processor `tasks` unless they name another.
+        With `context=True`, the first parameter receives the `Context` of the call.
+        """
+
+        def declare(function: Any) -> Task[..., Any]:
+            _check_function(function, context)
+            task: Task[..., Any] = Task(self, function, name, processor, context, options)
+            other = self.tasks.get(task.socket, task)
+            if _title(other) != _title(task) and "__main__" not in (
+                _title(other)[0],
+                _title(task)[0],
+            ):
+                raise ValueError(
+                    f"{'.'.join(_title(other))} and {'.'.join(_title(task))} are both named "
+                    f'"{task.name}"; give one of them another: @app.task(name="...")'
+                )
+            self.tasks[task.socket] = task
+            return task
+
+        return declare if function is None else declare(function)
+
+    def processor(self, name: str, /, **options: Unpack[ProcessorKeys]) -> None:
+        """Set the recipe keys of a processor: one that tasks name, or another, such as a gate or a pipeline."""
+        self.processors.setdefault(name, {}).update(options)
+
+    def plug(
+        self,
+        source: Task[..., Any] | str,
+        target: Task[..., Any] | str,
+        /,
+        **options: Unpack[PlugOptions],
+    ) -> None:
+        """Forward the results of a task or socket (with `on="error"` its failures) to another."""
+        self.plugs.append((source, target, dict(options)))
+
+    def close(self) -> None:
+        """Close the connections, as the end of the program does; the next send opens them again."""
+        sending.dispatcher().close(self)
+
+
+def _title(task: Task[..., Any]) -> tuple[str, str]:
+    return task.__module__, task.__qualname__
+
+
+def _check_function(function: Any, takes_context: bool) -> None:
+    if not (callable(function) and hasattr(function, "__name__")) or isinstance(function, type):
+        raise TypeError(
+            f"@app.task decorates a function, got {function!r}; "
+            'options are keywords: @app.task(name="...")'
+        )
+    code = getattr(inspect.unwrap(function), "__code__", None)
+    if takes_context and code and not code.co_argcount:
+        raise TypeError(f"{function.__name__}() has context=True, but no first parameter for it")

@@ -1,0 +1,278 @@
+"""Converters between JSON and the types that have no parts: numbers, text, times, UUID, Decimal, Enum, Path."""
+
+from __future__ import annotations
+
+import base64
+import enum
+import numbers
+import re
+import reprlib
+import sys
+from datetime import date, datetime, time, timedelta
+from pathlib import PurePath
+from typing import Any, Callable, NamedTuple
+
+_NUMBER = r"(?:(\d+(?:\.\d+)?){})?"
+_DURATION = "(-?)P(?=.)" + "{}{}(?:T(?=.){}{}{})?".format(*map(_NUMBER.format, "WDHMS"))
+_SECONDS = (604800, 86400, 3600, 60, 1)
+"""The units of the groups of `_DURATION`."""
+
+
+class Mismatch(TypeError):
+    """A value does not have the type that its annotation declares."""
+
+    def __init__(self, reason: str, path: str = "") -> None:
+        super().__init__(reason)
+        self.reason = reason
+        self.path = path
+        """The place of the value, such as `order.items[2].price`."""
+
+    def __str__(self) -> str:
+        return f"{self.path.lstrip('.')}: {self.reason}" if self.path else self.reason
+
+    def inside(self, step: str) -> Mismatch:
+        """Return this error, with a step such as `.items` or `[2]` before its path."""
+        self.path = step + self.path
+        return self
+
+
+class Converter(NamedTuple):
+    """Checks and converts the values of one type; both directions raise `Mismatch`."""
+
+    name: str
+    dump: Callable[[Any], Any]
+    """From Python to JSON values."""
+    load: Callable[[Any], Any]
+    """From JSON values to Python."""
+    schema: Callable[[dict[str, Any]], dict[str, Any]]
+    """Returns the JSON Schema, and adds what that refers to to the given `$defs`."""
+
+
+def expected(name: str, value: object) -> Mismatch:
+    """Return the error for a value that is not what `name` describes."""
+    shown = "None" if value is None else f"{type(value).__name__} {reprlib.repr(value)}"
+    return Mismatch(f"expected {name}, got {shown}")
+
+
+def is_numpy(value: object) -> bool:
+    """Return whether a value is a scalar of numpy, without importing it."""
+    return isinstance(value, getattr(sys.modules.get("numpy"), "generic", ()))
+
+
+def scalar(cls: type) -> Converter | None:
+    """Return the converter of a class without parts; None for other classes."""
+    if cls in _PLAIN:
+        return _PLAIN[cls]
+    if issubclass(cls, enum.Enum):
+        return _enum(cls)
+    if issubclass(cls, PurePath):
+        return _text(cls, str, cls, "a path", {}, accepts=PurePath)
+    if cls.__module__ == "numpy":
+        return _numpy(cls)
+    place = cls.__module__, cls.__name__  # `uuid` and `decimal` take time to load
+    if place == ("uuid", "UUID"):
+        return _text(cls, str, cls, "a UUID", {"format": "uuid"})
+    return _decimal(cls) if place == ("decimal", "Decimal") else None
+
+
+def choice(name: str, wire: dict[Any, Any]) -> Converter:
+    """Return the converter of a fixed set of values; `wire` has the JSON value of each."""
+    known = list(wire.values())
+
+    def pick(pairs: list[tuple[Any, Any]]) -> Callable[[Any], Any]:
+        def convert(value: Any) -> Any:
+            for given, converted in pairs:
+                if type(value) is type(given) and value == given:
+                    return converted
+            raise expected("one of " + ", ".join(repr(given) for given, _ in pairs), value)
+
+        return convert
+
+    dump, load = pick(list(wire.items())), pick(list(zip(known, wire)))
+    return Converter(name, dump, load, lambda _: {"enum": known})
+
+
+def _enum(cls: Any) -> Converter:
+    if issubclass(cls, enum.Flag):
+        return _wrapped(cls, _PLAIN[int], lambda flag: flag.value)
+    is_plain = all(isinstance(member.value, (str, int)) for member in cls)
+    return choice(
+        cls.__name__, {member: member.value if is_plain else member.name for member in cls}
+    )
+
+
+def _numpy(cls: Any) -> Converter | None:
+    numpy = sys.modules["numpy"]
+    kinds = (numpy.bool_, bool), (numpy.integer, int), (numpy.floating, float), (numpy.str_, str)
+    plain = next((plain for base, plain in kinds if issubclass(cls, base)), None)
+    if plain is None or issubclass(cls, numpy.timedelta64):
+        return None
+    widest = {numpy.integer: numpy.int64, numpy.floating: numpy.float64}.get(cls, cls)
+
+    def load(value: Any) -> Any:
+        try:
+            with numpy.errstate(over="raise"):
+                return numpy.array(inner.load(value)).astype(object).astype(widest)[()]
+        except ArithmeticError:
+            raise expected(f"a value that fits in {cls.__name__}", value) from None
+
+    inner = _PLAIN[plain]
+    return Converter(cls.__name__, lambda value: load(value).item(), load, inner.schema)
+
+
+def _wrapped(cls: Any, inner: Converter, unwrap: Callable[[Any], Any]) -> Converter:
+    def dump(value: Any) -> Any:
+        if not isinstance(value, cls):
+            raise expected(cls.__name__, value)
+        return unwrap(value)
+
+    def load(value: Any) -> Any:
+        try:
+            return cls(inner.load(value))
+        except ValueError:
+            raise expected(cls.__name__, value) from None
+
+    return Converter(cls.__name__, dump, load, inner.schema)
+
+
+def _text(
+    cls: type,
+    write: Callable[[Any], str],
+    read: Callable[[Any], Any],
+    form: str,
+    schema: dict[str, Any],
+    *,
+    accepts: Any = None,
+    reads: Any = (),
+) -> Converter:
+    """Return the converter of a class that is text in JSON; `reads` are other types that `read` takes."""
+
+    def dump(value: Any) -> str:
+        if not isinstance(value, accepts or cls) or (cls is date and isinstance(value, datetime)):
+            raise expected(cls.__name__, value)
+        return write(value)
+
+    def load(value: Any) -> Any:
+        try:
+            if type(value) is str or type(value) in reads:
+                return read(value)
+        except (ValueError, ArithmeticError):
+            pass
+        raise expected(form, value)
+
+    types = ["string", "number"] if float in reads else "string"
+    return Converter(cls.__name__, dump, load, lambda _: {"type": types, **schema})
+
+
+def _decimal(cls: type) -> Converter:
+    def read(value: Any) -> Any:
+        return cls(str(value))
+
+    form, schema = 'a decimal number such as "19.99"', {"format": "decimal", "examples": ["19.99"]}
+    return _text(cls, str, read, form, schema, reads=(int, float))
+
+
+def _iso(cls: Any, example: str, format_: str) -> Converter:
+    def read(text: str) -> Any:
+        if cls is datetime and ":" not in text:  # else a date would pass as midnight
+            raise ValueError(text)
+        return cls.fromisoformat(text[:-1] + "+00:00" if text.endswith("Z") else text)
+
+    form = f'a {cls.__name__} such as "{example}"'
+    return _text(cls, lambda value: value.isoformat(), read, form, {"format": format_})
+
+
+def _write_duration(value: timedelta) -> str:
+    """Return a duration as in ISO 8601.
+
+    >>> _write_duration(timedelta(days=1, seconds=1.5)), _write_duration(-timedelta(minutes=2))
+    ('P1DT1.5S', '-PT120S')
+    """
+    size = abs(value)
+    seconds = f"{size.seconds}.{size.microseconds:06}".rstrip("0").rstrip(".")
+    return f"{'-' * (value.days < 0)}P{f'{size.days}D' * bool(size.days)}T{seconds}S"
+
+
+def _read_duration(value: Any) -> timedelta:
+    if not isinstance(value, str):
+        return timedelta(seconds=value)
+    match = re.fullmatch(_DURATION, value)
+    if not match:
+        raise ValueError(value)
+    sign, *parts = match.groups()
+    spans = (timedelta(seconds=float(part or 0) * unit) for part, unit in zip(parts, _SECONDS))
+    return sum(spans, timedelta()) * (-1 if sign else 1)
+
+
+def _bytes(cls: type) -> Converter:
+    def read(value: Any) -> Any:
+        return cls(base64.b64decode(value, validate=True) if isinstance(value, str) else value)
+
+    def write(value: Any) -> str:
+        return base64.b64encode(value).decode()
+
+    accepts, schema = (bytes, bytearray, memoryview), {"contentEncoding": "base64"}
+    return _text(cls, write, read, "bytes as base64", schema, accepts=accepts, reads=(bytes,))
+
+
+def _none(value: Any) -> None:
+    if value is not None:
+        raise expected("None", value)
+
+
+def _bool(value: Any) -> bool:
+    if type(value) is bool or (is_numpy(value) and value.dtype.kind == "b"):
+        return bool(value)
+    raise expected("bool", value)
+
+
+def _int(value: Any) -> int:
+    if type(value) is int:
+        return value
+    if isinstance(value, numbers.Integral) and not isinstance(value, bool):
+        return int(value)
+    raise expected("int", value)
+
+
+def _load_int(value: Any) -> int:
+    """Accept `3.0` as well, which JSON does not distinguish from `3`."""
+    return int(value) if type(value) is float and value.is_integer() else _int(value)
+
+
+def _float(value: Any) -> float:
+    if type(value) is not float and (type(value) is bool or not isinstance(value, numbers.Real)):
+        raise expected("float", value)
+    number: Any = value
+    if not abs(number) <= sys.float_info.max:
+        raise expected("a finite number", value)
+    return float(value)
+
+
+def _str(value: Any) -> str:
+    if type(value) is str:
+        return value
+    if isinstance(value, str):
+        return str.__str__(value)  # `str` of an enum is its name
+    raise expected("str", value)
+
+
+_PLAIN: dict[type, Converter] = {
+    type(None): Converter("None", _none, _none, lambda _: {"type": "null"}),
+    bool: Converter("bool", _bool, _bool, lambda _: {"type": "boolean"}),
+    int: Converter("int", _int, _load_int, lambda _: {"type": "integer"}),
+    float: Converter("float", _float, _float, lambda _: {"type": "number"}),
+    str: Converter("str", _str, _str, lambda _: {"type": "string"}),
+    bytes: _bytes(bytes),
+    bytearray: _bytes(bytearray),
+    datetime: _iso(datetime, "2030-01-31T12:00:00+01:00", "date-time"),
+    date: _iso(date, "2030-01-31", "date"),
+    time: _iso(time, "12:00:00", "time"),
+    timedelta: _text(
+        timedelta,
+        _write_duration,
+        _read_duration,
+        'seconds, or a duration such as "PT1H30M"',
+        {"format": "duration"},
+        reads=(int, float),
+    ),
+}

@@ -1,0 +1,62 @@
+"""Where the calls of tasks go: to the cluster, unless an executor or a test installs another dispatcher."""
+
+from __future__ import annotations
+
+from importlib import import_module
+from typing import Any, NamedTuple
+
+
+class Request(NamedTuple):
+    """One call of a task, with checked arguments."""
+
+    task: Any
+    """The `Task`, with `app`, `socket`, `function` and `signature`."""
+    arguments: dict[str, Any]
+    """JSON values by parameter name; `task.signature.load` converts them back."""
+    key: str = ""
+    delay: Any = 0.0
+    """As the caller gave it: seconds, a text such as `10m`, a timedelta, or the datetime of the start."""
+    timeout: Any = None
+    """How long `call` waits, in the same forms; None for no limit."""
+
+
+class Dispatcher:
+    """Delivers requests. Results are Python values, as `task.signature.result.load` returns them."""
+
+    def send(self, request: Request) -> Any:
+        """Send a call, and return an object like `Handle`."""
+        raise NotImplementedError
+
+    def handle(self, task: Any, call_id: str) -> Any:
+        """Return the handle of an earlier call of a task."""
+        raise NotImplementedError
+
+    def call(self, request: Request) -> Any:
+        """Send a call, and return its result."""
+        return self.send(request).result(request.timeout)
+
+    async def asend(self, request: Request) -> Any:
+        """Do the same as `send`; a dispatcher that blocks replaces this."""
+        return self.send(request)
+
+    async def acall(self, request: Request) -> Any:
+        """Do the same as `call`, in an event loop."""
+        return await (await self.asend(request)).aresult(request.timeout)
+
+    def close(self, app: Any) -> None:
+        """Close the connections of an app."""
+
+
+_installed: Dispatcher | None = None
+
+
+def install(dispatcher: Dispatcher | None) -> Dispatcher | None:
+    """Send the calls of all tasks of this process to a dispatcher (None: the cluster); return the previous one."""
+    global _installed
+    previous, _installed = _installed, dispatcher
+    return previous
+
+
+def dispatcher() -> Dispatcher:
+    """Return the installed dispatcher, or that of the client, which is loaded at its first use."""
+    return _installed or import_module("flowctl.client.tasks").CLUSTER

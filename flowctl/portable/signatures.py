@@ -1,0 +1,140 @@
+"""The signature of a typed function: checks its arguments and its result, and converts them to and from JSON.
+
+Arguments are one JSON object by parameter name. `*args` is a list under its name; `**kwargs` are further keys.
+"""
+
+from __future__ import annotations
+
+import inspect
+import sys
+import types
+import typing
+from collections import abc, defaultdict
+from typing import Any, Callable
+
+from flowctl.portable.conversion import ANY, converter
+from flowctl.portable.record_types import check_names, convert_each, hints
+from flowctl.portable.scalar_types import Converter, Mismatch
+
+_P = inspect.Parameter
+_PLACED = (_P.POSITIONAL_ONLY, _P.POSITIONAL_OR_KEYWORD)
+_STREAMS = (abc.Iterable, abc.Iterator, abc.Generator)
+_STREAMS += (abc.AsyncIterable, abc.AsyncIterator, abc.AsyncGenerator)  # type: ignore[assignment]
+_FORMAT: dict[str, Any] = {}
+if sys.version_info >= (3, 14):
+    from annotationlib import Format
+
+    # Annotations may name types that are imported only under TYPE_CHECKING.
+    _FORMAT["annotation_format"] = Format.FORWARDREF
+
+
+class Signature:
+    """The converters of a function, compiled once. Its methods raise `Mismatch`.
+
+    The first `skipped` parameters, and those named in `offered`, are not part of the input.
+    """
+
+    def __init__(
+        self, function: Callable[..., Any], skipped: int = 0, offered: tuple[str, ...] = ()
+    ) -> None:
+        found = inspect.signature(function, **_FORMAT)
+        inner = inspect.unwrap(function)
+        self._names = getattr(inner, "__globals__", {})
+        every = list(found.parameters.values())[skipped:]
+        self.parameters = [parameter for parameter in every if parameter.name not in offered]
+        self.converters = {item.name: self._of_parameter(item) for item in self.parameters}
+        self._placed = [item for item in every if item.kind in _PLACED]
+        self._rest, self._others = (
+            next((item.name for item in every if item.kind is kind), "")
+            for kind in (_P.VAR_POSITIONAL, _P.VAR_KEYWORD)
+        )
+        self._required = [
+            item.name
+            for item in self.parameters
+            if item.default is _P.empty and item.name not in (self._rest, self._others)
+        ]
+        self._by_place = self._rest or any(item.kind is _P.POSITIONAL_ONLY for item in every)
+        self._dumps, self._loads = self._steps("dump"), self._steps("load")
+        self.yields: Converter = ANY
+        self.result = self._of_result(found.return_annotation, inner)
+
+    def dump(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
+        """Return the arguments of a call as a JSON object; defaults are left to the receiver."""
+        values = {item.name: value for item, value in zip(self._placed, args)}
+        if len(args) > len(values):
+            if not self._rest:
+                most = f"{len(values)} positional argument{'s' * (len(values) != 1)}"
+                raise Mismatch(f"expected at most {most}, got {len(args)}")
+            values[self._rest] = args[len(values) :]
+        for name in kwargs:
+            if name in values or name == self._rest:
+                raise Mismatch(f'more than one value for the argument "{name}"')
+        return self._convert({**values, **kwargs}, self._dumps)
+
+    def load(self, values: dict[str, Any], **offered: Any) -> tuple[list[Any], dict[str, Any]]:
+        """Return the positional and the keyword arguments for a JSON object of arguments."""
+        kwargs = {**self._convert(values, self._loads), **offered}
+        if not self._by_place:
+            return [], kwargs
+        args = [kwargs.pop(item.name, item.default) for item in self._placed]
+        return [*args, *kwargs.pop(self._rest, ())], kwargs
+
+    def by_name(self, values: list[Any]) -> dict[str, Any]:
+        """Return positional JSON values as an object of arguments."""
+        names = [item.name for item in self.parameters if item.kind is not _P.VAR_KEYWORD]
+        if self._rest:
+            count = names.index(self._rest)
+            return {**dict(zip(names[:count], values)), self._rest: values[count:]}
+        if len(values) > len(names):
+            raise Mismatch(f"too many values: expected {len(names)}, got {len(values)}")
+        return dict(zip(names, values))
+
+    def _convert(self, values: dict[str, Any], steps: dict[str, Any]) -> dict[str, Any]:
+        if values.keys() != steps.keys() or self._others:
+            check_names(values, values if self._others else steps, self._required, "argument")
+        try:
+            return convert_each(values, steps.copy() if self._others else steps)
+        except RecursionError:
+            raise Mismatch("a value is nested too deeply, or contains itself") from None
+
+    def _steps(self, direction: str) -> dict[str, Any]:
+        steps = {name: getattr(found, direction) for name, found in self.converters.items()}
+        if not self._others:
+            return steps
+        other = steps.pop(self._others)
+        return defaultdict(lambda: other, steps)
+
+    def _of_parameter(self, parameter: inspect.Parameter) -> Converter:
+        try:
+            hint = self._evaluate(parameter.annotation)
+            if parameter.kind is _P.VAR_POSITIONAL:
+                hint = typing.List[hint]  # type: ignore[valid-type]
+            is_optional = parameter.default is None and hint is not Any
+            return converter(typing.Optional[hint] if is_optional else hint)
+        except Mismatch as error:
+            raise error.inside(parameter.name) from None
+
+    def _of_result(self, annotation: Any, function: Any) -> Converter:
+        try:
+            hint = self._evaluate(annotation)
+            if not (inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)):
+                never = getattr(hint, "_name", "") in ("NoReturn", "Never")
+                return ANY if never else converter(hint)
+            parts = typing.get_args(hint) if typing.get_origin(hint) in _STREAMS else ()
+            self.yields = converter(parts[0]) if parts else ANY
+            return converter(parts[2]) if parts[2:] else ANY
+        except Mismatch as error:
+            raise error.inside("result") from None
+
+    def _evaluate(self, annotation: Any) -> Any:
+        if annotation is _P.empty:
+            return Any
+        holder = types.SimpleNamespace(__annotations__={"value": annotation})
+        return hints(holder, self._names)["value"]
+
+
+def schema_of(found: Converter) -> dict[str, Any]:
+    """Return the JSON Schema of a converter, with the definitions that it refers to."""
+    definitions: dict[str, Any] = {}
+    schema = found.schema(definitions)
+    return {**schema, "$defs": definitions} if definitions else schema
