@@ -45,6 +45,7 @@ from flowctl.errors import BuildFailed
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 from flowctl.recipe.syntax import requirements
+from flowctl.services.control import open_control
 from flowctl.system.files import write_atomically
 
 INSTALL_SECONDS = 1200.0
@@ -85,9 +86,16 @@ def build(
         assignment = replace(assignment, processor=replace(assignment.processor, spec=spec))
     try:
         check_assignment(assignment, settings.allowed_sources)
+        lines, cache = check_requirements(spec), settings.paths.cache
+        with open_control(settings, name="agentd build") as control:  # connects only for projects
+            code = fetch_code(
+                spec.source, cache=cache, log=log, clock=clock, allowed=settings.allowed_sources,
+                read=lambda digests: control.store.project_files.read(assignment.processor.network, digests),
+            )  # fmt: skip
+        packages = locate_packages(lines, code, cache, log)
         if spec.container.image:
-            return _build_container(assignment, settings, log, clock)
-        return _build(spec, settings, log, clock)
+            return _build_container(assignment, code, packages, settings, log, clock)
+        return _build(spec, code, packages, settings, log, clock)
     except OSError as error:
         raise log.fail(f"the environment cannot be built: {error}") from error
     except BuildFailed as error:
@@ -100,7 +108,11 @@ def build(
 def log_path(spec: ProcessorSpec, settings: Settings) -> Path:
     """Return the path of the build log of a processor."""
     declared = msgspec.json.encode(
-        (spec.source, spec.requirements, *filter(None, [spec.container.image]))
+        (
+            replace(spec.source, snapshot=""),
+            spec.requirements,
+            *filter(None, [spec.container.image]),
+        )
     )
     return settings.paths.logs / "builds" / f"{_digest(declared)}.log"
 
@@ -170,11 +182,14 @@ def unused_images(
 
 
 def _build(
-    spec: ProcessorSpec, settings: Settings, log: BuildLog, clock: Clock
+    spec: ProcessorSpec,
+    code: Code,
+    requirements: tuple[str, ...],
+    settings: Settings,
+    log: BuildLog,
+    clock: Clock,
 ) -> BuiltEnvironment:
     lines, cache, allowed = check_requirements(spec), settings.paths.cache, settings.allowed_sources
-    code = fetch_code(spec.source, cache=cache, log=log, clock=clock, allowed=allowed)
-    requirements = locate_packages(lines, code, cache, log)
     python, venv = _base_python(), ""
     # Without local packages the keys equal those of earlier releases: existing builds stay valid.
     local = tuple(filter(None, map(package_digest, lines)))
@@ -192,7 +207,12 @@ def _build(
 
 
 def _build_container(
-    assignment: Assignment, settings: Settings, log: BuildLog, clock: Clock
+    assignment: Assignment,
+    code: Code,
+    requirements: tuple[str, ...],
+    settings: Settings,
+    log: BuildLog,
+    clock: Clock,
 ) -> BuiltEnvironment:
     """Fetch the code and the image, and install the requirements for it."""
     spec, cache, allowed = assignment.processor.spec, settings.paths.cache, settings.allowed_sources
@@ -201,8 +221,6 @@ def _build_container(
     if secret:
         login = secret_value(assignment, secret, str(settings.secret_keys))
         log.hide([login, login.partition(":")[2]])
-    code = fetch_code(spec.source, cache=cache, log=log, clock=clock, allowed=allowed)
-    requirements = locate_packages(lines, code, cache, log)
     is_program = spec.source.kind is SourceKind.COMMAND
     python = interpreter.prepare(cache, log, clock) if is_program else ""
     image = images.prepare(

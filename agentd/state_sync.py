@@ -267,6 +267,6 @@ def describe_agent(
         port=port,
         sentence="",
         # Known from the start: without it the scheduler would move containers to other agents.
-        resources=Resources(container_engine=engine_name(find_engine())),
+        resources=Resources(container_engine=engine_name(find_engine()), runs_projects=True),
         status=AgentStatus.STARTING,
     )

@@ -37,6 +37,7 @@ def measure_host(folder: Path, offer: Offer = NO_OFFER) -> Resources:
         disk_total=disk.total,
         disk_free=disk.free,
         container_engine=engine_name(find_engine()),
+        runs_projects=True,
         forbidden_engine=forbidden_engine(),
         offer=offer,
     )

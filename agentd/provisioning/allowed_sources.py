@@ -2,7 +2,7 @@
 
 The setting `allowed_sources` contains patterns: `https://git.example.org/shop/*` (repositories and
 archives), `/srv/code/*` (folders), `pypi:NAME` (packages of the index that the host uses), `code` (in
-recipes), `command:NAME` (programs found through PATH) and `image:REGISTRY/NAME*` (container images). An
+recipes), `project` (uploaded), `command:NAME` (programs found through PATH) and `image:REGISTRY/NAME*` (container images). An
 empty list allows everything.
 
 Addresses are compared by scheme, user, host, port and path. Those that programs could read in
@@ -67,10 +67,10 @@ def check_patterns(allowed: Iterable[str]) -> None:
     for pattern in allowed:
         kind, colon, name = pattern.partition(":")
         is_named = bool(colon and name) and kind in _NAMED
-        if pattern not in ("*", "code") and not is_named and _place_of(pattern) is None:
+        if pattern not in ("*", "code", "project") and not is_named and _place_of(pattern) is None:
             raise Misconfigured(
                 f'allowed_sources: invalid pattern "{redact(pattern)}"',
-                remedy="write https://HOST/PATH*, ssh://HOST/PATH*, /FOLDER/*, pypi:NAME, code, "
+                remedy="write https://HOST/PATH*, ssh://HOST/PATH*, /FOLDER/*, pypi:NAME, code, project, "
                 "command:NAME or image:REGISTRY/NAME*",
             )
 
@@ -113,16 +113,16 @@ def sources(spec: ProcessorSpec) -> Iterator[str]:
     source = spec.source
     if source.code.strip():
         yield "code"
-    if source.url:
-        yield source.url
-    elif source.path:
-        yield source.path
+    if place := "project" if source.snapshot else source.url or source.path:
+        yield place
     if source.kind is SourceKind.COMMAND:
         program = source.command[0] if source.command else ""
         is_file = "/" in program
         yield str(Path(source.path or "/", program)) if is_file else f"command:{program}"
     texts = packages(spec.requirements)
-    yield from (_requirement(text) for text in texts if not (source.url and relative_path(text)))
+    yield from (
+        _requirement(text) for text in texts if not (source.has_checkout and relative_path(text))
+    )
     if spec.container.image:
         yield f"image:{full_name(spec.container.image)}"
         folders = (volume.partition(":")[0] for volume in spec.container.volumes)
@@ -151,7 +151,7 @@ def _matches(source: str, pattern: str) -> bool:
     if pattern == "*":
         return True
     kind, colon, name = source.partition(":")
-    if source == "code" or (colon and kind in _NAMED):
+    if source in ("code", "project") or (colon and kind in _NAMED):
         allowed_scheme, _, names = pattern.partition(":")
         return kind == allowed_scheme and fnmatchcase(_normal(kind, name), _normal(kind, names))
     place = _place_of(source, is_pattern=False)

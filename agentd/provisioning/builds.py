@@ -165,26 +165,29 @@ def is_locked(target: Path) -> bool:
 
 
 @contextmanager
-def staging_folder(target: Path) -> Iterator[Path]:
+def staging_folder(target: Path, *, is_durable: bool = True) -> Iterator[Path]:
     """Return a new folder to build in; on success it is renamed to `target`, else removed."""
     work = target.with_name(f"{target.name}.tmp-{os.getpid()}")
     work.mkdir(mode=0o700)
     try:
         yield work
-        _sync(work)
+        if is_durable:
+            _sync(work)
         work.rename(target)
     except BaseException:
         shutil.rmtree(work, ignore_errors=True)
         raise
 
 
-def build_once(target: Path, make: Callable[[Path], None], *, clock: Clock) -> None:
+def build_once(
+    target: Path, make: Callable[[Path], None], *, clock: Clock, is_durable: bool = True
+) -> None:
     """Let `make` fill a new folder that becomes `target`, unless that exists."""
     with build_lock(target, clock=clock):
         if target.exists():
             os.utime(target)  # so that it is not removed as unused while packages are installed
         else:
-            with staging_folder(target) as work:
+            with staging_folder(target, is_durable=is_durable) as work:
                 make(work)
 
 

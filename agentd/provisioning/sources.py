@@ -1,4 +1,4 @@
-"""Get the code of a processor: a local folder or a commit of a git repository.
+"""Get the code of a processor: a local folder, an uploaded project or a commit of a git repository.
 
 A host has one bare mirror per repository; a commit is checked out once and shared.
 """
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from agentd.provisioning import mirrors
+from agentd.provisioning import mirrors, projects
 from agentd.provisioning.allowed_sources import SourceRefused
 from agentd.provisioning.builds import BuildLog
 from agentd.provisioning.git_urls import check_ref, check_url
@@ -17,6 +17,7 @@ from agentd.provisioning.submodules import check_out
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.model.networks.snapshots import ReadBlobs
 from flowctl.recipe.syntax.requirements import relative_path, resolve_relative
 
 
@@ -38,15 +39,29 @@ class Code:
 
 
 def fetch_code(
-    source: Source, *, cache: Path, log: BuildLog, clock: Clock, allowed: Sequence[str] = ()
+    source: Source,
+    *,
+    cache: Path,
+    log: BuildLog,
+    clock: Clock,
+    allowed: Sequence[str] = (),
+    read: ReadBlobs = lambda _digests: {},
 ) -> Code:
     """Fetch the code of `source` to this host; submodules must be in `allowed` if that is not empty.
+
+    `read` returns the files of uploaded projects.
 
     Raises:
         BuildFailed: it cannot be fetched.
     """
     if source.kind is SourceKind.GIT:
         return _from_git(source, cache, log, clock, allowed)
+    if source.kind is SourceKind.PROJECT:
+        checkout = projects.check_out(source, read, cache, log, clock)
+        root = _root(checkout, source, log)
+        paths = (str(root), *([str(root / "src")] if (root / "src").is_dir() else []))
+        identity = f"project {checkout.name} {source.path}"
+        return Code(identity, paths, source.snapshot[:40], checkout.name)
     if source.kind is SourceKind.CODE:
         return Code(identity=f"code {source.code}")
     if source.path:
@@ -89,11 +104,17 @@ def _from_git(
         except BuildFailed as error:
             note = f"the repository is used without its submodules: {error}"
             log.write(note)
-    root = _inside(checkout, source.path, log)
-    if not root.is_dir():
-        raise log.fail(f'the repository has no folder "{source.path}"')
+    root = _root(checkout, source, log)
     identity = f"git {checkout.name} {source.path}"
     return Code(identity, (str(root),), commit, checkout.name, mirror.folder.name, note)
+
+
+def _root(checkout: Path, source: Source, log: BuildLog) -> Path:
+    root = _inside(checkout, source.path, log)
+    if not root.is_dir():
+        what = "repository" if source.url else "project"
+        raise log.fail(f'the {what} has no folder "{source.path}"')
+    return root
 
 
 def _inside(checkout: Path, path: str, log: BuildLog) -> Path:

@@ -23,10 +23,12 @@ def clamp_concurrency(concurrency: int, scale: Scale | None) -> int:
 
 
 def is_eligible(agent: Agent, spec: ProcessorSpec) -> bool:
-    """Return whether the host, the container and the labels in `spec` allow this agent."""
+    """Return whether the host, container, source and labels in `spec` allow this agent."""
     if spec.host and spec.host != agent.name:
         return False
     # Agents of earlier releases report no engine, and would run the code outside of its container.
     if spec.container.image and not agent.resources.container_engine:
+        return False
+    if spec.uses_project_keys and not agent.resources.runs_projects:
         return False
     return all(agent.labels.get(key) == value for key, value in spec.labels.items())

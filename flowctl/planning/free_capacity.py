@@ -21,8 +21,8 @@ from flowctl.planning.desired_concurrency import is_eligible
 EFFICIENT = "EFFICIENT"
 """The strategy that packs deployments; all others spread them."""
 
-Constraint = tuple[str, bool, tuple[tuple[str, str], ...]]
-"""Requirements of a processor for its agent: host, whether it needs a container engine, and labels."""
+Constraint = tuple[str, bool, bool, tuple[tuple[str, str], ...]]
+"""Requirements of a processor for its agent: host, whether it needs a container engine or projects, and labels."""
 
 Rank = tuple[float, float, str]
 """Sort key of agents, least first; the name is the last element."""
@@ -46,7 +46,8 @@ def takes_new(agent: Agent) -> bool:
 
 
 def _constraint(spec: ProcessorSpec) -> Constraint:
-    return spec.host, bool(spec.container.image), tuple(sorted(spec.labels.items()))
+    labels = tuple(sorted(spec.labels.items()))
+    return spec.host, bool(spec.container.image), spec.uses_project_keys, labels
 
 
 class Largest(NamedTuple):

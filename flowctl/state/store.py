@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from flowctl.state.networks.flows import Flows
     from flowctl.state.networks.journal import Journal
     from flowctl.state.networks.library import Library
+    from flowctl.state.networks.project_files import ProjectFiles
     from flowctl.state.networks.secret import Secrets
     from flowctl.state.records.alerts import Alerts
     from flowctl.state.records.call_totals import CallTotals
@@ -174,6 +175,8 @@ class Store:
     """Messages that are sent while a backup is made."""
     secrets: Secrets = _repository("networks.secret", "Secrets")
     """Encrypted secrets of functions."""
+    project_files: ProjectFiles = _repository("networks.project_files", "ProjectFiles")
+    """The files of uploaded projects."""
     library: Library = _repository("networks.library", "Library")
     """Library entries that users added."""
     tokens: Tokens = _repository("accounts.tokens", "Tokens")

@@ -66,7 +66,10 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
     If the environment changes, the agent replaces the worker as soon as the new one is built.
     """
     was, now = before.processor, after.processor
-    if was.spec.container != now.spec.container:
+    if (was.spec.container, was.spec.source.snapshot) != (
+        now.spec.container,
+        now.spec.source.snapshot,
+    ):
         return False
     if was.generation != now.generation and _build_inputs(was.spec) == _build_inputs(now.spec):
         return True

@@ -66,7 +66,7 @@ def try_recipe(
     )
     # SIGTERM must end the functions as Ctrl-C does.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
-    trial = trials.run(found.spec, given, seconds=limit)
+    trial = trials.run(found.spec, given, blobs=found.blobs, seconds=limit)
     _show(session, trial)
     if trial.ending and trial.ending.stopped:
         raise (TimedOut if trial.ending.is_late else FlowError)(trial.ending.stopped)

@@ -28,6 +28,8 @@ class Resources(Struct, frozen=True, kw_only=True):
     """`podman` or `docker`; empty if the agent can use neither."""
     forbidden_engine: str = ""
     """`podman` if the host has it, but the systemd unit of the agent forbids its use."""
+    runs_projects: bool = False
+    """Whether the agent knows `project`, `dependencies`, `python` and `env_file`; earlier ones do not."""
     offer: Offer = Offer()
     """What the agent of the host offers for reservations."""
     clock_offset: int = 0

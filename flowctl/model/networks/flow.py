@@ -21,7 +21,7 @@ from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.schedule import Schedule
-from flowctl.model.networks.secret import SecretReference
+from flowctl.model.networks.secret import EnvFile, SecretReference
 from flowctl.model.networks.source import Source as Source
 from flowctl.model.networks.source import SourceKind as SourceKind
 from flowctl.model.states import Desired, ProcessorStatus
@@ -218,6 +218,10 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
             "Environment variable of the code (repeatable); KEY= removes it.", metavar="KEY=VALUE"
         ),
     ] = {}
+    env_file: tuple[EnvFile, ...] = ()
+    """Later files override earlier ones, and `env` overrides all."""
+    python: str = ""
+    """The version of the interpreter, or a range; if empty, that of the agent if the code allows it."""
     labels: Annotated[
         dict[str, str], RecipeKey("Labels that an agent must have.", "some_text")
     ] = {}
@@ -248,7 +252,14 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     def secrets(self) -> frozenset[str]:
         """Return the names of the secrets that its environment variables and its container use."""
         names = {item.secret for item in self.env.values() if isinstance(item, SecretReference)}
+        names |= {file.secret for file in self.env_file}
         return frozenset(names | {self.container.credentials} - {""})
+
+    @property
+    def uses_project_keys(self) -> bool:
+        """Whether it has keys that agents of earlier releases would ignore; see `Resources`."""
+        source = self.source
+        return bool(source.snapshot or source.dependencies or self.python or self.env_file)
 
 
 class AgentSpec(Struct, frozen=True, kw_only=True):

@@ -17,6 +17,15 @@ class SecretReference(Struct, frozen=True):
     secret: Annotated[str, RecipeKey("Name of the secret, as for `flowctl secret set`.", "named")]
 
 
+class EnvFile(Struct, frozen=True, kw_only=True):
+    """A file with environment variables, which are stored together as one secret."""
+
+    path: Annotated[str, RecipeKey("File in dotenv syntax, relative to the recipe.", "folder")]
+    secret: Annotated[
+        str, RecipeKey("Secret that stores its values.", "named", "derived from the path")
+    ] = ""
+
+
 class Secret(Struct, frozen=True, kw_only=True):
     """A secret as it is stored."""
 
@@ -29,6 +38,8 @@ class Secret(Struct, frozen=True, kw_only=True):
     """Increases with every change of the value."""
     updated_by: str
     updated_at: datetime
+    fingerprint: str = ""
+    """For the values of an `env_file`: a salted, slow hash, by which plans recognise changes."""
 
 
 class SecretKey(Struct, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ class SourceKind(StrEnum):
     PATH = "path"
     CODE = "code"
     COMMAND = "command"
+    PROJECT = "project"
 
 
 class Source(Struct, frozen=True, kw_only=True):
@@ -31,11 +32,30 @@ class Source(Struct, frozen=True, kw_only=True):
     commit: str = ""
     """git: the commit to run, which `ref` named when it was applied; if empty, agents resolve `ref`."""
     path: str = ""
-    """path: absolute folder to add to the import path. git: folder inside the checkout."""
+    """path: absolute folder to add to the import path. git, project: folder inside the checkout."""
     code: str = ""
     """code: source code of the module."""
     command: tuple[str, ...] = ()
     """command: program and arguments; reads and writes one JSON line per call, in the folder `path`."""
+    project: str = ""
+    """project: the absolute directory that is uploaded, on the machine that applied it."""
+    snapshot: str = ""
+    """project: the digest of the uploaded files; if empty, a plan reads the directory."""
+    exclude: tuple[str, ...] = ()
+    """project: patterns as in .gitignore, for further files that are not uploaded."""
+    dependencies: str = ""
+    """git, project: the file that lists the packages of the code, or `auto`; if empty, none is read."""
+    extras: tuple[str, ...] = ()
+    groups: tuple[str, ...] = ()
+
+    @property
+    def has_checkout(self) -> bool:
+        """Whether agents copy the code into their cache; relative requirements start there."""
+        return self.kind in (SourceKind.GIT, SourceKind.PROJECT)
+
+
+AUTO = "auto"
+"""As `dependencies`: the first file with dependencies that the code has."""
 
 
 def is_commit(ref: str) -> bool:

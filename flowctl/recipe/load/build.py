@@ -153,8 +153,8 @@ def _processor(
         _socket(bare, socket, entry, notes)
         for socket, entry in canvases.entries(type_, values).items()
     ]
-    # For a git source they start in its checkout, which only the build knows.
-    start = "" if bare.source.kind is SourceKind.GIT else folder
+    # Only the build knows the folder of a checkout.
+    start = "" if bare.source.has_checkout else folder
     lines = filter(None, values.get("requirements", ()))
     return construct(
         ProcessorSpec,
@@ -196,16 +196,16 @@ def _source(
     kind = next((kind for kind in _KINDS if kind.value in found), SourceKind.PATH)
     if kind is SourceKind.CODE:
         found.setdefault("module", default_module(processor))
-    if kind is SourceKind.COMMAND:
-        found["command"] = tuple(word for word in found["command"] if word is not None)
+    for key in found.keys() & {"command", "exclude", "extras", "groups"}:
+        found[key] = tuple(word for word in found[key] if word is not None)
     if kind is SourceKind.GIT:
         found["url"] = found.pop("git")
-    elif "path" in found:
-        found["path"] = posixpath.normpath(posixpath.join(folder, found["path"]))
+    elif (key := "project" if kind is SourceKind.PROJECT else "path") in found:
+        found[key] = posixpath.normpath(posixpath.join(folder, found[key]))
     return Source(kind=kind, **found)
 
 
-_KINDS = (SourceKind.GIT, SourceKind.CODE, SourceKind.COMMAND, SourceKind.PATH)
+_KINDS = (SourceKind.PROJECT, SourceKind.GIT, SourceKind.CODE, SourceKind.COMMAND, SourceKind.PATH)
 
 
 def _socket(processor: ProcessorSpec, name: str, values: Values, notes: Notes) -> SocketSpec:

@@ -222,6 +222,9 @@ def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
     is_plain = line == " ".join(source.command)
     is_default = source.kind is SourceKind.CODE and source.module == default_module(spec.name)
     values = {
+        "project": source.project,
+        "snapshot": source.snapshot,
+        "exclude": _FlowList(source.exclude),
         "git": source.url,
         "ref": source.ref,
         "commit": source.commit,

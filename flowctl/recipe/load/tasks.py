@@ -39,7 +39,7 @@ def text_of(source: Source, read: Read | None) -> tuple[str, str] | None:
     """Return the source code of a module and its file, or None if it is not available."""
     if source.kind is SourceKind.CODE:
         return source.code, ""
-    if not (read and source.kind is SourceKind.PATH and source.path and source.module):
+    if not (read and source.module and _folders(source)):
         return None
     for file in module_files(source):
         if (text := read(file)) is not None:
@@ -47,11 +47,18 @@ def text_of(source: Source, read: Read | None) -> tuple[str, str] | None:
     return None
 
 
-def module_files(source: Source) -> tuple[str, str]:
-    """Return the two possible files of the module of a `path` source."""
+def module_files(source: Source) -> tuple[str, ...]:
+    """Return the possible files of the module of a source; those of a snapshot begin with its ID."""
     dotted = source.module.partition(":")[0].replace(".", "/")
-    base = posixpath.join(source.path, dotted)
-    return f"{base}.py", f"{base}/__init__.py"
+    bases = (posixpath.join(folder, dotted) for folder in _folders(source))
+    return tuple(base + end for base in bases for end in (".py", "/__init__.py"))
+
+
+def _folders(source: Source) -> list[str]:
+    if source.kind is SourceKind.PROJECT:
+        top = posixpath.normpath(posixpath.join(source.snapshot or source.project, source.path))
+        return [top, f"{top}/src"]
+    return [source.path] if source.kind is SourceKind.PATH and source.path else []
 
 
 def _module(processor: ProcessorSpec, notes: Notes, read: Read | None) -> Module | None:

@@ -87,10 +87,10 @@ def problems(lines: Sequence[str], kind: SourceKind) -> Iterator[str]:
     yield from filter(None, map(line_problem, lines))
     texts = packages(lines)
     for path in filter(None, map(relative_path, texts)):
-        if kind is not SourceKind.GIT:
+        if kind not in (SourceKind.GIT, SourceKind.PROJECT):
             yield f'the path "{path}" is relative; write its whole path'
         elif posixpath.normpath(path).split("/")[0] == "..":
-            yield f'the path "{path}" is outside of the repository'
+            yield f'the path "{path}" is outside of the {"repository" if kind is SourceKind.GIT else kind}'
     unhashed = [text for text in texts if not _HASH.search(text)]
     if 0 < len(unhashed) < len(texts):
         yield f'"{unhashed[0]}" has no --hash=; if one requirement has a hash, all need one'

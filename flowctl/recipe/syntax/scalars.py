@@ -342,6 +342,7 @@ WEB = Plain("an address that begins with https:// or http://", _web)
 URL = Plain("a git address", _text_converter(safe_arguments.git_url_problem))
 REF = Plain("a branch, tag or commit", _text_converter(safe_arguments.git_ref_problem))
 COMMIT = _name(r"[0-9a-f]{40}", "the ID of a commit: 40 hexadecimal digits")
+SNAPSHOT = _name(r"[0-9a-f]{64}", "the ID of a snapshot: 64 hexadecimal digits")
 REQUIREMENT = Plain(
     "a requirement such as httpx>=0.27", _text_converter(safe_arguments.requirement_problem)
 )

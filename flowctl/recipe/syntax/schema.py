@@ -35,6 +35,27 @@ _MODULE = Key(
     required=True,
 )
 
+PROJECT = RecordKind(
+    "a project that is uploaded",
+    (
+        Key(
+            "project",
+            scalars.FOLDER,
+            "Directory to upload, relative to the recipe: at most 100 MiB in 20,000 files, without "
+            "what .gitignore lists, .git, virtual environments and env_file.",
+            True,
+        ),
+        Key(
+            "snapshot",
+            scalars.SNAPSHOT,
+            "Uploaded files to run, as exports name them.",
+            default="the directory as it is when it is applied",
+        ),
+        Key("exclude", ListOf(scalars.SOME_TEXT), "Further files to leave out, as in .gitignore."),
+        Key("path", scalars.INNER_PATH, "Folder of the project that contains the code."),
+        _MODULE,
+    ),
+)
 GIT = RecordKind(
     "code in a git repository",
     (
@@ -83,7 +104,7 @@ PATH = RecordKind(
 )
 SOURCE = Variants(
     "the source of the code",
-    (("git", GIT), ("code", CODE), ("command", COMMAND), ("path", PATH)),
+    (("project", PROJECT), ("git", GIT), ("code", CODE), ("command", COMMAND), ("path", PATH)),
 )
 
 ARGUMENT = RecordKind(

@@ -81,6 +81,9 @@ def source_text(source: Source) -> str:
             ref = f"@{source.ref}" if source.ref else ""
             commit = f" (commit {source.commit[:12]})" if source.commit else ""
             return f"git {source.url}{ref} {source.module}{commit}"
+        case SourceKind.PROJECT:
+            snapshot = f" (snapshot {source.snapshot[:12]})" if source.snapshot else ""
+            return f"project {source.project} {source.module}{snapshot}"
         case SourceKind.PATH:
             return f"path {source.path} {source.module}"
         case SourceKind.CODE:

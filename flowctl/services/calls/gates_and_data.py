@@ -91,19 +91,20 @@ def objects(control: Control, address: str) -> list[DataRow]:
     sockets = control.store.flows.sockets(found.network, found.name)
     taken = {socket.spec.task for socket in sockets}
     rows = [DataRow(_object_of(socket), socket.name) for socket in sockets]
-    return rows + [DataRow(name, "") for name in _assigned_names(found) if name not in taken]
+    return rows + [
+        DataRow(name, "") for name in _assigned_names(control, found) if name not in taken
+    ]
 
 
 def _object_of(socket: Socket) -> str:
     return str(socket.spec.inline.kind) if socket.spec.inline else socket.spec.task
 
 
-def _assigned_names(found: Processor) -> Sequence[str]:
-    from flowctl.recipe.load.tasks import text_of
+def _assigned_names(control: Control, found: Processor) -> Sequence[str]:
     from flowctl.recipe.syntax.functions import SyntaxProblem, assigned_names
-    from flowctl.services.networks.recipes import source_text
+    from flowctl.services.networks.recipes import module_text
 
-    text = text_of(found.spec.source, source_text)
+    text = module_text(control, found.network, found.spec.source)
     if text is None or found.spec.source.kind is SourceKind.COMMAND:
         return ()
     try:

@@ -20,6 +20,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs, Trial
 from flowctl.model.networks.flow import NetworkSpec, Track
+from flowctl.model.networks.snapshots import Blobs
 from flowctl.model.summaries import CallRecords
 from flowctl.services.calls import calls, queued, replays
 from flowctl.services.calls.typed_inputs import with_arguments
@@ -50,6 +51,7 @@ def run(
     spec: NetworkSpec,
     given: Sequence[SocketInputs],
     *,
+    blobs: Blobs | None = None,
     environ: Mapping[str, str] | None = None,
     seconds: float = TIME_LIMIT,
     cancelled: Event | None = None,
@@ -57,13 +59,13 @@ def run(
 ) -> Trial:
     """Run a network in a temporary home, and return what its calls did until it ended or was stopped.
 
-    `cancelled` ends it when it is set. `show` receives what is known, repeatedly while it runs.
+    `blobs` are the stored files of its projects. `cancelled` ends it when it is set. `show` receives what is known, repeatedly while it runs.
 
     Raises:
         Refused: the code of a processor cannot be loaded, or a secret has no value.
     """
     recorded = tuple(replace(processor, track=Track.ALL) for processor in spec.processors)
-    recipe = Recipe(spec=replace(spec, processors=recorded), source="trial run")
+    recipe = Recipe(spec=replace(spec, processors=recorded), source="trial run", blobs=blobs or {})
     known: tuple[CallRecords, ...] = ()
     with (
         run_recipe.private_home(environ) as settings,

@@ -157,6 +157,7 @@ def _apply_with_new_names(control: Control, planned: Plan) -> None:
     def act() -> None:
         # First, since new names change the revision.
         control.store.flows.apply(Changes(network=spec.name, new=False), expect=planned.revision)
+        recipes.upload(control, planned)
         renaming.change_renamed(control, changes.names, spec)
         comments.write(control, spec)
 
@@ -185,7 +186,9 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
         for secret in secret_values.missing_secrets(control, planned.changes.network):
             yield f"secret {secret} has no value: flowctl secret set {secret}"
     for change in planned.changes.changes:
-        if change.edited:
+        if change.edited and not (
+            isinstance(change.after, ProcessorSpec) and change.after.uses_project_keys
+        ):
             yield f"changed on disk since {change.name} loaded it: {first_of(change.edited)}"
 
 

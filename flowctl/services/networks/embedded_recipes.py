@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 
 from msgspec import structs
 
-from flowctl.errors import NotFound, RecipeError
+from flowctl.errors import NotFound, RecipeError, SchemaMismatch, StateUnavailable
 from flowctl.model.local_run import SocketInputs
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.load.embedding import Networks, entry, expand_networks, with_copies
@@ -17,6 +17,7 @@ from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.services.control import Control
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
+from flowctl.services.sources.project_code import stored_blobs
 
 Opening = Callable[[], AbstractContextManager[Control]]
 """Opens the cluster whose networks can be used."""
@@ -73,10 +74,18 @@ def whole(
         RecipeError: there is no such network, or it has no such socket.
     """
     if not any(processor.network for processor in recipe.spec.processors):
-        return recipe, list(given)
+        return _with_code(recipe, opening), list(given)
     found = _expand(recipe, with_copies(_network_finder(recipe.source, opening)))
     inputs = [structs.replace(feed, socket=_entry(found, feed.socket)) for feed in given]
-    return structs.replace(recipe, spec=_alone(found)), inputs
+    return _with_code(structs.replace(recipe, spec=_alone(found)), opening), inputs
+
+
+def _with_code(recipe: Recipe, opening: Opening) -> Recipe:
+    """Add the snapshots that a recipe names; without a cluster, their directories may still have them."""
+    if any(processor.source.snapshot for processor in recipe.spec.processors):
+        with suppress(StateUnavailable, SchemaMismatch), opening() as control:
+            return structs.replace(recipe, blobs=stored_blobs(control, recipe.spec))
+    return recipe
 
 
 def _network_finder(source: str, opening: Opening) -> Networks:

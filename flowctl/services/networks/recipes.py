@@ -21,10 +21,11 @@ from flowctl.errors import (
     TooLarge,
 )
 from flowctl.model.cluster.access import Right
-from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec
+from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, Source
 from flowctl.model.summaries import AffectedWork
-from flowctl.recipe.changes.diff import Changes, diff
+from flowctl.recipe.changes.diff import Changes, diff, with_edited
 from flowctl.recipe.changes.renames import renames as renames_in
+from flowctl.recipe.load.tasks import text_of
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
@@ -32,6 +33,7 @@ from flowctl.services.networks import affected, comments, operating_state, renam
 from flowctl.services.networks.pinned_containers import check_engines
 from flowctl.services.queues import foreign_queues
 from flowctl.services.sources.planned_code import Origin, PlannedCode
+from flowctl.services.sources.project_code import ProjectCode
 from flowctl.text import texts
 
 if TYPE_CHECKING:
@@ -57,6 +59,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """The text, for the lines of problems, if it uses other networks as processors."""
     resumed: frozenset[str] = frozenset()
     """The sockets for which it has `paused: false`, which a spec cannot distinguish from no such key."""
+    blobs: dict[str, bytes] = {}
+    """The files of its projects, which a plan has read and `apply` stores."""
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
@@ -213,6 +217,13 @@ def source_text(path: str) -> str | None:
         return None
 
 
+def module_text(control: Control, network: str, source: Source) -> tuple[str, str] | None:
+    """Return the code of the module of a source and its file; None if it cannot be read here."""
+    if source.snapshot:
+        return ProjectCode(control, NetworkSpec(name=network)).text(source)
+    return text_of(source, source_text)
+
+
 def plan(
     control: Control,
     recipe: Recipe,
@@ -231,16 +242,18 @@ def plan(
     """
     found, revision = since or _present(control, recipe.spec.name)
     code = PlannedCode(control, origin, source_text)
-    spec, notes = code.fix(recipe.spec, found), list[str]()
+    projects = ProjectCode(control, recipe.spec, recipe.blobs)
+    spec, notes = code.fix(recipe.spec, found, projects), list[str]()
     if found and origin is not Origin.EDIT:
         spec, notes = operating_state.keep(control, spec, found, recipe.resumed)
     changes = msgspec.structs.replace(diff(found, spec), names=dict(names))
+    changes = with_edited(changes, spec, dict(projects.changed_files(changes)))
     return Plan(
-        recipe=msgspec.structs.replace(recipe, spec=spec),
+        recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,
         changes=changes,
         waiting=affected.count_left_behind(control, changes, spec),
-        warnings=(*code.warnings, *notes),
+        warnings=(*code.warnings, *projects.warnings, *notes),
     )
 
 
@@ -290,6 +303,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
     renamed_queues.announce(control, planned.changes.network, names)
 
     def act() -> Network:
+        upload(control, planned)
         network = control.store.flows.apply(
             planned.changes, expect=planned.revision, recipe=planned.recipe.source
         )
@@ -311,6 +325,12 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
     if names:
         renamed_queues.follow_soon(control)
     return applied
+
+
+def upload(control: Control, planned: Plan) -> None:
+    """Store the files of the projects of a plan, in the transaction that carries it out."""
+    if planned.recipe.blobs and planned.changes.of("processor"):
+        control.store.project_files.add(planned.changes.network, planned.recipe.blobs)
 
 
 def apply_comments(control: Control, planned: Plan, action: str) -> bool:
@@ -342,8 +362,13 @@ def check_links(control: Control, changes: Changes) -> None:
 
 
 def save(plans: Sequence[Plan]) -> bytes:
-    """Return plans as the content of a file."""
-    saved = [Saved(version=1, revision=item.revision, recipe=item.recipe) for item in plans]
+    """Return plans as the content of a file; it names the snapshots of projects, without their files."""
+    saved = [
+        Saved(
+            version=1, revision=item.revision, recipe=msgspec.structs.replace(item.recipe, blobs={})
+        )
+        for item in plans
+    ]
     return msgspec.json.format(msgspec.json.encode(saved), indent=1) + b"\n"
 
 

@@ -6,12 +6,11 @@ from pathlib import Path
 
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.networks.flow import Task
-from flowctl.recipe.load.tasks import text_of
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem, functions
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
-from flowctl.services.networks.recipes import source_text
+from flowctl.services.networks.recipes import module_text, source_text
 
 
 def list_functions(control: Control, place: str) -> list[Function]:
@@ -27,7 +26,7 @@ def list_functions(control: Control, place: str) -> list[Function]:
     except NotFound:
         socket = sockets.find(control, place.removeprefix("socket/"))
         found = processors.find(control, f"{socket.network}/{socket.processor}")
-    text = text_of(found.spec.source, source_text)
+    text = module_text(control, found.network, found.spec.source)
     if text is None:
         raise NotFound(
             "source of processor",

@@ -168,7 +168,9 @@ def _remove(control: Control, kind: str, before: datetime, network: str) -> int:
         return store.scheduling.expire(before)
     if kind == "trash":
         return trash.expire(control, before)
-    return store.journal.expire(before, network)
+    if count := store.journal.expire(before, network):
+        store.project_files.delete_unused(network)
+    return count
 
 
 def _remove_events(control: Control, before: datetime, network: str) -> int:

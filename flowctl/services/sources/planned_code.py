@@ -22,6 +22,7 @@ from flowctl.recipe.syntax import requirements
 from flowctl.recipe.syntax.imports import foreign_packages
 from flowctl.services.control import Control
 from flowctl.services.sources.git_code import Repository, remote_commits
+from flowctl.services.sources.project_code import ProjectCode
 from flowctl.text.formatting import first_of
 
 _MOVING = re.compile(r"(?:^|[\s@])git\+(?!\S+@[0-9a-f]{7,40}\b)")
@@ -46,15 +47,22 @@ class PlannedCode:
         self._listed: dict[str, dict[str, str] | None] = {}
         self.warnings: list[str] = []
 
-    def fix(self, spec: NetworkSpec, present: NetworkSpec | None) -> NetworkSpec:
-        """Return a network with the commits of its git sources.
+    def fix(
+        self, spec: NetworkSpec, present: NetworkSpec | None, projects: ProjectCode
+    ) -> NetworkSpec:
+        """Return a network with the commits of its git sources and the snapshots of its projects.
 
         Raises:
             Refused: a ref, commit or folder does not exist.
         """
         known = {item.name: item for item in present.processors} if present else {}
-        found = tuple(self._fix(item, known.get(item.name)) for item in spec.processors)
-        return replace(spec, processors=found)
+        found = (
+            projects.fix(item, known.get(item.name), is_recipe=self._origin is Origin.RECIPE)
+            for item in spec.processors
+        )
+        return replace(
+            spec, processors=tuple(self._fix(item, known.get(item.name)) for item in found)
+        )
 
     def latest(self, spec: ProcessorSpec) -> str:
         """Return the commit that the ref of a git source names now; empty if that is unknown.
@@ -82,7 +90,7 @@ class PlannedCode:
         if spec.source.kind is SourceKind.GIT:
             if is_new:
                 self._check_repository(spec)
-        elif is_new or self._origin is Origin.RECIPE:
+        elif not spec.source.snapshot and (is_new or self._origin is Origin.RECIPE):
             self._check_files(spec, is_new=is_new)
         if is_new:
             self._check_packages(spec)

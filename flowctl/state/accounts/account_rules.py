@@ -120,6 +120,16 @@ RULES: dict[str, Rule] = {
     # Whoever adds a key can decrypt the values that others set later, in all networks.
     "secret_key": Rule("", {"administer everywhere": "INSERT, DELETE"}),
     "secret": Rule(_in_networks("network"), {"develop": _ALL}, author="updated_by"),
+    # A project contains more than the functions that every reader sees. The scheduler copies and deletes it.
+    "project_blob": Rule(
+        _in_networks("network"),
+        {
+            "develop": "INSERT, UPDATE (network), DELETE",
+            "agent": "SELECT",
+            "scheduler": "SELECT, INSERT, DELETE",
+        },
+        reads="develop",
+    ),
     # Others insert this code into their networks.
     "library": Rule("", {"develop everywhere": "INSERT, DELETE"}, author="created_by"),
     "object_lock": Rule(

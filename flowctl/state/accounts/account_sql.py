@@ -311,7 +311,7 @@ def _defaults() -> dict[str, object]:
     """Return the defaults of a processor: specs written by earlier versions lack new fields."""
     spec = ProcessorSpec(name="", source=Source(kind=SourceKind.CODE))
     found = msgspec.to_builtins(spec)
-    return {name: found[name] for name in found if name not in {"name", "source"}}
+    return {name: found[name] for name in found if name != "name"}
 
 
 def _of_tables() -> Iterator[str]:

@@ -152,8 +152,8 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_unscaled(spec jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
     SELECT ('@defaults'::jsonb || spec) - 'cpus'
-        -- Earlier releases stored sources without this key.
-        || jsonb_build_object('source', '{"commit": ""}' || (spec -> 'source'))
+        -- Earlier releases stored sources without some keys.
+        || jsonb_build_object('source', ('@defaults'::jsonb -> 'source') || (spec -> 'source'))
 $$;
 
 CREATE OR REPLACE FUNCTION flowctl_check_call() RETURNS trigger

@@ -31,7 +31,9 @@ from flowctl.state.schema import ALL, Schema, required_version
 _PAGE = 1000
 """Rows that are read and written together."""
 _LARGE_PAGE = 50
-_LARGE = frozenset({"result", "outbox", "timer", "call_owner", "slot", "firing", "canvas_slot"})
+_LARGE = frozenset(
+    {"result", "outbox", "timer", "call_owner", "slot", "firing", "canvas_slot", "project_blob"}
+)
 """The same for tables with payloads, of which each may have megabytes."""
 _MOST_WRITTEN = 16 * 1024 * 1024
 """Approximate bytes that are written together."""

@@ -8,12 +8,16 @@ from enum import StrEnum
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 from peewee import BigIntegerField, BlobField, TextField
 
 from flowctl import decoding
 from flowctl.errors import Misconfigured
+from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_PROJECT = "~project (upgrade this agent) "
+"""No path of a recipe begins with a tilde."""
 _MICROSECOND = timedelta(microseconds=1)
 _EXACT = 2**32 * 1_000_000
 """Microseconds (until the year 2106) up to which a float of seconds is exact to the microsecond."""
@@ -123,6 +127,30 @@ class JsonColumn(TextField):
                 f"the database contains a {self.name} that this version of flowctl cannot read: {error}",
                 remedy="upgrade flowctl on this host",
             ) from error
+
+
+class ProcessorSpecColumn(JsonColumn):
+    """A processor, stored so that daemons of earlier releases can read it.
+
+    They refuse unknown kinds of sources. So a project is stored as a source with a `path` that they keep when
+    they write the processor, and that their agents refuse to run because it is not absolute.
+    """
+
+    def db_value(self, value: Any) -> Any:
+        """Return the stored value."""
+        if isinstance(value, ProcessorSpec) and (source := value.source).kind is SourceKind.PROJECT:
+            path = f"{_PROJECT}{source.snapshot}/{source.path}"
+            value = replace(value, source=replace(source, kind=SourceKind.PATH, path=path))
+        return super().db_value(value)
+
+    def python_value(self, value: Any) -> Any:
+        """Return the processor."""
+        spec = super().python_value(value)
+        if spec is None or not spec.source.path.startswith(_PROJECT):
+            return spec
+        snapshot, _, path = spec.source.path.removeprefix(_PROJECT).partition("/")
+        source = replace(spec.source, kind=SourceKind.PROJECT, snapshot=snapshot, path=path)
+        return replace(spec, source=source)
 
 
 class BytesColumn(BlobField):

@@ -68,7 +68,7 @@ CONDITIONS: Mapping[str, Condition] = {
     **dict.fromkeys(
         (
             "agent_spec", "call", "deployment", "journal", "object_lock", "plug",
-            "processor", "secret", "socket", "task", "worker",
+            "processor", "project_blob", "secret", "socket", "task", "worker",
         ),
         _equals("network"),
     ),

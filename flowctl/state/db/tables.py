@@ -37,7 +37,14 @@ from flowctl.model.states import (
     ProcessorStatus,
     WorkerStatus,
 )
-from flowctl.state.db.fields import EnumColumn, JsonColumn, TextColumn, TimeColumn
+from flowctl.state.db.fields import (
+    BytesColumn,
+    EnumColumn,
+    JsonColumn,
+    ProcessorSpecColumn,
+    TextColumn,
+    TimeColumn,
+)
 
 
 def _name_of(table: type[Model]) -> str:
@@ -129,9 +136,21 @@ class SecretRow(Table):
     version = BigIntegerField()
     updated_by = TextColumn()
     updated_at = TimeColumn()
+    fingerprint = TextField()
 
     class Meta:
         primary_key = CompositeKey("network", "name")
+
+
+class ProjectBlobRow(Table):
+    """Files and folders of uploaded projects, compressed."""
+
+    network = TextField()
+    digest = TextField()
+    content = BytesColumn()
+
+    class Meta:
+        primary_key = CompositeKey("network", "digest")
 
 
 class ObjectLockRow(Table):
@@ -167,7 +186,7 @@ class ProcessorRow(Table):
 
     id, name, receipt, created_at, updated_at = _record_columns()
     network = TextField()
-    spec = JsonColumn(ProcessorSpec)
+    spec = ProcessorSpecColumn(ProcessorSpec)
     generation = BigIntegerField()
     restarts = BigIntegerField()
     requested_status = EnumColumn(Desired)

@@ -42,6 +42,7 @@ from flowctl.state.db.tables import (
 )
 from flowctl.state.networks import agent_requests
 from flowctl.state.networks.locks import remove_lock
+from flowctl.state.networks.project_files import ProjectFiles
 from flowctl.state.networks.removal import forget_sockets, retire
 
 _PAST = {"add": "added", "update": "updated", "remove": "removed"}
@@ -91,6 +92,8 @@ def _by_path(comments: Sequence[Comment]) -> dict[str, list[Comment]]:
 
 
 def _processor(database: Database, network: str, change: Change) -> None:
+    if isinstance(change.after, ProcessorSpec) and (snapshot := change.after.source.snapshot):
+        ProjectFiles(database).provide(network, snapshot)
     if change.action == "add":
         _add_processor(database, network, cast("ProcessorSpec", change.after))
     elif change.action == "update":

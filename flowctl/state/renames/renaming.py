@@ -58,6 +58,7 @@ from flowctl.state.db.tables import (
 from flowctl.state.db.traffic_tables import FireRow, FiringRow, GatheringRow, SlotRow
 from flowctl.state.networks import embedded_networks, flow_queries
 from flowctl.state.networks.journal import follow_network
+from flowctl.state.networks.project_files import ProjectFiles
 from flowctl.state.renames import renamed_copies, renamed_links
 
 RENAMING = "renaming"
@@ -194,6 +195,7 @@ class Renaming(Repository):
         if count(self.database, SecretRow, SecretRow.network == new) != len(secrets):
             raise Conflict("a secret was added meanwhile", remedy="try again")
         follow_network(self.database, old, new)
+        ProjectFiles(self.database).rename(old, new)
         self._announce("queue", f"{old}.", f"{new}.", new)
         record(self.database, "network", new, "renamed", f"formerly {old}", new)
         bump_revision(self.database, new)

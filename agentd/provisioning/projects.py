@@ -1,0 +1,79 @@
+"""Write the snapshot of an uploaded project into the cache of this host."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from agentd.provisioning.builds import BuildLog, build_once
+from flowctl.clock import Clock, boot_id
+from flowctl.errors import FlowError
+from flowctl.model.networks import snapshots
+from flowctl.model.networks.flow import Source
+from flowctl.model.networks.snapshots import ReadBlobs, StoredFile
+
+_latest: dict[str, Path] = {}
+"""The last checkout of each project, from which the next one takes the files that did not change."""
+
+
+def check_out(source: Source, read: ReadBlobs, cache: Path, log: BuildLog, clock: Clock) -> Path:
+    """Return the folder with the files of the snapshot of a source.
+
+    Raises:
+        BuildFailed: it cannot be read, or is invalid.
+    """
+    # To flush the disk takes seconds on a busy host. Instead, no checkout is used after a reboot.
+    name = snapshots.digest_of(f"{source.snapshot} {boot_id()}".encode())[:40]
+    folder, previous = cache / "checkouts" / name, _latest.get(source.project)
+
+    def write(work: Path) -> None:
+        log.write(f"fetching snapshot {source.snapshot[:12]} of {source.project}")
+        entries = snapshots.entries(source.snapshot, read)
+        _write(entries, read, work, previous)
+        _check_links(entries, work.resolve())
+
+    try:
+        build_once(folder, write, clock=clock, is_durable=False)
+    except FlowError as error:
+        raise log.fail(f"the project cannot be fetched: {error}", remedy=error.remedy) from error
+    _latest[source.project] = folder
+    return folder
+
+
+def _write(
+    entries: Mapping[str, StoredFile], read: ReadBlobs, work: Path, previous: Path | None
+) -> None:
+    missing = {}
+    for path, entry in entries.items():
+        if entry.kind == "folder":
+            (work / path).mkdir()
+        elif not (previous and _reuse(previous / path, work / path, entry)):
+            missing[path] = entry
+    blobs = read({entry.digest for entry in missing.values()})
+    if sum(len(blobs[entry.digest]) for entry in missing.values()) > snapshots.MAX_SIZE:
+        raise FlowError("it is too large")
+    for path, entry in missing.items():
+        file, content = work / path, blobs[entry.digest]
+        if entry.kind == "link":
+            file.symlink_to(os.fsdecode(content.replace(b"\0", b"")))
+        else:
+            file.touch(0o777 if entry.kind == "executable" else 0o666, exist_ok=False)
+            file.write_bytes(content)
+
+
+def _check_links(entries: Mapping[str, StoredFile], top: Path) -> None:
+    for path, entry in entries.items():
+        if entry.kind == "link" and not Path(os.path.realpath(top / path)).is_relative_to(top):
+            raise FlowError(f"the link {path!a} leads out of it")
+
+
+def _reuse(old: Path, new: Path, entry: StoredFile) -> bool:
+    """Link a module of the previous checkout if it is the same; code may write to other files."""
+    with suppress(OSError):
+        is_plain = entry.kind == "file" and old.suffix == ".py" and not old.lstat().st_mode & 0o100
+        if is_plain and snapshots.digest_of(old.read_bytes()) == entry.digest:
+            new.hardlink_to(old)
+            return True
+    return False

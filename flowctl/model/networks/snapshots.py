@@ -1,0 +1,116 @@
+"""Snapshots: the files of an uploaded project, addressed by content.
+
+Each file and each folder is a blob whose name is its SHA-256. The blob of a folder lists its entries, and the
+name of the top one identifies the snapshot. So an edit adds only its file and the folders above it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Collection, Mapping
+from typing import Literal, NamedTuple
+
+import msgspec
+
+from flowctl import decoding
+from flowctl.errors import InvalidInput
+
+MAX_SIZE = 100 << 20
+"""Bytes of all files of a project."""
+MAX_FILES = 20_000
+
+FileKind = Literal["file", "executable", "link", "folder"]
+Blobs = dict[str, bytes]
+"""Contents by their digests."""
+ReadBlobs = Callable[[Collection[str]], Mapping[str, bytes]]
+
+
+class StoredFile(msgspec.Struct, frozen=True, array_like=True):
+    """An entry of a folder; the content of a link is its relative target."""
+
+    kind: FileKind
+    digest: str
+
+
+class Upload(NamedTuple):
+    """The content of a project directory."""
+
+    snapshot: str
+    blobs: Blobs
+    warnings: tuple[str, ...]
+
+
+def digest_of(content: bytes) -> str:
+    """Return the name of a blob."""
+    return hashlib.sha256(content).hexdigest()
+
+
+def pack(files: Mapping[str, tuple[FileKind, bytes]]) -> tuple[str, Blobs]:
+    """Return the snapshot of files that are given by their relative paths, and its blobs."""
+    blobs: Blobs = {}
+    folders: dict[str, dict[str, StoredFile]] = {"": {}}
+
+    def add(path: str, kind: FileKind, content: bytes) -> str:
+        blobs[digest := digest_of(content)] = content
+        parent, _, name = path.rpartition("/")
+        folders.setdefault(parent, {})[name] = StoredFile(kind, digest)
+        while (parent := parent.rpartition("/")[0]) not in folders:
+            folders[parent] = {}
+        return digest
+
+    for path, (kind, content) in files.items():
+        add(path, kind, content)
+    digest = ""
+    for path in sorted(folders, reverse=True):  # each before its parent, so the top one last
+        digest = add(path, "folder", msgspec.json.encode(folders[path], order="sorted"))
+    return digest, blobs
+
+
+def entries(snapshot: str, read: ReadBlobs) -> dict[str, StoredFile]:
+    """Return the files and folders of a snapshot by path, each after its folder.
+
+    Raises:
+        InvalidInput: it is damaged, has too many entries, or a name would leave its folder.
+    """
+    found: dict[str, StoredFile] = {}
+    level = {"": snapshot}
+    while level:
+        blobs, below = read(set(level.values())), {}
+        for prefix, digest in level.items():
+            for name, entry in folder_entries(blobs[digest]).items():
+                found[prefix + name] = entry
+                if entry.kind == "folder":
+                    below[f"{prefix}{name}/"] = entry.digest
+            if len(found) > 10 * MAX_FILES:
+                raise InvalidInput(f"snapshot {snapshot[:12]} has too many files")
+        level = below
+    return found
+
+
+def folder_entries(content: bytes) -> dict[str, StoredFile]:
+    """Return the entries in the blob of a folder, by name.
+
+    Raises:
+        InvalidInput: it is damaged, or a name would leave the folder.
+    """
+    try:
+        found = decoding.decode(content, dict[str, StoredFile])
+    except msgspec.MsgspecError as error:
+        raise InvalidInput(f"a folder of the snapshot is damaged: {error}") from error
+    for name in found:
+        if name in ("", ".", "..") or "/" in name or "\0" in name:
+            raise InvalidInput(f"the snapshot contains the invalid name {name!a}")
+    return found
+
+
+def changed_files(old: Mapping[str, StoredFile], new: Mapping[str, StoredFile]) -> list[str]:
+    """Return the paths of the files that differ, with a remark on those that are new or removed."""
+    before, after = (
+        {path: entry for path, entry in found.items() if entry.kind != "folder"}
+        for found in (old, new)
+    )
+    return [
+        path + (" (new)" if path not in before else " (removed)" if path not in after else "")
+        for path in sorted(before.keys() | after.keys())
+        if before.get(path) != after.get(path)
+    ]

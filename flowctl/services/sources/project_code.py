@@ -1,0 +1,183 @@
+"""The snapshots of project sources: chosen when a plan is made, and read for plans, trials and displays."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from dataclasses import astuple
+from functools import cache
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from flowctl.errors import Denied, FlowError, NotFound, NotText, Refused
+from flowctl.model.networks import snapshots
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
+from flowctl.model.networks.snapshots import Blobs, StoredFile, Upload
+from flowctl.recipe.changes.diff import Changes
+from flowctl.recipe.load.tasks import module_files, text_of
+from flowctl.services.control import Control
+from flowctl.text import texts
+
+_LISTED = 20
+"""Changed files that a plan names for each processor."""
+
+
+class ProjectCode:
+    """The snapshots of one network: those in `blobs`, which are still to be stored, and stored ones."""
+
+    def __init__(self, control: Control, spec: NetworkSpec, blobs: Blobs | None = None) -> None:
+        self._control, self._spec = control, spec
+        self.blobs = dict(blobs or {})
+        self.warnings: list[str] = []
+        self._directory = cache(self._read_directory)
+        self.entries = cache(self._entries)
+
+    def fix(
+        self, spec: ProcessorSpec, present: ProcessorSpec | None, *, is_recipe: bool
+    ) -> ProcessorSpec:
+        """Return a processor with the snapshot of its project; only a recipe follows changes of the directory.
+
+        Raises:
+            Refused: its snapshot is neither stored nor the content of the directory.
+            InvalidInput: the directory cannot be read, or is too large.
+        """
+        source, was = spec.source, (present or spec).source
+        if source.kind is not SourceKind.PROJECT:
+            return spec
+        snapshot = source.snapshot
+        if not is_recipe and snapshot in ("", was.snapshot):
+            is_same = (was.project, was.exclude) == (source.project, source.exclude)
+            snapshot = was.snapshot if is_same else ""
+        if not snapshot:
+            snapshot = self._upload(source)
+        elif is_recipe or not (present and was.snapshot == snapshot):
+            self._check_given(spec.name, source, is_recipe=is_recipe)
+        # The same files in another directory, such as the checkout of a colleague, are no change.
+        project = was.project if is_recipe and snapshot == was.snapshot else source.project
+        fixed = replace(spec, source=replace(source, project=project, snapshot=snapshot))
+        if snapshot in self.blobs:
+            self._check_content(fixed)
+        return fixed
+
+    def _check_content(self, spec: ProcessorSpec) -> None:
+        """Refuse a project whose module exists, but is not uploaded."""
+        source = spec.source
+        files = [file.partition("/")[2] for file in module_files(source)]
+        if any(self.content(source.snapshot, file) is not None for file in files):
+            return
+        for file in files:
+            if Path(source.project, file).exists():
+                raise Refused(
+                    f"processor {spec.name}: {file} is not part of the upload",
+                    remedy="remove it from .gitignore or `exclude`; links must stay in the project",
+                )
+        self.warnings.append(
+            f"the project of {spec.name} has no {files[0]}: correct `module`, "
+            "or set `path` to the folder that contains it"
+        )
+
+    def _check_given(self, name: str, source: Source, *, is_recipe: bool) -> None:
+        is_known = source.snapshot in self.blobs or self._owner(source.snapshot)
+        if is_known and not is_recipe:
+            return
+        latest = ""
+        with suppress(FlowError):
+            latest = self._directory(source.project, source.exclude).snapshot
+        if not is_known and latest != source.snapshot:
+            raise Refused(
+                f"processor {name}: snapshot {source.snapshot[:12]} is not stored in this cluster, "
+                f"and is not the content of {source.project}",
+                remedy="apply the recipe without `snapshot` to upload the directory as it is",
+            )
+        if not is_known:
+            self._upload(source)
+        elif latest not in ("", source.snapshot):
+            self.warnings.append(
+                f"{name} runs snapshot {source.snapshot[:12]}, not the present files of "
+                f"{source.project}: remove `snapshot` to upload them"
+            )
+
+    def _upload(self, source: Source) -> str:
+        upload = self._directory(source.project, source.exclude)
+        if upload.snapshot not in self.blobs:
+            self.blobs |= upload.blobs
+            self.warnings += upload.warnings
+        return upload.snapshot
+
+    def _read_directory(self, folder: str, exclude: tuple[str, ...]) -> Upload:
+        from flowctl.services.sources.project_files import read_project  # loads `pathspec`
+
+        if self._control.is_remote:
+            raise Refused(
+                "a project cannot be uploaded from this cockpit", remedy="use flowctl apply"
+            )
+        settings = self._control.settings
+        private = [*astuple(settings.paths), settings.secret_keys]
+        private += [Path(file.path) for item in self._spec.processors for file in item.env_file]
+        return read_project(folder, exclude, private)
+
+    def _owner(self, snapshot: str) -> str:
+        try:
+            return self._control.store.project_files.network_with(snapshot, self._spec.name)
+        except Denied:  # whoever may not read code may not apply the plan either
+            return self._spec.name
+
+    def _entries(self, snapshot: str) -> dict[str, StoredFile]:
+        return snapshots.entries(snapshot, lambda digests: self._read(snapshot, digests))
+
+    def _read(self, snapshot: str, digests: Collection[str]) -> Blobs:
+        if snapshot in self.blobs:
+            return self.blobs
+        owner = self._owner(snapshot)
+        return self._control.store.project_files.read(owner, digests)
+
+    def content(self, snapshot: str, path: str) -> bytes | None:
+        """Return the content of a file of a snapshot; None if there is no such file."""
+        entries, place = self.entries(snapshot), ""
+
+        def blob(entry: StoredFile) -> bytes:
+            return self._read(snapshot, [entry.digest])[entry.digest]
+
+        for name in path.split("/"):
+            place = posixpath.normpath(posixpath.join(place, name))
+            if place in entries and entries[place].kind == "link":  # its target has no links
+                place = posixpath.normpath(f"{place}/../{os.fsdecode(blob(entries[place]))}")
+        found = entries.get(place)
+        return blob(found) if found and found.kind != "folder" else None
+
+    def text(self, source: Source) -> tuple[str, str] | None:
+        """Return the code of the module of a project and its file; None if the user cannot read it."""
+
+        def read(file: str) -> str | None:
+            content = self.content(source.snapshot, file.partition("/")[2])
+            return None if content is None else texts.decode(content, file)
+
+        with suppress(NotText, Denied, NotFound):
+            if found := text_of(source, read):
+                return found[0], found[1].partition("/")[2]
+        return None
+
+    def changed_files(self, changes: Changes) -> Iterator[tuple[str, tuple[str, ...]]]:
+        """Yield the processors that get another snapshot, with the files that differ."""
+        for change in changes.of("processor", "update"):
+            old, new = (
+                spec.source.snapshot if isinstance(spec, ProcessorSpec) else ""
+                for spec in (change.before, change.after)
+            )
+            if old and new and old != new:
+                with suppress(Denied, NotFound):
+                    paths = snapshots.changed_files(self.entries(old), self.entries(new))
+                    more = [f"and {len(paths) - _LISTED:,} more"] if paths[_LISTED:] else []
+                    yield change.name, (*paths[:_LISTED], *more)
+
+
+def stored_blobs(control: Control, spec: NetworkSpec) -> Blobs:
+    """Return the stored code of a network, to run it in a private instance."""
+    files, found = control.store.project_files, Blobs()
+    for snapshot in {processor.source.snapshot for processor in spec.processors} - {""}:
+        if owner := files.network_with(snapshot, spec.name):
+            found |= files.blobs_of(owner, snapshot)
+    return found

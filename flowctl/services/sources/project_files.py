@@ -1,0 +1,188 @@
+"""Read the files of a project directory that are uploaded: those that git would not ignore."""
+
+from __future__ import annotations
+
+import os
+import re
+import stat
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
+from heapq import nlargest
+from pathlib import Path
+from typing import NamedTuple
+
+from pathspec import PathSpec
+
+from flowctl.errors import InvalidInput, NotText, TooLarge
+from flowctl.model.networks import snapshots
+from flowctl.model.networks.snapshots import MAX_FILES, MAX_SIZE, FileKind, Upload
+from flowctl.text import texts
+from flowctl.text.formatting import first_of, size
+
+_NEVER = frozenset({".git", ".hg", ".svn", "__pycache__"})
+_ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta")
+_REMEDY = "list what the code does not need in .gitignore, or in `exclude` of the source"
+_SECRET_NAME = re.compile(
+    r"\.env(?:\..+)?(?<!\.example)(?<!\.sample)(?<!\.template)(?<!\.dist)|.+\.(?:env|key|p12|pfx|jks|keytab)"
+    r"|\.(?:netrc|pgpass|pypirc|git-credentials|htpasswd)|id_(?:rsa|dsa|ecdsa|ed25519)"
+    r"|(?:credentials|secrets?)(?:\.(?:json|ya?ml|toml|ini|txt))?",
+    re.IGNORECASE,
+)
+_PRIVATE_KEY = re.compile(rb"PRIVATE KEY(?: BLOCK)?-----(?:\s|\\n)+[\w+/]")
+_END = "\0"
+"""Ends patterns and paths, so that a pattern does not match what is inside of a matching folder."""
+
+
+class _Rule(NamedTuple):
+    """A line of a .gitignore."""
+
+    folder: str
+    pattern: re.Pattern[str]
+    is_negated: bool
+    is_for_folders: bool
+
+
+def read_project(folder: str, exclude: Sequence[str] = (), private: Iterable[Path] = ()) -> Upload:
+    """Return the files of a project, without those that match `exclude` and the paths in `private`.
+
+    Raises:
+        TooLarge: they exceed a limit; no file has been read then.
+        InvalidInput: the folder or one of its files cannot be read.
+    """
+    root = Path(folder).resolve()
+    hidden = {os.path.realpath(path) for path in private}
+    try:
+        found = _within_limits(root, _walk(root, list(_rules(root, exclude)), hidden))
+        files = {
+            path: file for path, status in found.items() if (file := _read(root, path, status))
+        }
+    except OSError as error:
+        is_root = error.filename in (None, root, str(root))
+        raise InvalidInput(
+            f"cannot read {'the project ' * is_root}{error.filename or root}: {error.strerror}",
+            remedy="correct `project`" if is_root else _REMEDY,
+        ) from error
+    return Upload(*snapshots.pack(files), tuple(_warnings(found.keys() - files.keys(), files)))
+
+
+def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]) -> Iterator[str]:
+    if skipped:
+        names = [path.encode(errors="replace").decode() for path in sorted(skipped)]
+        yield f"not uploaded (link out of the project, or name not in UTF-8): {first_of(names)}"
+    secrets = [
+        path
+        for path, (kind, content) in sorted(files.items())
+        if kind != "link"
+        and (_SECRET_NAME.fullmatch(path.rpartition("/")[2]) or _PRIVATE_KEY.search(content))
+    ]
+    if secrets:
+        yield (
+            f"the upload contains what looks like secrets: {first_of(secrets)}; "
+            "list such files in .gitignore, or use `env_file`"
+        )
+
+
+def _walk(
+    root: Path, excluded: list[_Rule], hidden: Collection[str]
+) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the relative paths of files and links; ignored folders are not entered."""
+    pending, start = [(root, _outer_rules(root))], len(os.path.join(root, ""))  # noqa: PTH118
+    while pending:
+        folder, rules = pending.pop()
+        rules = [*rules, *_rules_in(folder, ".gitignore")]
+        with os.scandir(folder) as listing:
+            for entry in listing:
+                is_folder = entry.is_dir(follow_symlinks=False)
+                if entry.name in _NEVER or entry.path in hidden:
+                    continue
+                if _is_ignored(entry.path, is_folder, rules + excluded) or _is_environment(entry):
+                    continue
+                if is_folder:
+                    pending.append((Path(entry.path), rules))
+                elif entry.is_symlink() or entry.is_file():
+                    with suppress(FileNotFoundError):  # the temporary file of an editor
+                        yield entry.path[start:], entry.stat(follow_symlinks=False)
+
+
+def _is_environment(entry: os.DirEntry[str]) -> bool:
+    return os.path.isdir(entry) and any(  # noqa: PTH112
+        os.path.lexists(f"{entry.path}/{name}") for name in _ENVIRONMENT_MARKS
+    )
+
+
+def _within_limits(
+    root: Path, files: Iterable[tuple[str, os.stat_result]]
+) -> dict[str, os.stat_result]:
+    found = {}
+    for path, status in files:
+        found[path] = status
+        if len(found) > MAX_FILES:
+            folders = Counter(name.partition("/")[0] for name in found).most_common(3)
+            most = ", ".join(f"{name} ({count:,})" for name, count in folders)
+            message = f"the project {root} has more than {MAX_FILES:,} files; most are in {most}"
+            raise TooLarge(message, remedy=_REMEDY)
+    if (total := sum(status.st_size for status in found.values())) > MAX_SIZE:
+        largest = nlargest(5, ((status.st_size, path) for path, status in found.items()))
+        raise TooLarge(
+            f"the project {root} has {size(total)}, the limit is {size(MAX_SIZE)}; the largest "
+            f"files are {', '.join(f'{path} ({size(count)})' for count, path in largest)}",
+            remedy=_REMEDY,
+        )
+    return found
+
+
+def _read(root: Path, path: str, status: os.stat_result) -> tuple[FileKind, bytes] | None:
+    """Return the kind and content of a file; None if it cannot be uploaded."""
+    file = root / path
+    if path.encode(errors="replace").decode() != path:
+        return None
+    if not stat.S_ISLNK(status.st_mode):
+        return "executable" if status.st_mode & stat.S_IXUSR else "file", file.read_bytes()
+    target = os.path.realpath(file)
+    if not Path(target).is_relative_to(root):
+        return None
+    return "link", os.fsencode(os.path.relpath(target, file.parent))
+
+
+def _outer_rules(root: Path) -> list[_Rule]:
+    """Return the rules of the repository around a project, unless they ignore all of it."""
+    folders = [root, *root.parents]
+    top = next((folder for folder in folders if os.path.lexists(folder / ".git")), root)
+    rules = _rules_in(top, ".git/info/exclude")
+    for inner in reversed(folders[: folders.index(top)]):
+        rules += _rules_in(inner.parent, ".gitignore")
+        if _is_ignored(str(inner), True, rules):
+            return []
+    return rules
+
+
+def _rules_in(folder: Path, name: str) -> list[_Rule]:
+    file = folder / name
+    if not file.is_file():
+        return []
+    content = file.read_bytes()
+    try:
+        text = texts.decode(content, str(file))
+    except NotText:
+        text = os.fsdecode(content)  # git compares bytes
+    return list(_rules(folder, re.split(r"\r?\n", text)))
+
+
+def _rules(folder: Path, lines: Iterable[str]) -> Iterator[_Rule]:
+    for line in lines:
+        text = re.sub(r"(?<!\\) +$", "", line)
+        bare = re.sub(r"(^!?|/)\*\*+$", r"\1**/*", text.removesuffix("/"))
+        with suppress(ValueError, re.error):  # in git, an invalid pattern matches nothing
+            for found in PathSpec.from_lines("gitignore", [bare + _END]).patterns:
+                if bare and found.regex:
+                    prefix = os.path.join(folder, "")  # noqa: PTH118
+                    yield _Rule(prefix, found.regex, not found.include, text.endswith("/"))
+
+
+def _is_ignored(path: str, is_folder: bool, rules: Sequence[_Rule]) -> bool:
+    """Return whether the last rule that matches a path ignores it."""
+    for folder, pattern, is_negated, is_for_folders in reversed(rules):
+        if (is_folder or not is_for_folders) and pattern.search(path[len(folder) :] + _END):
+            return not is_negated
+    return False
