@@ -175,7 +175,14 @@ class TrialRunner:
             def show(trial: Trial) -> None:
                 screen.call_later(self._show, start, cancelled, replace(trial, shown=shown))
 
-            end = trials.run(recipe.spec, feeds, environ=environ, cancelled=cancelled, show=show)
+            end = trials.run(
+                recipe.spec,
+                feeds,
+                blobs=recipe.blobs,
+                environ=environ,
+                cancelled=cancelled,
+                show=show,
+            )
             screen.call_later(self._end, start, cancelled, replace(end, shown=shown))
 
         def on_error(error: FlowError) -> None:
