@@ -48,6 +48,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "paths": [*identity.paths, *filter(None, [identity.packages])],
         "packages": identity.packages,
         "tasks": tasks,
+        "typed": spec.typed,
         "overrides": {
             socket.task.name: socket.task.code
             for socket in assignment.sockets
@@ -174,6 +175,7 @@ def tasks_of(head: dict[str, Any], assignment: Assignment | None) -> tuple[Task,
                     position=int(argument["position"]),
                     kind=str(argument["kind"]),
                     has_default=bool(argument.get("has_default")),
+                    schema=str(argument.get("schema") or ""),
                 )
                 for argument in task.get("arguments") or ()
             ),

@@ -78,7 +78,11 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     name: str
     task: Annotated[
         str,
-        RecipeKey("Function to run.", "task", "the socket's name"),
+        RecipeKey(
+            "Function to run; module:function for one of another module.",
+            "function",
+            "the socket's name",
+        ),
         CommandOption("Function to run (default: the name of the socket).", "-t --task"),
     ] = ""
     """The function, or method of the module's class; ignored by commands."""
@@ -106,6 +110,19 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         ),
     ] = {}
     """The input is sent over each route whose function returns true."""
+    timeout: Annotated[
+        float | None,
+        RecipeKey("Time limit of a call; 0 for none.", default="that of the processor"),
+    ] = None
+    retry: Annotated[
+        Retry | None, RecipeKey("Retries of failed calls.", default="those of the processor")
+    ] = None
+    rate: Annotated[
+        Rate | None,
+        RecipeKey(
+            "Rate limit of this socket, in addition to that of the processor.", default="no limit"
+        ),
+    ] = None
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -239,6 +256,10 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     resources: Annotated[
         Reservation, RecipeKey("Memory and GPUs to reserve for each executor.", default="none")
     ] = Reservation()
+    typed: Annotated[
+        bool,
+        RecipeKey("Convert and check arguments and results by the annotations of the functions."),
+    ] = False
     track: Annotated[Track, RecipeKey("Calls to record.")] = Track.ALL
     enabled: Annotated[bool, RecipeKey("Deploy the processor.")] = True
     description: Annotated[str, RecipeKey("Description of the processor."), CommandOption()] = ""
@@ -368,6 +389,8 @@ class Argument(Struct, frozen=True, kw_only=True):
     position: int
     kind: str  # as in `inspect.Parameter.kind.name`
     has_default: bool = False
+    schema: str = ""
+    """The JSON Schema of its annotation, if the task is typed."""
 
 
 class Task(Struct, frozen=True, kw_only=True):

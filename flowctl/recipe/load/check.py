@@ -11,13 +11,14 @@ from collections.abc import Sequence
 
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind
+from flowctl.model.networks.limits import Retry
 from flowctl.recipe.load.nodes import check_nodes, needs_task
 from flowctl.recipe.load.schedules import check_schedule
 from flowctl.recipe.load.tasks import Read, check_tasks
 from flowctl.recipe.load.wiring import check_wiring
 from flowctl.recipe.syntax import requirements
 from flowctl.recipe.syntax.diagnostics import Notes
-from flowctl.recipe.syntax.scalars import is_identifier
+from flowctl.recipe.syntax.scalars import is_function
 
 
 def check(
@@ -45,14 +46,16 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
     for problem in requirements.problems(processor.requirements, source.kind):
         notes.add(f"{path}.requirements", problem)
     _check_scale(path, processor, notes)
-    _check_retry(path, processor, notes)
+    _check_retry(path, processor.retry, notes)
     _check_container(path, processor, notes)
     is_code = not notes.has(f"{path}.source")
     for socket in processor.sockets:
         inner = f"{path}.sockets.{socket.name}"
-        if is_code and needs_task(processor, socket) and not is_identifier(socket.task):
+        if is_code and needs_task(processor, socket) and not is_function(socket.task):
             message = f'"{socket.task}" cannot be the name of a function'
             notes.add(f"{inner}.task", message, "write the key `task`")
+        if socket.retry:
+            _check_retry(inner, socket.retry, notes)
         if socket.schedule:
             check_schedule(inner, socket.schedule, notes)
 
@@ -68,8 +71,7 @@ def _check_scale(path: str, processor: ProcessorSpec, notes: Notes) -> None:
         notes.add(f"{path}.concurrency", message)
 
 
-def _check_retry(path: str, processor: ProcessorSpec, notes: Notes) -> None:
-    retry = processor.retry
+def _check_retry(path: str, retry: Retry, notes: Notes) -> None:
     if retry.backoff > retry.cap and not notes.has(f"{path}.retry"):
         notes.add(f"{path}.retry", f"backoff {retry.backoff:g}s is above cap {retry.cap:g}s")
 

@@ -91,7 +91,7 @@ def _check_processor(
             function = module.find(name)
             if function:
                 found[f"{processor.name}.{socket.name}"] = function
-            elif not module.may_have(name):
+            elif ":" not in name and not module.may_have(name):
                 what = "object" if processor.type is ProcessorType.DATA else "function"
                 known = [other.name for other in module.functions]
                 hint = notes.hint(name, sorted(module.others) if what == "object" else known)
@@ -101,7 +101,7 @@ def _check_processor(
 
 def _check_argument(path: str, plug: PlugSpec, function: Function, notes: Notes) -> None:
     inner = f"{path}.argument"
-    if plug.argument in OFFERED:
+    if plug.argument in OFFERED and not function.is_decorated:
         notes.add(inner, f'"{plug.argument}" is provided by flowctl', "rename the parameter")
     elif not function.takes(plug.argument):
         message = f'{function.name} has no argument "{plug.argument}"'

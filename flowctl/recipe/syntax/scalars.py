@@ -184,6 +184,18 @@ def _identifier(word: Scalar) -> str:
     return text
 
 
+def is_function(text: str) -> bool:
+    """Return whether a text names a function: `total`, or `shop.prices:total`."""
+    module, colon, name = text.rpartition(":")
+    return is_identifier(name) and (not colon or all(map(is_identifier, module.split("."))))
+
+
+def _function(word: Scalar) -> str:
+    if not is_function(text := _text(word)):
+        raise ValueError
+    return text
+
+
 def _dotted_name(word: Scalar) -> str:
     if not all(map(is_identifier, (text := _text(word)).split("."))):
         raise ValueError
@@ -318,6 +330,7 @@ END = Plain(
 )
 MODULE = Plain("a module such as shop.parse or shop.parse:Parser", _module)
 TASK = Plain("the name of a function", _identifier)
+FUNCTION = Plain("the name of a function", _function)
 ARGUMENT = Plain("the name of an argument", _identifier)
 EXCEPTION = Plain("the name of an exception", _dotted_name)
 DURATION = Plain(

@@ -111,13 +111,14 @@ ARGUMENT = RecordKind(
     "an argument",
     (Key("schema", Anything(), "JSON Schema of the value."),),
 )
-_task, _join, _queue, _wait, _routes = keys(SocketSpec)
+_task, _join, _queue, _wait, _routes, *_limits = keys(SocketSpec)
 SOCKET_KEYS = (
     _task,
     *keys(Schedule),
     _join,
     _wait,
     _routes,
+    *_limits,
     Key("arguments", MapOf(scalars.ARGUMENT, ARGUMENT), "Schemas of the arguments, by name."),
     Key("schema", Anything(), "JSON Schema of the input."),
     Key("json", Anything(), "data: the object as JSON."),

@@ -159,8 +159,8 @@ def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
     )
 
 
-def from_values(values: Mapping[str, Any], source: str) -> Recipe:
-    """Return the recipe whose document has these values.
+def from_values(values: Mapping[str, Any], source: str, folder: Path | None = None) -> Recipe:
+    """Return the recipe whose document has these values; relative paths start in `folder`, or the current one.
 
     Raises:
         InvalidInput: a value cannot be written in a recipe.
@@ -175,7 +175,7 @@ def from_values(values: Mapping[str, Any], source: str) -> Recipe:
     spec = validate.from_values(
         values,
         source=source,
-        folder=str(Path.cwd()),
+        folder=str(folder or Path.cwd()),
         read=source_text,
         auto_concurrency=usable_cores(),
     )
