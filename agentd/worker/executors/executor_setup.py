@@ -48,6 +48,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "paths": [*identity.paths, *filter(None, [identity.packages])],
         "packages": identity.packages,
         "tasks": tasks,
+        "typed": spec.typed,
         "overrides": {
             socket.task.name: socket.task.code
             for socket in assignment.sockets
@@ -66,7 +67,10 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
     If the environment changes, the agent replaces the worker as soon as the new one is built.
     """
     was, now = before.processor, after.processor
-    if was.spec.container != now.spec.container:
+    if (was.spec.container, was.spec.source.snapshot) != (
+        now.spec.container,
+        now.spec.source.snapshot,
+    ):
         return False
     if was.generation != now.generation and _build_inputs(was.spec) == _build_inputs(now.spec):
         return True
@@ -171,6 +175,7 @@ def tasks_of(head: dict[str, Any], assignment: Assignment | None) -> tuple[Task,
                     position=int(argument["position"]),
                     kind=str(argument["kind"]),
                     has_default=bool(argument.get("has_default")),
+                    schema=str(argument.get("schema") or ""),
                 )
                 for argument in task.get("arguments") or ()
             ),

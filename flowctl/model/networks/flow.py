@@ -21,7 +21,7 @@ from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.schedule import Schedule
-from flowctl.model.networks.secret import SecretReference
+from flowctl.model.networks.secret import EnvFile, SecretReference
 from flowctl.model.networks.source import Source as Source
 from flowctl.model.networks.source import SourceKind as SourceKind
 from flowctl.model.states import Desired, ProcessorStatus
@@ -78,7 +78,11 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     name: str
     task: Annotated[
         str,
-        RecipeKey("Function to run.", "task", "the socket's name"),
+        RecipeKey(
+            "Function to run; module:function for one of another module.",
+            "function",
+            "the socket's name",
+        ),
         CommandOption("Function to run (default: the name of the socket).", "-t --task"),
     ] = ""
     """The function, or method of the module's class; ignored by commands."""
@@ -106,6 +110,19 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         ),
     ] = {}
     """The input is sent over each route whose function returns true."""
+    timeout: Annotated[
+        float | None,
+        RecipeKey("Time limit of a call; 0 for none.", default="that of the processor"),
+    ] = None
+    retry: Annotated[
+        Retry | None, RecipeKey("Retries of failed calls.", default="those of the processor")
+    ] = None
+    rate: Annotated[
+        Rate | None,
+        RecipeKey(
+            "Rate limit of this socket, in addition to that of the processor.", default="no limit"
+        ),
+    ] = None
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -218,6 +235,10 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
             "Environment variable of the code (repeatable); KEY= removes it.", metavar="KEY=VALUE"
         ),
     ] = {}
+    env_file: tuple[EnvFile, ...] = ()
+    """Later files override earlier ones, and `env` overrides all."""
+    python: str = ""
+    """The version of the interpreter, or a range; if empty, that of the agent if the code allows it."""
     labels: Annotated[
         dict[str, str], RecipeKey("Labels that an agent must have.", "some_text")
     ] = {}
@@ -235,6 +256,10 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     resources: Annotated[
         Reservation, RecipeKey("Memory and GPUs to reserve for each executor.", default="none")
     ] = Reservation()
+    typed: Annotated[
+        bool,
+        RecipeKey("Convert and check arguments and results by the annotations of the functions."),
+    ] = False
     track: Annotated[Track, RecipeKey("Calls to record.")] = Track.ALL
     enabled: Annotated[bool, RecipeKey("Deploy the processor.")] = True
     description: Annotated[str, RecipeKey("Description of the processor."), CommandOption()] = ""
@@ -248,7 +273,14 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     def secrets(self) -> frozenset[str]:
         """Return the names of the secrets that its environment variables and its container use."""
         names = {item.secret for item in self.env.values() if isinstance(item, SecretReference)}
+        names |= {file.secret for file in self.env_file}
         return frozenset(names | {self.container.credentials} - {""})
+
+    @property
+    def uses_project_keys(self) -> bool:
+        """Whether it has keys that agents of earlier releases would ignore; see `Resources`."""
+        source = self.source
+        return bool(source.snapshot or source.dependencies or self.python or self.env_file)
 
 
 class AgentSpec(Struct, frozen=True, kw_only=True):
@@ -357,6 +389,8 @@ class Argument(Struct, frozen=True, kw_only=True):
     position: int
     kind: str  # as in `inspect.Parameter.kind.name`
     has_default: bool = False
+    schema: str = ""
+    """The JSON Schema of its annotation, if the task is typed."""
 
 
 class Task(Struct, frozen=True, kw_only=True):
