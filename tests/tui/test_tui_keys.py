@@ -56,7 +56,9 @@ def test_mutating_actions_use_a_reserved_set_of_keys(preset: str) -> None:
 @pytest.mark.parametrize("preset", keymap.PRESETS)
 def test_plain_keys_are_enough(preset: str) -> None:
     keys = keymap.load(REGISTRY, None, preset)
-    named = re.compile(r"escape|enter|(shift\+)?tab|space|up|down|left|right|home|end|pageup|pagedown")
+    named = re.compile(
+        r"escape|enter|(shift\+)?tab|space|up|down|left|right|home|end|pageup|pagedown"
+    )
     for action in REGISTRY:
         bound = keys.of(action)
         assert not keymap.NEVER.intersection(bound), action.id

@@ -31,13 +31,13 @@ def test_columns_are_those_of_the_file_and_are_read_again(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_shows("3 processors")
-        assert screen.lines()[2].split() == ["CONC.", "WHO▼", "NETWORK"]
-        assert screen.lines()[3].split() == ["2", "st…e", "shop"]
+        assert screen.content()[0].split() == ["CONC.", "WHO▼", "NETWORK"]
+        assert screen.content()[1].split() == ["2", "st…e", "shop"]
         file.write_text('[processors]\ncolumns = ["name", "cpux"]\n')
         await screen.type(":reload")
         await screen.press("enter")
         await screen.until_shows('views.toml:2: processors have no column "cpux"')
-        assert "STATUS" in screen.lines()[2]
+        assert "STATUS" in screen.content()[0]
         file.write_text("[processors\n")
         await screen.type(":reload")
         await screen.press("enter")

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import cast
 
+from textual import events
 from textual.timer import Timer
 from textual.widget import Widget
 
-from flowctl.render.basics.lines import Line, Span, cut_off
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.widgets.canvas import Bar
 
 WIDE = 120
 """Minimum width to place the views side by side instead of one below the other."""
@@ -35,22 +33,17 @@ class Panes(Widget, inherit_bindings=False):
 
 
 class SplitView(Widget, inherit_bindings=False):
-    """The second view and its title."""
+    """The second view."""
 
     DEFAULT_CSS = "SplitView { height: 1fr; width: 1fr; layout: vertical; display: none; }"
 
     def __init__(self) -> None:
         super().__init__()
-        self.title = Bar()
         self.word = ""
         """The name of the view; empty if none is open."""
         self.view: View | None = None
         self._pending: tuple[object, ViewPlace] | None = None
         self._timer: Timer | None = None
-
-    def compose(self) -> Iterator[Widget]:
-        """Create the title."""
-        yield self.title
 
     @property
     def main_screen(self) -> PartScreen:
@@ -93,7 +86,8 @@ class SplitView(Widget, inherit_bindings=False):
             if self._timer is not None:
                 self._timer.stop()
             self._timer = self.set_timer(PAUSE, self._show)
-        self._entitle()
+        if self.view is not None:
+            self.view.paint_frame()
 
     def _place(self, target: Target) -> ViewPlace:
         bare = Target(target.kind, target.name, target.network)
@@ -112,17 +106,8 @@ class SplitView(Widget, inherit_bindings=False):
         if self._pending is not None:
             place = self._pending[1]
             self.view = self.main_screen.cockpit.views[place.view](place)
+            self.view.is_beside = True
             self.mount(self.view)
-        self._entitle()
-
-    def _entitle(self) -> None:
-        if self.view is not None and self.view.is_attached:
-            spans = (Span(" "), *self.view.headline())
-            self.title.paint([cut_off(Line(spans), self.title.size.width)])
-
-    def on_resize(self) -> None:
-        """Fit the title into the new width."""
-        self._entitle()
 
     def do_scroll_beside(self, part: float) -> None:
         """Scroll by a part of the page."""
@@ -131,7 +116,7 @@ class SplitView(Widget, inherit_bindings=False):
         else:
             view.do_page(part)
 
-    def open(self) -> None:
-        """Open the second view as the main one."""
-        if self._pending is not None:
+    def on_click(self, event: events.Click) -> None:
+        """Open the second view as the main one after a click on its title."""
+        if self._pending is not None and event.screen_y == self.region.y:
             self.main_screen.navigation.go(self._pending[1], inside=True)

@@ -22,7 +22,7 @@ from flowctl.tui.views.outline import Outline
 class OverviewView(View):
     """Problems, load, networks, queues and hosts."""
 
-    word, also = "pulse", ("overview",)  # configurations of users have the first
+    word, also = "overview", ("pulse",)
     words = "Overview: problems and causes, load, queues, hosts"
     key = "1"
     scopes = frozenset({"object", "pick", "outline"})
@@ -53,7 +53,9 @@ class OverviewView(View):
         """Show the lines."""
         assert isinstance(value, Overview)
         staged = [(change.target.address, change.text) for change in self.main_screen.stage.all()]
-        found = items(value, self.size.width, staged, self._requeue_key(), hosts=self._shows_hosts)
+        found = items(
+            value, self.size.width - 3, staged, self._requeue_key(), hosts=self._shows_hosts
+        )
         self.outline.set_items(filter_items(found, self._searched), stale=stale)
 
     @property

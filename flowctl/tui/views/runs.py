@@ -44,7 +44,7 @@ class Trace(ListView):
 
         def read(control: Control) -> tuple[Board, RunRow]:
             found = calls.run(control, about.name)
-            table = waterfall(found, width - 1, control.clock.now())
+            table = waterfall(found, width - 4, control.clock.now())
             return board(table), summarize_run(found)
 
         return read

@@ -57,7 +57,7 @@ class Stats(TextView):
     def lines(self, value: Any) -> Sequence[Line]:
         """Draw the charts for the width there is."""
         plain = self.pager.painter.ascii
-        drawn = charts(value, self.size.width - 1, self._minutes, ascii_only=plain)
+        drawn = charts(value, self.size.width - 4, self._minutes, ascii_only=plain)
         return drawn or [
             text.line(("No metrics yet. The scheduler records them while it runs.", Tone.DIM))
         ]
