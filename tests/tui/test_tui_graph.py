@@ -17,7 +17,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.networks import networks
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.graph.graph_rendering import DOUBLE, HEAVY
+from flowctl.tui.graph.graph_rendering import HEAVY
 from flowctl.tui.graph.graph_zoom import Zoom
 from flowctl.tui.graph.graphview import GraphView
 from tests import stores
@@ -25,7 +25,7 @@ from tests.drawings import R1
 from tests.picture import Reader
 from tests.screen import PLAIN, Home, Screen, shop
 
-LIGHT = {heavy: light for table in (HEAVY, DOUBLE) for light, heavy in table.items()}
+LIGHT = {heavy: light for light, heavy in HEAVY.items()}
 
 
 def reference() -> dict[str, Any]:
@@ -107,9 +107,9 @@ def test_concurrency_is_staged_on_the_card_and_applied(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await open_graph(screen)
         await screen.press("+", "+")
-        assert any("2>4" in line for line in screen.lines()[3:7])
+        assert any("scale 2 → 4" in line.text for line in view(screen).graph_widget.lines)
         await screen.press("escape")
-        assert "2>4" not in screen.text
+        assert "2 → 4" not in screen.text
         await screen.press("+", "enter")
         await screen.until_shows("shop/parse scaled to concurrency 3")
         assert processors.find(home.control, "shop/parse").spec.concurrency == 3
@@ -294,7 +294,7 @@ def read_back(screen: Screen, plain: bool) -> None:
     else:
         rows = [line.text.translate(LIGHT) for line in graph_widget.lines]
     margin = max(0, (graph_widget.size.width - drawing.layout.width) // 2)
-    rows = [row[margin:] for row in rows]
+    rows = [row[margin:] for row in rows[(graph_widget.size.height - drawing.layout.height) // 2 :]]
     lines = Reader(rows, drawing.picture, ASCII if plain else UNICODE).read()
     seen = Counter((line.source, line.target) for line in lines)
     assert seen == Counter((edge.source, edge.target) for edge in drawing.graph.edges)

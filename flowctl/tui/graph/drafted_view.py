@@ -239,7 +239,9 @@ class DraftedView(GraphView):
         for processor in self.processors() if self.main_screen.stage else ():
             staged = self.main_screen.stage.of(processor.address)
             if staged is not None:
-                notes[Item(processor.name)] = Span(staged.text, Tone.CHIP)
+                notes[Item(processor.name)] = Span(
+                    f"scale {staged.has} → {staged.desired}", Tone.CHIP
+                )
         self._mark_chosen(notes)
         self._mark_trial(notes)
         self.graph_widget.draw()

@@ -13,7 +13,8 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.monitoring.flow_graphs import Reading, measure
+from flowctl.services.monitoring.card_numbers import CardMeter
+from flowctl.services.monitoring.flow_graphs import Reading
 from flowctl.services.networks import networks, recipe_files, recipes
 from flowctl.text.formatting import one_line, plural
 from flowctl.tui.core.actions import Action, Group, on
@@ -39,13 +40,14 @@ class Graph(DraftedView):
     key = "3"
     one_network = takes = True
     signs = (
-        ("2/4 85% !3", "concurrency 2 of 4, 85% busy; 3 recent failures"),
-        ("b", "bottleneck; the line above shows cause and remedy"),
-        ("1.2k▲ 40→35/s", "1,200 messages waiting, growing; 40/s in, 35/s out"),
-        ("▲ ▼ =", "the queue grows, shrinks, is steady"),
-        ("empty 4m10s", "time until the queue is empty (or full) at this rate"),
+        ("● ○ ‖ ■", "running; not yet running; paused or closed; stopped"),
+        ("▂▃▅ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
+        ("✗", "dead letters, recent failures, or it cannot start"),
+        ("▲", "all executors busy, bottleneck, or held by its rate limit"),
+        ("◌ ↻ ◇", "incomplete joins; retries; waiting or delayed messages"),
+        ("169 waiting ▲", "messages in the queue of a plug, which grows (▼ shrinks)"),
         ("dotted, dashed", "error plug; plug that leads back"),
-        ("4>6", "staged concurrency: Enter applies, Esc discards"),
+        ("* in the border", "the processor has a description"),
         ("+ ~ -", "added, changed, removed by the draft"),
         ("= ! > |", "trial: result, failure, running, printed"),
     )
@@ -83,6 +85,7 @@ class Graph(DraftedView):
         kept = self.main_screen.drafts.all()
         shown = self.snapshot.spec.name if self.snapshot else ""
         spec, revision = NetworkSpec(name=network or shown), 0
+        meter = CardMeter()
 
         def read(control: Control) -> NetworkSnapshot:
             nonlocal last, spec, revision
@@ -93,7 +96,7 @@ class Graph(DraftedView):
             live, reading = drafted_graph.empty_topology(name, control.clock.now()), _NO_NUMBERS
             if name in names or (name and name not in kept):
                 live = networks.topology(control, name)
-                reading = measure(control, live)
+                reading = meter.measure(control, live)
                 if (spec.name, revision) != (name, live.network.revision):
                     spec, revision = recipes.present(control, name)
             else:
