@@ -7,8 +7,26 @@ from dataclasses import dataclass, replace
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.call_tables import failure_text
 from flowctl.render.calls.traces import send_times, wait
-from flowctl.text.formatting import duration, plural
+from flowctl.text.formatting import duration, one_line, plural, printable
+
+
+_OUTCOMES = {
+    CallStatus.FAILED: ("✗ failed", Tone.BAD),
+    CallStatus.RETRYING: ("↻ retrying", Tone.WARN),
+    CallStatus.RUNNING: ("● running", Tone.WARN),
+    CallStatus.RECEIVED: ("◇ waiting", Tone.WAITING),
+    CallStatus.QUEUED: ("◇ waiting", Tone.WAITING),
+    CallStatus.WAITING: ("◌ incomplete join", Tone.WAITING),
+    CallStatus.CANCELLED: ("■ cancelled", Tone.WARN),
+    CallStatus.FINISHED: ("✓ done", Tone.GOOD),
+    CallStatus.JOINED: ("✓ joined", Tone.GOOD),
+}
+"""By the attention that they need."""
+_TIMED = (CallStatus.FAILED, CallStatus.FINISHED)
 
 
 @dataclass(frozen=True)
@@ -22,15 +40,27 @@ class Hop:
     seconds: float | None = None
     """The total running time, or the longest wait; None if unknown."""
     call: str = ""
-    """The id of the call that took longest."""
+    """The ID of its first failed call, or else of the one that took longest."""
     longest: float = -1.0
+    failure: str = ""
+    status: CallStatus = CallStatus.FINISHED
+    """That of the call that needs most attention."""
 
     @property
-    def brief(self) -> str:
-        """The label on the graph: `3x 12ms`."""
-        many = f"{self.calls}x " if self.calls > 1 else ""
-        took = duration(self.seconds) if self.seconds is not None else "?"
-        return f"{many}{'wait ' * self.is_plug}{took}{' !' * bool(self.failed)}"
+    def brief(self) -> Span:
+        """The label on the graph; its first word is enough where there is little room."""
+        took = duration(self.seconds) if self.seconds is not None else ""
+        if self.is_plug:
+            return Span(f"{took} wait" if took else "", Tone.WAITING)
+        text, tone = _OUTCOMES[self.status]
+        return Span(f"{text} in {took}" if took and self.status in _TIMED else text, tone)
+
+    @property
+    def detail(self) -> Span | None:
+        """The second line of its card."""
+        if self.failure:
+            return Span(self.failure, Tone.BAD)
+        return Span(plural(self.calls, "call"), Tone.DIM) if self.calls > 1 else None
 
     @property
     def words(self) -> str:
@@ -52,7 +82,7 @@ def hops(calls: Sequence[Call], *, sockets: bool) -> list[Hop]:
             before = found.get((call.plug, True), Hop(call.plug, True))
             found[call.plug, True] = _with(before, call, waited)
         name = call.socket if sockets else call.socket.partition(".")[0]
-        before = found.get((name, False), Hop(name, False))
+        before = found.get((name, False), Hop(name, False, status=call.status))
         found[name, False] = _with(before, call, call.duration)
     return list(found.values())
 
@@ -65,12 +95,18 @@ def _moment(call: Call) -> float:
 def _with(hop: Hop, call: Call, seconds: float | None) -> Hop:
     known = [value for value in (hop.seconds, seconds) if value is not None]
     slow = seconds is not None and seconds > hop.longest
+    is_first_failure = call.status is CallStatus.FAILED and not hop.failed
     return replace(
         hop,
-        calls=hop.calls + 1,
+        # A value that another call has used is not a call of the function.
+        calls=hop.calls + (hop.is_plug or call.status is not CallStatus.JOINED),
+        failure=printable(one_line(failure_text(call)))
+        if is_first_failure and not hop.is_plug
+        else hop.failure,
+        status=min(hop.status, call.status, key=list(_OUTCOMES).index),
         failed=hop.failed + (call.status is CallStatus.FAILED),
         seconds=(max(known) if hop.is_plug else sum(known)) if known else None,
-        call=call.id if slow or not hop.call else hop.call,
+        call=call.id if is_first_failure or (slow and not hop.failed) or not hop.call else hop.call,
         longest=max(hop.longest, seconds if seconds is not None else -1.0),
     )
 

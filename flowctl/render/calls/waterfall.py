@@ -1,7 +1,7 @@
-"""A run as a waterfall: the tree of its calls, each with a bar of its waiting and running time.
+"""A run as a timeline: the tree of its calls, each with a bar of its waiting and running time.
 
-Pure. A light line is time in queues, a solid bar is running time; a cross marks a failure, an arrow a
-running call. All calls share one scale, which the column title shows.
+Pure. A light bar is time in queues and joins, a solid one is running time; a cross marks a failure, an
+arrow a running call. All calls share one time axis, which is the title of their column.
 """
 
 from __future__ import annotations
@@ -9,22 +9,49 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime
+from functools import cached_property
+from itertools import groupby
 from typing import Any
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.listing import elide
 from flowctl.render.basics.rails import NARROW
 from flowctl.render.basics.table import Field, Table, build
+from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import began, call_end, failure_text
-from flowctl.render.calls.traces import branches, send_times
+from flowctl.render.calls.traces import branches, send_times, wait
 from flowctl.text.formatting import NOTHING, duration
 
 MOST = 2_000
 """The maximum number of calls that are shown."""
-_FIXED = 9 + 7 + 6 + 3 + 5 * 2 + 1
-"""Cells for status, waited, ran and tries, and between them."""
-WAITS, WORKS, FAILED, RUNS = "─", "█", "✗", "▶"
+_FIXED = 9 + 7 + 6 + 4 * 2 + 1
+"""Cells for status, waited and ran, and between the columns."""
+_ATTEMPT = 3 + 2
+WAITS, WORKS, FAILED, RUNS, _TICK = "░", "▇", "✗", "▶", "┊"
+_TONES = {
+    WAITS: Tone.WAITING,
+    WORKS: Tone.OUT,
+    FAILED: Tone.BAD,
+    RUNS: Tone.NOTE,
+    _TICK: Tone.FRAME,
+    " ": Tone.PLAIN,
+}
+KEY = (
+    Span(f"  {WAITS}", Tone.WAITING),
+    Span(" waiting", Tone.DIM),
+    Span(f"  {WORKS}", Tone.OUT),
+    Span(" running", Tone.DIM),
+)
+"""What the bars mean."""
+_STEPS = (
+    *(digit * 10.0**power for power in range(-4, 1) for digit in (1, 2, 5)),
+    10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200, 21_600, 43_200, 86_400,
+)  # fmt: skip
+"""Seconds between the ticks of the axis."""
+_PER_TICK = 9
+"""The least cells between two ticks."""
 
 
 @dataclass(frozen=True)
@@ -57,12 +84,33 @@ class Scale:
         part = (moment - self.begin).total_seconds() / self.seconds
         return max(0, min(self.cells - 1, int(part * self.cells)))
 
+    @cached_property
+    def ticks(self) -> dict[int, str]:
+        """The labels of the axis by cell: round times since the beginning."""
+        least = self.seconds * _PER_TICK / self.cells
+        step = next(
+            (step for step in _STEPS if step >= least), -(-least // _STEPS[-1]) * _STEPS[-1]
+        )
+        times = (step * number for number in range(1, int(self.seconds / step) + 1))
+        return {0: "0"} | {
+            min(self.cells - 1, int(at / self.seconds * self.cells)): duration(at) for at in times
+        }
+
+    @property
+    def axis(self) -> str:
+        """The line above the bars; it leaves one cell for the sign of the sort order."""
+        text = ""
+        for cell, label in self.ticks.items():
+            if cell + len(label) < self.cells:
+                text = text.ljust(cell) + label
+        return text
+
     def bar(self, call: Call, sent_at: datetime | None) -> str:
         """Return the bar of a call."""
         first = sent_at or began(call)
         if first is None:
             return ""
-        cells = [" "] * self.cells
+        cells = [_TICK if cell in self.ticks else " " for cell in range(self.cells)]
         start = call.started_at
         end = call.finished_at or (start if call.status in TERMINAL else self.end) or first
         self._draw(cells, first, start or end, WAITS)
@@ -85,25 +133,44 @@ def waterfall(calls: Sequence[Call], width: int, now: datetime) -> Table:
     labels = [f"{branch.rails(NARROW)}{branch.item.socket}" for branch in tree]
     longest = max((len(label) for label in labels), default=0)
     room = min(longest, max(16, width * 2 // 5))
-    scale = _scale(calls, max(8, width - _FIXED - room), now)
+    has_retries = any(call.attempt > 1 for call in calls)
+    scale = _scale(calls, max(8, width - _FIXED - room - _ATTEMPT * has_retries), now)
     sent = send_times(calls)
     falls = [
         _fall(branch.item, elide(label, room), scale, sent.get(branch.item.id))
         for branch, label in zip(tree, labels, strict=True)
     ]
-    return build("calls", _fields(scale), falls, now, name=lambda fall: str(fall.call.id))
+    return build(
+        "calls",
+        _fields(scale, has_retries=has_retries),
+        falls,
+        now,
+        name=lambda fall: str(fall.call.id),
+    )
 
 
-def _fields(scale: Scale) -> tuple[Field, ...]:
-    end = duration(scale.seconds)
-    axis = f"0{end:>{max(len(end) + 1, scale.cells - 2)}}"[: scale.cells - 1]
+def with_colored_bar(row: Line) -> Line:
+    """Return a row of the table with a tone for each part of its bar; a call that failed is red."""
+    spans: list[Span] = []
+    for span in row.spans:
+        if not span.text.strip() or set(span.text) - _TONES.keys():
+            spans.append(span)
+            continue
+        tones = _TONES | {WORKS: Tone.BAD} if FAILED in span.text else _TONES
+        spans += [Span("".join(part), tone) for tone, part in groupby(span.text, tones.__getitem__)]
+    return Line(tuple(spans), row.over)
+
+
+def _fields(scale: Scale, *, has_retries: bool) -> tuple[Field, ...]:
     return (
         Field("label", title="CALL"),
         Field("status", lambda fall: fall.call.status),
         Field("waited", show=_seconds, right=True),
         Field("ran", lambda fall: fall.call.duration, _seconds, right=True),
-        Field("attempt", lambda fall: fall.call.attempt, right=True, title="#"),
-        Field("bar", title=axis),
+        Field(
+            "attempt", lambda fall: fall.call.attempt, right=True, title="#", wide=not has_retries
+        ),
+        Field("bar", title=scale.axis),
         Field("failure", wide=True),
         Field("id", lambda fall: fall.call.id, wide=True),
         Field("network", lambda fall: fall.call.network, wide=True),
@@ -124,7 +191,5 @@ def _scale(calls: Sequence[Call], cells: int, now: datetime) -> Scale:
 
 
 def _fall(call: Call, label: str, scale: Scale, sent_at: datetime | None) -> WaterfallRow:
-    waited = None
-    if sent_at is not None and call.started_at is not None:
-        waited = max(0.0, (call.started_at - sent_at).total_seconds())
+    waited = wait(call, sent_at)
     return WaterfallRow(call, label, scale.bar(call, sent_at), waited, failure_text(call))

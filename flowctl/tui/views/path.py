@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from flowctl.graph.cursor import Item
-from flowctl.graph.labels import Level
 from flowctl.graph.live import Overlay
 from flowctl.model.calls.calls import Call
 from flowctl.render.basics.lines import Span
@@ -21,7 +20,7 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
+from flowctl.tui.graph.graph_zoom import GraphRequest, RenderedGraph, Zoom
 from flowctl.tui.graph.graphview import GraphSnapshot, GraphView, sketch_graph
 
 
@@ -37,17 +36,16 @@ class Path(GraphView):
     """Highlights the hops of a run; everything else is dimmed."""
 
     word = "path"
-    words = "Path of one run on the graph, with waiting times"
+    words = "One run on the graph: outcomes and durations"
     needs = True
     period = 2.0
-    level = Level.SHORT
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
             Action(
-                "look.path", ("p",), "path of the run on the graph", Group.LOOK, "object",
+                "look.path", ("p",), "show the run on the graph", Group.LOOK, "object",
                 frozenset({"call", "run"}), handler=opens("path"),
             ),
         )  # fmt: skip
@@ -57,6 +55,10 @@ class Path(GraphView):
         self.zoom, self.middle, self.hops = None, "", 0
         self.graph_widget.only_found = True
         self._hops: list[Hop] = []
+
+    def graph_request(self) -> GraphRequest:
+        """Return the options of a drawing with notes instead of numbers."""
+        return replace(super().graph_request(), noted=True)
 
     def reader(self) -> Read:
         """Read the run and its network."""
@@ -77,13 +79,15 @@ class Path(GraphView):
         if isinstance(self.seen, RunSnapshot):
             near = self.graph_widget.sketch.zoom if self.graph_widget.sketch else Zoom.CARDS
             self._hops = hops(self.seen.calls, sockets=near is Zoom.SOCKETS)
-            self.graph_widget.notes = {
-                item_of(hop): Span(hop.brief, _tone(hop)) for hop in self._hops
+            self.graph_widget.notes = {item_of(hop): hop.brief for hop in self._hops}
+            self.graph_widget.prints = {
+                item_of(hop): hop.detail for hop in self._hops if hop.detail
             }
             self.graph_widget.found = frozenset(self.graph_widget.notes)
             if self._first:
                 self._first = False
-                self.graph_widget.go(item_of(self._hops[0]))
+                failed = (hop for hop in self._hops if hop.failure)
+                self.graph_widget.go(item_of(next(failed, self._hops[0])))
         self.graph_widget.draw()
 
     _first = True
@@ -107,7 +111,7 @@ class Path(GraphView):
         return next((hop for hop in self._hops if item_of(hop) == here), None)
 
     def target(self) -> Target | None:
-        """Return the longest call of the selected hop."""
+        """Return the failed or the longest call of the selected hop."""
         hop = self.hop()
         network = self.seen.topology.network.name if self.seen else ""
         return Target("call", hop.call, network) if hop else self.place.about

@@ -1,16 +1,22 @@
-"""The list of runs, and the waterfall of one run."""
+"""The list of runs, and the timeline of one run."""
 
 from __future__ import annotations
 
-from typing import Any
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any, NamedTuple
 
+from flowctl.errors import Denied, NotFound
+from flowctl.model.states import CallStatus
 from flowctl.model.summaries import RunRow
-from flowctl.render.basics.lines import Span
+from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off
+from flowctl.render.basics.lines import line as text_line
 from flowctl.render.basics.listing import Board, board
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import summarize_run
-from flowctl.render.calls.waterfall import waterfall
-from flowctl.services.calls import calls
+from flowctl.render.calls.callpage import call_lines
+from flowctl.render.calls.waterfall import KEY, waterfall, with_colored_bar
+from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
 from flowctl.text.formatting import duration, plural
 from flowctl.tui.core.actions import Action, Group
@@ -18,13 +24,49 @@ from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import line
 from flowctl.tui.core.view import opens
+from flowctl.tui.widgets.grid import Grid
+
+_LEAST_PREVIEW = 6
+"""Rows that the page of the selected call needs below the timeline."""
+
+
+class _Run(NamedTuple):
+    """A run as it was read."""
+
+    board: Board
+    totals: RunRow
+    selected: str
+    """The ID of the call whose page was read."""
+    page: list[Line]
+
+
+class Timeline(Grid):
+    """The calls of a run with their bars, and in the remaining rows the page of the selected one."""
+
+    preview: Sequence[Line] = ()
+
+    @property
+    def page(self) -> int:
+        """The number of calls that fit; a long run takes all rows."""
+        whole = super().page
+        return max(1, len(self.rows)) if len(self.rows) + _LEAST_PREVIEW <= whole else whole
+
+    def paint(self, lines: Sequence[Line]) -> None:
+        """Show the rows, and the page below them."""
+        width, height = self.size
+        shown = [with_colored_bar(row) for row in lines]
+        if self.rows and len(shown) + _LEAST_PREVIEW <= height:
+            shown += [EMPTY, text_line(("─" * width, Tone.FRAME))]
+            page = self.preview[: height - len(shown)]
+            shown += [cut_off(Line((Span(" "), *row.spans)), width) for row in page]
+        super().paint(shown)
 
 
 class Trace(ListView):
     """The calls of a run on one time scale, updated while they run."""
 
     word = "trace"
-    words = "One run as a waterfall: waiting and running times"
+    words = "One run as a timeline: waiting and running times"
     kind = "call"
     needs = True
 
@@ -32,26 +74,51 @@ class Trace(ListView):
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
-            Action("look.trace", ("t",), "trace: the run as a waterfall", Group.LOOK, "object",
+            Action("look.trace", ("t",), "timeline of the run", Group.LOOK, "object",
                    frozenset({"call", "run", "message"}), handler=opens("trace")),
         )  # fmt: skip
 
+    grid: Timeline
+    _selected = ""
+
+    def make_grid(self) -> Grid:
+        """Create the timeline."""
+        return Timeline()
+
     def reader(self) -> Read:
-        """Read all calls of the run."""
+        """Read all calls of the run, and the page of the selected one."""
         about, width = self.place.about, self.size.width or self.app.size.width
         assert about is not None
         self._width = width
+        self._selected = selected = self.grid.key.rpartition("/")[2]
 
-        def read(control: Control) -> tuple[Board, RunRow]:
+        def read(control: Control) -> _Run:
             found = calls.run(control, about.name)
             table = waterfall(found, width - 4, control.clock.now())
-            return board(table), summarize_run(found)
+            # At first, the call that the user came from is selected, or else the first failure.
+            candidates = [call for call in found if call.id == (selected or about.name)]
+            candidates += [call for call in found if call.status is CallStatus.FAILED]
+            call, page = next(iter(candidates), found[0]), []
+            with suppress(Denied, NotFound):
+                page = call_lines(queued.records(control, calls.find(control, call.id)))
+            return _Run(board(table), summarize_run(found), call.id, page)
 
         return read
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the calls."""
-        super().show(value[0], stale=stale)
+        run: _Run = value
+        if not self.grid.key:
+            self.grid.remembered = next(
+                (row.key for row in run.board.rows if row.name == run.selected), ""
+            )
+        self.grid.preview = run.page
+        super().show(run.board, stale=stale)
+
+    def on_scrollable_moved(self) -> None:
+        """Read the page of another call."""
+        if self.grid.row and self.grid.row.name != self._selected:
+            self.read_again()
 
     def on_resize(self) -> None:
         """Draw for the new width."""
@@ -62,7 +129,7 @@ class Trace(ListView):
         """Show the totals of the run."""
         if not self.reading.value:
             return super().heading()
-        run: RunRow = self.reading.value[1]
+        run: RunRow = self.reading.value.totals
         found = [Span(f"run {run.id[:12]}", Tone.STRONG), Span(f"  {plural(run.calls, 'call')}")]
         if run.failed:
             found.append(Span(f"  {run.failed:,} failed", Tone.BAD))
@@ -70,7 +137,7 @@ class Trace(ListView):
             found.append(Span(f"  {run.running:,} running", Tone.WARN))
         if run.seconds is not None:
             found.append(Span(f"  {duration(run.seconds)}", Tone.NOTE))
-        return [*found, Span("  ─ waiting  █ running", Tone.DIM), *self._filter_spans()]
+        return [*found, *KEY, *self._filter_spans()]
 
     def _filter_spans(self) -> list[Span]:
         text = self.grid.filter.text
