@@ -248,6 +248,24 @@ class FailureGroup(Struct, frozen=True):
         return f"{self.socket} {self.type}".rstrip()
 
 
+class LatestFailure(Struct, frozen=True):
+    """The latest of `calls` failures of one socket with one exception."""
+
+    call: Call
+    given: Value | None
+    calls: int
+
+
+class Activity(Struct, frozen=True):
+    """The latest calls of an object, the newest first."""
+
+    calls: Sequence[Call]
+    inputs: Mapping[str, Value | None]
+    """Those of some ended calls, by ID."""
+    agents: Sequence[str]
+    """Where its workers run."""
+
+
 class CallRecords(Struct, frozen=True):
     """All records of a call."""
 

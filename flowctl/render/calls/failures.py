@@ -1,4 +1,4 @@
-"""The table of failures, a row for each socket and exception."""
+"""The table of failures, a row for each socket and exception, and tracebacks."""
 
 from __future__ import annotations
 
@@ -6,7 +6,10 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+from flowctl.model.calls.messages import Failure
+from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.table import Field, attributes, build, number
+from flowctl.render.basics.tones import Tone
 from flowctl.text.formatting import age, one_line, printable
 
 
@@ -23,3 +26,15 @@ FAILURES = (
     Field("network", wide=True),
 )
 failures = partial(build, "failures", FAILURES)
+
+
+def traceback_lines(failure: Failure) -> list[Line]:
+    """Return a traceback in which the code and the exception stand out."""
+    rows = failure.traceback.rstrip("\n").splitlines()
+    return [line((printable(row), _tone(row))) for row in rows]
+
+
+def _tone(row: str) -> Tone:
+    if row.startswith(("Traceback", "  File", "During handling", "The above")):
+        return Tone.DIM
+    return Tone.PLAIN if row.startswith(" ") else Tone.BAD

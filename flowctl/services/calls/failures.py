@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from flowctl.errors import BrokerUnavailable
+from flowctl.errors import BrokerUnavailable, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.summaries import FailureGroup
 from flowctl.services.calls import replays
@@ -65,3 +66,11 @@ def of_group(
     call_filter = CallFilter(network=network, limit=ALL)
     which = replays.Choice(socket=socket, type=kind, filter=call_filter, repeated=repeated)
     return replays.failures(control, which)
+
+
+def of_letter(control: Control, name: str) -> Failure | None:
+    """Return the failure of the call of a dead letter; None if it is not on record."""
+    try:
+        return control.store.traffic.calls.get(name).failure
+    except NotFound:
+        return None

@@ -94,10 +94,11 @@ def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
     )
     for page in call_pages.pages(control, call_filter):
         mine = [call for call in page if not which.type or _type(call) == which.type]
-        yield mine if which.repeated else _not_replayed(control, mine)
+        yield mine if which.repeated else not_replayed(control, mine)
 
 
-def _not_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
+def not_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Return those of these calls that did not run again in their run."""
     again = {(call.replays, call.run_id) for call in of_run(control, calls)}
     return [call for call in calls if (call.id, call.run_id) not in again]
 

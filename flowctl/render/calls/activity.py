@@ -1,0 +1,88 @@
+"""The latest calls and failures of an object, for a panel. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.states import CallStatus
+from flowctl.model.summaries import Activity, LatestFailure
+from flowctl.render.basics.lines import EMPTY, Line, line, wrap_words
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.call_tables import body_text, failure_text
+from flowctl.render.calls.failures import traceback_lines
+from flowctl.text.formatting import clock_time, duration, one_line, plural, printable
+
+_SIGNS = {
+    CallStatus.FINISHED: ("✓", Tone.GOOD),
+    CallStatus.FAILED: ("✗", Tone.BAD),
+    CallStatus.JOINED: ("◌", Tone.DIM),
+    CallStatus.WAITING: ("◌", Tone.WAITING),
+}
+_FRAME = 2
+"""Lines of the innermost frame of a traceback: place and code."""
+
+
+def call_lines(activity: Activity, width: int) -> list[Line]:
+    """Return a line for each call: time, outcome, duration, and its error or else its input."""
+    has_several = len({call.socket for call in activity.calls}) > 1
+    found = []
+    for call in activity.calls:
+        sign, tone = _SIGNS.get(call.status, ("●", Tone.WARN))
+        given = activity.inputs.get(call.id)
+        text = body_text(given, width) if given else str(call.status)
+        what = (_error(call, width), Tone.BAD) if call.failure else (text, Tone.PLAIN)
+        took = "" if call.duration is None else duration(call.duration)
+        socket = (f"{call.socket.partition('.')[2]} " * has_several, Tone.NAME)
+        found.append(
+            line((_time(call), Tone.DIM), (f" {sign} ", tone), (f"{took:>5} ", Tone.TIME), socket, what)
+        )  # fmt: skip
+    return found
+
+
+def failure_lines(failures: Sequence[LatestFailure], width: int, height: int) -> list[Line]:
+    """Return error, input and traceback of each failure; the innermost frame of the first is within `height`."""
+    return [row for failure in failures for row in (*_failure(failure, width, height), EMPTY)][:-1]
+
+
+def _failure(latest: LatestFailure, width: int, height: int) -> Iterator[Line]:
+    call, is_low = latest.call, height < 10
+    error = wrap_words(line((_error(call, width * (1 if is_low else 3)), Tone.BAD)), width)
+    about = f"{plural(latest.calls, 'call')} of {call.socket}, the last at {_time(call)}"
+    room = width * max(1, height // 4) - 8
+    given = body_text(latest.given, room) if latest.given else "not recorded, or hidden"
+    head = [
+        *error,
+        *([] if is_low else [*wrap_words(line((about, Tone.DIM)), width), EMPTY]),
+        *wrap_words(line(("input ", Tone.TITLE), given), width),
+        *([] if is_low else [EMPTY]),
+    ]
+    yield from head
+    trace = traceback_lines(call.failure) if call.failure else []
+    rows = [row for whole in trace for row in _fitted(whole, width)]
+    places = [n for n, row in enumerate(rows) if row.text.startswith("  File")]
+    # Outer frames give way, as the cause is at the end.
+    if places and len(head) + places[-1] + _FRAME > height:
+        first = next((n for n in places if len(head) + len(rows) - n < height), places[-1])
+        rows[:first] = [line(("Traceback (outer frames omitted):", Tone.DIM))] * (not is_low)
+    yield from rows
+
+
+def _fitted(row: Line, width: int) -> list[Line]:
+    """Return a line of a traceback within a width: a long path loses its start, and carets are dropped."""
+    text = row.text
+    if not text.strip(" ^~"):
+        return []
+    if text.startswith("  File") and len(text) > width > 20:
+        short = f"  File …{text[8 - width :]}"
+        return [replace(row, spans=(row.spans[0]._replace(text=short),))]
+    return wrap_words(row, width)
+
+
+def _error(call: Call, limit: int) -> str:
+    return printable(one_line(failure_text(call), limit))
+
+
+def _time(call: Call) -> str:
+    return clock_time(call.finished_at or call.received_at, "seconds")[11:19]
