@@ -15,9 +15,9 @@ class Three(Dashboard):
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
-        self.set_tiles(*map(self.tile, ("one", "two", "six")))
+        self.set_tiles(*map(self.numbers, ("one", "two", "six")))
 
-    def tile(self, name: str) -> Tile:
+    def numbers(self, name: str) -> Tile:
         return Tile(name, Sheet(lambda w, _h: [line(f"{name} {n} in {w}") for n in range(99)]))
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:

@@ -1,4 +1,7 @@
-"""A second view beside the first, with details of the object under the cursor."""
+"""A second view beside a list, with details of the object under the cursor.
+
+A dashboard has its panels instead, so there the same keys turn, hide and scroll these.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +12,7 @@ from textual.timer import Timer
 from textual.widget import Widget
 
 from flowctl.render.basics.tones import Tone
+from flowctl.tui.core.dashboard import Dashboard
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
@@ -52,6 +56,9 @@ class SplitView(Widget, inherit_bindings=False):
 
     def do_beside(self) -> None:
         """Open the next view, or none after the last."""
+        if isinstance(view := self.main_screen.view, Dashboard):
+            view.do_next_tab()
+            return
         words = [*_TURNS, ""]
         self.word = words[(words.index(self.word) + 1) % len(words)]
         self.follow()
@@ -59,7 +66,7 @@ class SplitView(Widget, inherit_bindings=False):
             return
         if "pick" not in self.main_screen.view.scopes:
             self.main_screen.show_message(
-                "the split view works only in lists, graphs and the overview", Tone.WARN
+                "the split view works only in lists and graphs", Tone.WARN
             )
             return
         turn, close = (
@@ -72,13 +79,16 @@ class SplitView(Widget, inherit_bindings=False):
 
     def do_close_beside(self) -> None:
         """Close the second view."""
+        if isinstance(view := self.main_screen.view, Dashboard):
+            view.show_only(next(iter(view.places or view.tiles)))
         self.word = ""
         self.follow()
 
     def follow(self) -> None:
         """Show the object under the cursor; called whenever that may have changed."""
         screen = self.main_screen
-        target = screen.view.target() if self.word and "pick" in screen.view.scopes else None
+        has_room = "pick" in screen.view.scopes and not isinstance(screen.view, Dashboard)
+        target = screen.view.target() if self.word and has_room else None
         pending = (screen.threads, self._place(target)) if target else None
         if pending != self._pending:
             self._pending = pending
@@ -111,7 +121,10 @@ class SplitView(Widget, inherit_bindings=False):
 
     def do_scroll_beside(self, part: float) -> None:
         """Scroll by a part of the page."""
-        if (view := self.view) is None:
+        if isinstance(first := self.main_screen.view, Dashboard):
+            body = first.side_tile.body
+            body.move_lines(int(body.page * part))
+        elif (view := self.view) is None:
             self.main_screen.show_message("there is nothing beside to scroll", Tone.WARN)
         else:
             view.do_page(part)

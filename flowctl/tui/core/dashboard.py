@@ -18,14 +18,14 @@ from textual import events
 from textual.geometry import Region
 from textual.widget import Widget
 
-from flowctl.render.basics.boxes import box
+from flowctl.render.basics.boxes import box, with_scroll_bar
 from flowctl.render.basics.lines import Line, Span, cut_off
 from flowctl.render.basics.text_width import size
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.view import View, moves
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.widgets.canvas import Canvas, Scrollable
+from flowctl.tui.widgets.canvas import Scrollable
 
 _BETWEEN = " · "
 
@@ -36,20 +36,26 @@ class Sheet(Scrollable):
     def __init__(self, content: Callable[[int, int], Sequence[Line]]) -> None:
         super().__init__()
         self.content = content
-        self.top = 0
+        self.top = self._total = 0
+
+    @property
+    def extent(self) -> tuple[int, int]:
+        """The first visible line and the number of all lines."""
+        return self.top, self._total
 
     def draw(self) -> None:
         """Paint the content again, unless it is hidden."""
         width, height = self.size
         if self.display and width and height:
             lines = self.content(width, height)
-            self.top = max(0, min(self.top, len(lines) - height))
+            self.top, self._total = max(0, min(self.top, len(lines) - height)), len(lines)
             self.paint([cut_off(line, width) for line in lines[self.top : self.top + height]])
 
     def move(self, step: int) -> None:
         """Scroll by some lines."""
         self.top += step
         self.draw()
+        self.post_message(self.Moved())
 
     def on_resize(self) -> None:
         """Paint for the new size."""
@@ -71,7 +77,6 @@ class Tile:
 class Dashboard(View):
     """Framed panels that fill the screen; `body` is the content of the focused one."""
 
-    DEFAULT_CSS = "Dashboard > Canvas { position: absolute; }"
     scopes = frozenset({"dashboard", "panel"})
     """`panel` has the keys that scroll; omit it while the focused tile has other keys for that."""
 
@@ -79,12 +84,12 @@ class Dashboard(View):
         super().__init__(place)
         self.tiles: tuple[Tile, ...] = ()
         self.enlarged = False
-        self._frames = Canvas()
-        self._places: Mapping[Tile, Region] = {}
+        self.places: Mapping[Tile, Region] = {}
+        self.focused_name = ""
+        """The name of the focused tile; empty until one was chosen, which means the first."""
         self._recent: list[str] = []
         """Names of the tiles that were in front, the latest first."""
-        self._focused = ""
-        self._drawn: object = None
+        self._laid_out: object = None
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Return the places of the tiles, with their frames, in the order of Tab; use `rows` and `columns`."""
@@ -96,48 +101,56 @@ class Dashboard(View):
     def set_tiles(self, *tiles: Tile) -> None:
         """Use these tiles, at least one; may be called again at any time."""
         before, self.tiles = self.tiles, tiles
-        self._places = {}
+        self.places, self._laid_out = {}, None
         self.body = self.focused_tile.body
-        if self._frames.is_attached:
+        for tile in tiles:
+            if tile not in before:
+                tile.body.styles.position, tile.body.display = "absolute", False
+        if self.frame.is_attached:
             self.remove_children([tile.body for tile in before if tile not in tiles])
             self.mount_all(tile.body for tile in tiles if tile not in before)
             self.lay_out()
 
     def compose(self) -> Iterator[Widget]:
         """Create the frames, and the contents above them."""
-        yield self._frames
-        for tile in self.tiles:
-            tile.body.display = False
-            yield tile.body
+        self.frame.styles.position = "absolute"
+        yield self.frame
+        yield from (tile.body for tile in self.tiles)
+
+    def tile(self, name: str) -> Tile:
+        """Return the tile with this name."""
+        return next(tile for tile in self.tiles if tile.name == name)
 
     @property
     def focused_tile(self) -> Tile:
         """The tile that receives the keys."""
-        known = self._places or self.tiles
-        return next((tile for tile in known if tile.name == self._focused), next(iter(known)))
+        known = self.places or self.tiles
+        return next((tile for tile in known if tile.name == self.focused_name), next(iter(known)))
 
     @property
     def shown(self) -> dict[Tile, Region]:
         """The visible tiles with their places."""
         if self.enlarged:
             return {self.focused_tile: self.size.region}
-        order = {name: n for n, name in enumerate((self._focused, *self._recent))}
-        order[self._focused] = 0
+        order = {name: n for n, name in enumerate(self._recent)} | {self.focused_name: -1}
         front: dict[Region, Tile] = {}
-        for tile in sorted(self._places, key=lambda tile: order.get(tile.name, len(order) + 1)):
-            front.setdefault(self._places[tile], tile)
+        for tile in sorted(self.places, key=lambda tile: order.get(tile.name, len(order))):
+            front.setdefault(self.places[tile], tile)
         return {tile: place for place, tile in front.items()}
 
     def tabs(self, tile: Tile) -> list[Tile]:
         """Return the tiles that share the place of a tile."""
-        return [other for other, place in self._places.items() if place == self._places[tile]]
+        return [other for other, place in self.places.items() if place == self.places[tile]]
 
     def lay_out(self) -> None:
         """Place the tiles again; call it when the result of `place_tiles` may have changed."""
         if not self.size.area:
             return
-        self._places = self.place_tiles(self.size.region)
-        self.body, shown = self.focused_tile.body, self.shown
+        self.places = self.place_tiles(self.size.region)
+        self.body, shown = self.focused_tile.body, {} if self._has_failed else self.shown
+        if self._laid_out == (shown, self.body):
+            return
+        self._laid_out = shown, self.body
         for tile in self.tiles:
             tile.body.display = tile in shown
             if tile in shown:
@@ -147,53 +160,96 @@ class Dashboard(View):
         self.draw_frames()
         self.tiles_changed()
 
+    @property
+    def _has_failed(self) -> bool:
+        return self.reading.at is None and self.reading.error is not None
+
+    def paint_frame(self) -> None:
+        """Bring the layout and the frames up to date."""
+        if self.frame.is_attached:
+            self.lay_out()
+            self.draw_frames()
+
     def draw_frames(self) -> None:
-        """Paint the frames with their titles and notes."""
-        focused = self.focused_tile
-        frames = [
-            (place, self._title(tile), tuple(tile.note), tile is focused)
-            for tile, place in sorted(self.shown.items(), key=lambda item: item[1].x)
-            if tile in self._places
-        ]
-        if frames == self._drawn:
+        """Paint the frames with their titles and notes, or the error if the first read failed."""
+        if self._has_failed:
+            View.paint_frame(self)
+            self.body.visible = True  # it is not displayed meanwhile
             return
-        self._drawn = frames
+        focused = None if self.is_beside else self.focused_tile
+        frames = [
+            (place, self._title(tile), tuple(tile.note), tile is focused, tile.body.extent)
+            for tile, place in sorted(self.shown.items(), key=lambda item: item[1].x)
+            if tile in self.places
+        ]
+        if frames == self._framed:
+            return
+        self._framed = frames
         spans: list[list[Span]] = [[] for _ in range(self.size.height)]
         ends = [0] * len(spans)
-        for place, title, note, is_focused in frames:
+        for place, title, note, is_focused, (top, total) in frames:
             lines = box((), place.width, place.height, title, note, focused=is_focused)
+            lines = with_scroll_bar(lines, top, place.height - 2, total)
             for y, line in zip(range(place.y, len(spans)), lines, strict=False):
                 spans[y] += [Span(" " * (place.x - ends[y])), *line.spans]
                 ends[y] = place.right
-        self._frames.paint([Line(tuple(row)) for row in spans])
+        self.frame.paint([Line(tuple(row)) for row in spans])
 
     def _title(self, tile: Tile) -> tuple[Span, ...]:
         tabs = self.tabs(tile)
         if len(tabs) == 1:
             return tuple(tile.title) or (Span(tile.name),)
         labels = [Span(f"[{t.name}]") if t is tile else Span(t.name, Tone.DIM) for t in tabs]
-        return tuple(span for label in labels for span in (Span(_BETWEEN, Tone.DIM), label))[1:]
+        return tuple(span for label in labels for span in (Span(_BETWEEN, Tone.FRAME), label))[1:]
+
+    @property
+    def side_tile(self) -> Tile:
+        """The visible tile that has tabs, or else the last one."""
+        shown = [tile for tile in self.places if tile in self.shown] or [self.focused_tile]
+        return next((tile for tile in shown if len(self.tabs(tile)) > 1), shown[-1])
+
+    def key_of(self, name: str, scope: str = "") -> str:
+        """Return the key of an action; empty if it is not available here, or in `scope`."""
+        cockpit = self.main_screen.cockpit
+        action = cockpit.registry[name]
+        is_active = action.scope in {"global", self.word, scope, *self.active_scopes}
+        is_refused = cockpit.readonly and action.group is Group.CHANGE
+        return cockpit.keymap.key_label(action) if is_active and not is_refused else ""
 
     def bring_to_front(self, tile: Tile) -> None:
         """Show a tab without moving the focus."""
         self._recent = [tile.name, *(name for name in self._recent if name != tile.name)]
         self.lay_out()
+        self.draw_frames()
 
     def focus_tile(self, tile: Tile) -> None:
         """Show a tile and give it the keys."""
-        self._focused = tile.name
+        self.focused_name = tile.name
         self.bring_to_front(tile)
         self.main_screen.repaint_bars()
 
     def do_next_tile(self, step: int) -> None:
         """Focus the next or the previous tile."""
-        order = list(self._places or self.tiles)
+        order = list(self.places or self.tiles)
         self.focus_tile(order[(order.index(self.focused_tile) + step) % len(order)])
+
+    def do_next_tab(self) -> None:
+        """Show all tiles again; if they are shown, the next tab, without moving the focus."""
+        side, tabs = self.side_tile, self.tabs(self.side_tile)
+        if self.enlarged:
+            self.do_enlarge()
+        else:
+            show = self.focus_tile if side is self.focused_tile else self.bring_to_front
+            show(tabs[(tabs.index(side) + 1) % len(tabs)])
+
+    def show_only(self, tile: Tile) -> None:
+        """Focus a tile and enlarge it."""
+        self.enlarged = True
+        self.focus_tile(tile)
 
     def do_enlarge(self) -> None:
         """Show only the focused tile, or all again."""
         self.enlarged = not self.enlarged
-        self.lay_out()
         self.main_screen.repaint_bars()
 
     def clear(self) -> bool:
@@ -205,15 +261,11 @@ class Dashboard(View):
 
     def memory(self) -> dict[str, Any]:
         """Keep the focus and the tabs."""
-        return {"tiles": (self._focused, self._recent, self.enlarged)}
+        return {"tiles": (self.focused_name, self._recent, self.enlarged)}
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore a state returned by `memory`."""
-        self._focused, self._recent, self.enlarged = memory.get("tiles", ("", [], False))
-
-    def on_resize(self) -> None:
-        """Place the tiles for the new size."""
-        self.lay_out()
+        self.focused_name, self._recent, self.enlarged = memory.get("tiles", ("", [], False))
 
     def on_mouse_down(self, event: events.MouseDown) -> None:
         """Focus the tile or the tab under the pointer."""

@@ -1,0 +1,71 @@
+"""Reads the data of panels in threads: only while they are visible, and only if it may have changed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from flowctl.errors import FlowError, NotFound
+from flowctl.services.control import Control
+from flowctl.tui.core.background_reads import FeedReading, Read, read_once
+from flowctl.tui.core.view import View
+
+QUIET = 15
+"""Readings of the view after which data is read again although nothing indicates a change."""
+
+
+@dataclass(eq=False)
+class TileFeed:
+    """The data of one or several panels. Its clock are the readings of the view."""
+
+    reader: Callable[[], Read]
+    """Returns the function that reads the data for the present selection."""
+    show: Callable[[], None]
+    """Called when the data has changed."""
+    every: int = 1
+    """The least number of readings of the view between two reads."""
+    value: Any = None
+    error: FlowError | None = None
+    is_known: bool = False
+    """Whether a read has ended since `reset`."""
+    _stamp: object = None
+    _age: int = QUIET
+    _running: object = None
+
+    def reset(self) -> None:
+        """Discard the data, and the result of a read in progress: it is about another object."""
+        self.value, self.error, self.is_known, self._running = None, None, False, None
+        self.expire()
+
+    def expire(self) -> None:
+        """Make the next `poll` read."""
+        self._age = QUIET
+
+    def poll(self, view: View, stamp: object, *, ticks: int = 0) -> None:
+        """Start a read if one is due; `stamp` differs from the last one if the data may have changed."""
+        self._age += ticks
+        if self._running or self._age < (QUIET if stamp == self._stamp else self.every):
+            return
+        self._stamp, self._age, self._running = stamp, 0, object()
+        read, token = self.reader(), self._running
+
+        def deliver(reading: FeedReading) -> None:
+            view.call_later(self._take, token, reading)
+
+        def job(control: Control) -> None:
+            deliver(read_once(control, read, FeedReading()))
+
+        view.main_screen.threads.submit(job, lambda error: deliver(FeedReading(error=error)))
+
+    def _take(self, token: object, reading: FeedReading) -> None:
+        if token is not self._running:
+            return
+        # What only a draft contains is not found, and has no data.
+        error = None if isinstance(reading.error, NotFound) else reading.error
+        is_news = not self.is_known or reading.value != self.value or error or self.error
+        self.value, self.error, self.is_known, self._running = reading.value, error, True, None
+        if error:
+            self._stamp = None
+        if is_news:
+            self.show()
