@@ -7,13 +7,14 @@ from dataclasses import dataclass
 from typing import Any
 
 from flowctl.errors import NotFound
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import Failure, Message
 from flowctl.model.networks.naming import DEAD
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.listing import Board, Row, board, in_order
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import messages
 from flowctl.render.calls.messagepage import message_lines
+from flowctl.services.calls import failures
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import queue_contents, queues
@@ -182,9 +183,14 @@ class MessageView(TextView, AboutMessages):
     period = 0.0
 
     def reader(self) -> Read:
-        """Find it in its queue."""
+        """Find it in its queue; of a dead letter also the failure."""
         queue, name = self.address()
-        return lambda control: find(control, queue, name)
+
+        def read(control: Control) -> tuple[Message, Failure | None]:
+            failure = failures.of_letter(control, name) if queue.endswith(DEAD) else None
+            return find(control, queue, name), failure
+
+        return read
 
     def address(self) -> tuple[str, str]:
         """Return its queue and its id."""
@@ -194,13 +200,12 @@ class MessageView(TextView, AboutMessages):
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the page as lines."""
-        return message_lines(value, self.address()[0], self.main_screen.now())
+        return message_lines(value[0], self.address()[0], self.main_screen.now(), value[1])
 
     def target(self) -> Target | None:
         """Return the message."""
         queue, name = self.address()
-        found = self.reading.value
-        run = found.run_id if isinstance(found, Message) else ""
+        run = self.reading.value[0].run_id if self.reading.value else ""
         return Target(
             "message", name, queue.partition(".")[0], {"queue": queue, "id": name, "run_id": run}
         )
