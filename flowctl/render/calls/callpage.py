@@ -13,6 +13,7 @@ from flowctl.render.basics.lines import EMPTY, Line, line
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.call_tables import failure_text
+from flowctl.render.calls.failures import traceback_lines
 from flowctl.text.formatting import clock_time, duration, printable
 from flowctl.text.terminal_text import final_text
 
@@ -28,8 +29,7 @@ def _lines(page: CallRecords) -> Iterator[Line]:
     if call.failure:
         yield from _section("Failure")
         yield line("  ", (printable(failure_text(call)), Tone.BAD))
-        trace = call.failure.traceback.rstrip("\n").splitlines()
-        yield from (line("  ", printable(row)) for row in trace)
+        yield from (line("  ", *row.spans) for row in traceback_lines(call.failure))
     yield from _section("Times")
     yield from _times(call)
     yield from _section("Input")

@@ -5,16 +5,20 @@ from __future__ import annotations
 from collections.abc import Iterator
 from datetime import datetime
 
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import Failure, Message
 from flowctl.render.basics.lines import EMPTY, Line, line
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.failures import traceback_lines
 from flowctl.text.formatting import age, clock_time, printable, size
 
 
-def message_lines(message: Message, queue: str, now: datetime) -> list[Line]:
-    """Return the page as lines."""
-    return list(_lines(message, queue, now))
+def message_lines(
+    message: Message, queue: str, now: datetime, failure: Failure | None = None
+) -> list[Line]:
+    """Return the page as lines; that of a dead letter begins with the traceback of its `failure`."""
+    trace = traceback_lines(failure) if failure else []
+    return [*trace, *([EMPTY] if trace else []), *_lines(message, queue, now)]
 
 
 def _lines(message: Message, queue: str, now: datetime) -> Iterator[Line]:
