@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
-from datetime import timedelta
+from collections.abc import Iterator
+from datetime import datetime, timedelta
 from hashlib import blake2s
+from math import sin
 from typing import Any
 
 from flowctl.broker.base import QueueSpec
 from flowctl.model.calls.messages import Failure
+from flowctl.model.cluster.charts import Traffic, bucket_of
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.placement import Create
@@ -244,7 +247,29 @@ def _series(control: Control) -> None:
             Sample(at=at, kind=kind, object=name, metric=metric, value=value)
             for (kind, name, metric), value in measured.items()
         ]
-    control.store.scheduling.sample(samples)
+    control.store.scheduling.sample([*samples, *_traffic(now)])
+
+
+def _traffic(now: datetime) -> Iterator[Sample]:
+    """Yield five minutes of traffic in the network orders, in which enrich falls behind."""
+    for step in range(60):
+        at, wave = now - timedelta(seconds=5 * (59 - step)), round(25 * sin(step / 4))
+        parse = Traffic(5.0, 100 + wave, 0, step % 3, 9000 + 90 * wave, 30_000 + 300 * wave)
+        parse.durations = {bucket_of(0.002): 98 + wave, bucket_of(0.004): 2}
+        enrich = Traffic(5.0, 80, 20 + wave, 5 * (step > 45), 24_000, 40_000 + 200 * wave)
+        slow = {bucket_of(0.3 + wave / 800): 5, bucket_of(0.4 + step % 7 / 50): 1}
+        enrich.durations = {bucket_of(0.2 + wave / 1000): 74, **slow}
+        whole = Traffic(5.0)
+        whole.add(parse)
+        whole.add(enrich)
+        for kind, name, traffic in (
+            ("queue", "orders.parse.rows", parse),
+            ("queue", "orders.parse.rows-enrich.one", enrich),
+            ("network", "orders", whole),
+        ):
+            yield Sample(at=at, kind=kind, object=name, metric="traffic", value=traffic.taken, traffic=traffic)  # fmt: skip
+        for metric, value in (("ready", 20 * step), ("wanted", 9), ("running", 7), ("busy", 4 + step % 3)):  # fmt: skip
+            yield Sample(at=at, kind="network", object="orders", metric=metric, value=value)
 
 
 def _logs(control: Control) -> None:

@@ -5,6 +5,7 @@ A value is stored when it changed, else once a minute, so that an idle system wr
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 
@@ -14,11 +15,12 @@ from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import AgentStatus, CallStatus
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.services.control import Control
 from schedulerd.monitoring.call_counter import CallCounter
-from schedulerd.monitoring.rates import Rates
+from schedulerd.monitoring.traffic import TrafficMeter
 from schedulerd.snapshot import SnapshotReader
 
 STALE = 60.0
@@ -36,29 +38,27 @@ class Sampler:
     ) -> None:
         self._control = control
         self._snapshots = snapshots
-        self._rates = Rates(control)
-        self._call_counter = CallCounter(control, term)
+        self._meter = TrafficMeter(control)
+        self._call_counter = CallCounter(control, term, self._meter)
         self._last: dict[Series, tuple[float, float]] = {}
 
     def run(self, now: datetime) -> int:
         """Measure everything and store what changed; return the number of stored values."""
         seen = self._snapshots.current()
-        rates = self._rates.measure(now, seen.model, seen.depths)
+        self._call_counter.run()
         measured = fleet_values(seen.fleet) | queue_values(seen.depths) | self._calls(now)
-        measured |= {("queue", queue, metric): rate for (queue, metric), rate in rates.items()}
+        measured |= network_values(seen.model.owners, seen.depths)
         moment = self._control.clock.monotonic()
         fresh = {key: value for key, value in measured.items() if self._is_news(key, value, moment)}
-        if fresh:
-            self._control.store.scheduling.sample(
-                [
-                    Sample(at=now, kind=kind, object=name, metric=metric, value=value)
-                    for (kind, name, metric), value in fresh.items()
-                ]
-            )
+        samples = [
+            Sample(at=now, kind=kind, object=name, metric=metric, value=value)
+            for (kind, name, metric), value in fresh.items()
+        ] + self._meter.samples(now, seen.model, seen.depths)
+        if samples:
+            self._control.store.scheduling.sample(samples)
         kept = {key: self._last[key] for key in measured if key in self._last}
         self._last = kept | {key: (value, moment) for key, value in fresh.items()}
-        self._call_counter.run(now)
-        return len(fresh)
+        return len(samples)
 
     def _is_news(self, key: Series, value: float, moment: float) -> bool:
         last = self._last.get(key)
@@ -81,21 +81,30 @@ def queue_values(depths: Mapping[str, Depth]) -> dict[Series, float]:
     return values
 
 
+def network_values(
+    owners: Mapping[str, tuple[str, str]], depths: Mapping[str, Depth]
+) -> dict[Series, float]:
+    """Return the messages that wait in all queues of each network, and its dead letters."""
+    values: dict[Series, float] = defaultdict(float)
+    for name in owners.keys() & depths:
+        metric = "dead" if name.endswith(DEAD) else "ready"
+        values["network", owners[name][0], metric] += depths[name].ready
+    return values
+
+
 def fleet_values(fleet: Fleet) -> dict[Series, float]:
-    """Return the measurements of agents, workers, processors and the whole cluster."""
-    series = [
-        *_series("agent", ((agent.name, agent_values(agent)) for agent in fleet.agents)),
-        *_series("worker", ((worker.name, _of_worker(worker)) for worker in fleet.workers)),
-        *_series(
-            "processor",
-            (
-                (f"{processor.network}/{processor.name}", _of_processor(processor))
-                for processor in fleet.processors
-            ),
-        ),
-        *_series("cluster", [("all", _of_all(fleet))]),
-    ]
-    return dict(series)
+    """Return the measurements of agents, workers, processors, networks and the whole cluster."""
+    values: dict[Series, float] = defaultdict(float)
+    values.update(_series("agent", ((agent.name, agent_values(agent)) for agent in fleet.agents)))
+    values.update(_series("worker", ((item.name, _of_worker(item)) for item in fleet.workers)))
+    values.update(_series("cluster", [("all", _of_all(fleet))]))
+    shares = [(item.network, item.name, _of_processor(item)) for item in fleet.processors]
+    shares += [(item.network, item.processor, {"busy": item.busy}) for item in fleet.workers]
+    for network, processor, share in shares:
+        for metric, value in share.items():
+            values["processor", f"{network}/{processor}", metric] += value
+            values["network", network, metric] += value
+    return values
 
 
 def _series(
@@ -132,6 +141,7 @@ def _of_processor(processor: Processor) -> dict[str, float]:
         "wanted": target_concurrency(processor),
         "deployed": processor.deployed_concurrency,
         "running": processor.running_concurrency,
+        "busy": 0,
     }
 
 

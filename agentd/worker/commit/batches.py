@@ -30,6 +30,7 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     jitter = random.random()  # jitter, not a secret
     finished = finish_call(item.route, item.message, outcome, item.received_at, jitter)
     finished.is_reported = item.is_recorded
+    finished.input_size = len(item.message.body)
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
         finished.given = item.stored_input()
     finished.events = (*item.emitted.give(), *finished.events)

@@ -24,6 +24,8 @@ class Finished(Struct, kw_only=True):
     events: tuple[Event, ...] = ()
     given: StoredInput = StoredInput()
     """The input of the call."""
+    input_size: int = 0
+    """Its size in bytes, also if it is too large to be recorded."""
     is_reported: bool = False
     """Whether the start of this attempt was reported as an event."""
     traceparent: str = ""

@@ -7,6 +7,7 @@ from datetime import datetime
 import msgspec
 from msgspec import Struct
 
+from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, WorkerStatus
@@ -84,11 +85,13 @@ class Sample(Struct, frozen=True, kw_only=True):
 
     at: datetime
     kind: str
-    """agent, worker, processor, queue, plug or cluster."""
+    """agent, worker, processor, queue, network or cluster."""
     object: str
     metric: str
-    """cpu, memory, ready, unacked, in, out, calls, failed, duration ..."""
+    """cpu, memory, ready, unacked, traffic ..."""
     value: float
+    traffic: Traffic | None = None
+    """The details of the metric `traffic`."""
 
 
 def process_name(worker: str, pid: int) -> str:

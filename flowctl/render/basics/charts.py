@@ -1,13 +1,22 @@
-"""Charts for a terminal: lines of braille, sparklines and gauges, and the same in plain ASCII.
+"""Charts for a terminal: areas and lines of braille, sparklines and gauges, and the same in plain ASCII.
 
-All are functions of values and a width; None is a missing measurement.
+Pure. None is a missing measurement.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections import defaultdict
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+from math import floor, log, log10
+from typing import NamedTuple
 
-from flowctl.text.formatting import count
+from flowctl.model.cluster.charts import Chart, Series, Unit
+from flowctl.render.basics import text_width
+from flowctl.render.basics.boxes import fit
+from flowctl.render.basics.lines import EMPTY, Line, Span, join_cells, line
+from flowctl.render.basics.tones import Tone
+from flowctl.text.formatting import NOTHING, clock_time, count, duration, printable, size
 
 Values = Sequence[float | None]
 
@@ -16,6 +25,21 @@ _PLAIN_BARS = " .:-=+*#@"
 _EIGHTHS = " ▏▎▍▌▋▊▉█"
 _DOTS = ((0x40, 0x80), (0x04, 0x20), (0x02, 0x10), (0x01, 0x08))
 """Bits of a braille cell: rows from below, left and right."""
+LEAST_HEIGHT = 5
+"""The lines that a chart with a legend and axes needs."""
+_LEAST_WIDTH = 22
+_PLAIN_MARKS = "#*ox"
+_ROUND = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
+_BYTES = (Unit.BYTES, Unit.BYTES_PER_SECOND)
+_SUFFIXES = {Unit.PER_SECOND: "/s", Unit.BYTES_PER_SECOND: "/s", Unit.PERCENT: "%"}
+_TITLES = {"load": "load average", "cpu": "CPU, % of one core"}
+_TONES = {
+    **dict.fromkeys(("out", "calls", "results", "running"), Tone.OUT),
+    **dict.fromkeys(("in", "inputs", "desired"), Tone.IN),
+    **dict.fromkeys(("failed", "dead letters"), Tone.ERROR_LINE),
+    "waiting": Tone.WAITING, "p50": Tone.TIME, "p95": Tone.VALUE, "p99": Tone.PLAIN,
+}  # fmt: skip
+_OTHER_TONES = (Tone.VALUE, Tone.TIME, Tone.IN, Tone.PLAIN)
 
 
 def fit_values(values: Values, number: int) -> list[float | None]:
@@ -66,70 +90,220 @@ def gauge(part: float, whole: float, width: int, *, ascii_only: bool = False) ->
     return ("█" * full + (_EIGHTHS[rest] if rest else "")).ljust(width)
 
 
-def chart(
-    values: Values,
-    width: int,
-    height: int,
-    *,
-    top: float = 0.0,
-    begin: str = "",
-    end: str = "now",
-    label: Callable[[float], str] = count,
-    ascii_only: bool = False,
-) -> list[str]:
-    """Return a line chart of `height` lines, none wider than `width`, with both axes labelled.
+def format_value(value: float | None, unit: Unit) -> str:
+    """Return a value with its unit; one call per minute must not look like none.
 
-    The lowest line names the moments of both ends; without `top` the greatest value is the top.
-
-    >>> for line in chart([0, 1, 2, 3], 11, 3, begin="5m", ascii_only=True): print(line)
-    3 |    ****
-    0 |****
-       5m   now
+    >>> format_value(1 / 60, Unit.PER_SECOND), format_value(2048, Unit.BYTES_PER_SECOND)
+    ('0.017/s', '2 KiB/s')
     """
-    if width < 1 or height < 1:
-        return []
-    known = [value for value in values if value is not None]
-    top = top or max(known, default=0.0) or 1.0
-    rows = max(1, height - 1)
-    margin = max(len(label(top)), len(label(0.0)))
-    cells = width - margin - 2
-    if cells < 1:
-        return [sparkline(values, width, top=top, ascii_only=ascii_only)]
-    lines = (_plain_lines if ascii_only else _braille_lines)(values, cells, rows, top)
-    names = [label(top), *[""] * max(0, rows - 2), *([label(0.0)] if rows > 1 else [])]
-    bar = "|" if ascii_only else "┤"
-    drawn = [
-        f"{name:>{margin}} {bar}{line}".rstrip() for name, line in zip(names, lines, strict=True)
+    if value is None:
+        return NOTHING
+    if unit is Unit.SECONDS:
+        return f"{value * 1e6:.0f}µs" if 0 < value < 1e-3 else duration(value)
+    if unit in _BYTES:
+        return size(value) + _SUFFIXES.get(unit, "")
+    is_extreme = 0 < abs(value) < 1 or abs(value) >= 1e15
+    return (f"{value:.2g}" if is_extreme else count(value)) + _SUFFIXES.get(unit, "")
+
+
+def title_of(chart: Chart) -> str:
+    """Return the title of a chart."""
+    return printable(chart.name) if chart.is_value else _TITLES.get(chart.name, chart.name)
+
+
+def draw(chart: Chart, width: int, height: int, *, ascii_only: bool = False) -> list[Line]:
+    """Return a chart in exactly `height` lines of `width` cells.
+
+    The first series is filled and the others are lines. The legend above it has the latest values. In fewer
+    than `LEAST_HEIGHT` lines, each series is a labelled sparkline.
+
+    >>> noon = datetime(2026, 1, 1, 12).astimezone()
+    >>> rates = Series("out", (1, 2, 2, 2)), Series("in", (1, 2, 3, 4))
+    >>> found = Chart(name="messages", unit=Unit.PER_SECOND, series=rates,
+    ...               begin=noon, end=noon + timedelta(seconds=20))
+    >>> for row in draw(found, 26, 6, ascii_only=True): print(row.text.rstrip())
+    # out 2/s  * in 4/s
+    4/s+                 *****
+       |       ***********####
+       |********##############
+      0+######################
+        12:00:00      12:00:20
+    """
+    if not chart.series:
+        rows = [EMPTY] * ((height - 1) // 2) + [line(("no data yet".center(width), Tone.DIM))]
+    elif height < LEAST_HEIGHT or width < _LEAST_WIDTH:
+        rows = _sparklines(_rows_of(chart)[:height], width, ascii_only)
+    else:
+        legend = _legend(chart, width, ascii_only)[: height - LEAST_HEIGHT + 1]
+        rows = [*legend, *_plot(chart, width, height - len(legend), ascii_only)]
+    return [fit(row, width) for row in [*rows, *[EMPTY] * height][:height]]
+
+
+def stack(
+    charts: Sequence[Chart], width: int, height: int, *, ascii_only: bool = False
+) -> list[Line]:
+    """Return the first of several charts one below the other, in exactly `height` lines of `width` cells.
+
+    If there is no room for two, the lines are labelled sparklines of the series that matter most.
+    """
+    charts = [chart for chart in charts if chart.series] or charts[:1]
+    number = min(len(charts), height // (LEAST_HEIGHT + 1))
+    if number < 2 and len(charts) != 1:
+        every = [row for chart in charts for row in _rows_of(chart)]
+        # Series that are zero all the time give way first.
+        chosen = sorted(range(len(every)), key=lambda n: not any(every[n].series.values))[:height]
+        rows = _sparklines([every[n] for n in sorted(chosen)], width, ascii_only)
+        return [fit(row, width) for row in [*rows, *[EMPTY] * height][:height]]
+    number = max(1, number)
+    return [
+        row
+        for n, chart in enumerate(charts[:number])
+        for row in draw(chart, width, (height + number - 1 - n) // number, ascii_only=ascii_only)
     ]
-    return [*drawn, _axis(begin, end, margin + 2, cells)][:height]
 
 
-def _axis(begin: str, end: str, indent: int, cells: int) -> str:
-    room = cells - len(end)
-    text = f"{begin if len(begin) < room else '':<{room}}{end}" if room > 0 else end[:cells]
-    return (" " * indent + text).rstrip()
+class _Row(NamedTuple):
+    """A series with what it takes to draw it alone."""
+
+    series: Series
+    unit: Unit
+    tone: Tone
+    low: float
+    top: float
+
+
+def _rows_of(chart: Chart) -> list[_Row]:
+    """Return the series of a chart with their tones and their common scale."""
+    known = [value for series in chart.series for value in series.values if value is not None]
+    low, high = min([0.0, *known]), max([0.0, *known])
+    base = 1024 if chart.unit in _BYTES else 60 if chart.unit is Unit.SECONDS and high > 60 else 10
+    least = 100.0 if chart.unit is Unit.PERCENT else 0.0 if low or high else 1.0
+    low, top = -_round_up(-low, base), max(least, _round_up(high, base))
+    tones = {} if chart.is_value else _TONES
+    return [
+        _Row(series, chart.unit, tones.get(series.name, _OTHER_TONES[n % 4]), low, top)
+        for n, series in enumerate(chart.series)
+    ]
+
+
+def _round_up(value: float, base: int) -> float:
+    """Return the next round number, so that an axis seldom changes.
+
+    >>> _round_up(13.2, 10), _round_up(0.21, 10), _round_up(1500, 1024), _round_up(0, 10)
+    (15.0, 0.3, 1536.0, 0.0)
+    """
+    if value < 1e-300:
+        return 0.0
+    unit = float(base ** floor(log(value, base))) if value >= base else 1.0
+    unit *= 10.0 ** floor(log10(value / unit))
+    return float(f"{next(n for n in _ROUND if n * unit >= value * (1 - 1e-9)) * unit:.12g}")
+
+
+def _sparklines(rows: Sequence[_Row], width: int, ascii_only: bool) -> list[Line]:
+    names = [printable(row.series.name) for row in rows]
+    values = [format_value(row.series.last, row.unit) for row in rows]
+    left, right = (max(map(text_width.size, texts), default=0) for texts in (names, values))
+    room = width - left - right - 2
+    found = []
+    for row, name, value in zip(rows, names, values, strict=True):
+        above = [None if item is None else item - row.low for item in row.series.values]
+        bars = sparkline(above, room, top=row.top - row.low, ascii_only=ascii_only) + " "
+        label = text_width.pad(name, left + 1)
+        found.append(
+            line((label, Tone.DIM), (bars if room > 0 else "", row.tone), value.rjust(right))
+        )
+    return found
+
+
+def _legend(chart: Chart, width: int, ascii_only: bool) -> list[Line]:
+    """Return the mark, name and latest value of each series, in as many lines as they need."""
+    lines: list[list[Span]] = [[]]
+    for number, row in enumerate(_rows_of(chart)):
+        mark = _PLAIN_MARKS[number % 4] if ascii_only else "━" if number else "■"
+        entry = [
+            Span(f"{mark} ", row.tone),
+            Span(f"{printable(row.series.name)} ", Tone.DIM),
+            Span(format_value(row.series.last, row.unit), Tone.STRONG),
+        ]
+        if lines[-1] and sum(text_width.size(span.text) for span in lines[-1] + entry) > width:
+            lines.append([])
+        lines[-1] += [*entry, Span("  ")]
+    return [Line(tuple(spans)) for spans in lines]
+
+
+def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]:
+    """Return the series between both axes."""
+    rows, lines = _rows_of(chart), height - 1
+    low, top = rows[0].low, rows[0].top
+    marks = {0: top, lines - 1: low}
+    if lines >= 7:
+        marks[lines // 2] = top - (top - low) * (lines // 2 + 0.5) / lines
+    labels = {y: format_value(value, chart.unit) if value else "0" for y, value in marks.items()}
+    margin = max(map(len, labels.values()))
+    cells = width - margin - 1
+    grid = [[(" ", Tone.PLAIN)] * cells for _ in range(lines)]
+    for number, row in enumerate(rows):
+        _paint(grid, row, _PLAIN_MARKS[number % 4] if ascii_only else "", is_first=not number)
+    tick, rail = "+|" if ascii_only else "┤│"
+    drawn = [
+        Line((
+            Span(labels.get(y, "").rjust(margin), Tone.DIM),
+            Span(tick if y in labels else rail, Tone.FRAME),
+            *join_cells(grid[y]).spans,
+        ))
+        for y in range(lines)
+    ]  # fmt: skip
+    return [*drawn, line((" " * (margin + 1) + _times(chart.begin, chart.end, cells), Tone.DIM))]
+
+
+def _paint(grid: list[list[tuple[str, Tone]]], row: _Row, mark: str, *, is_first: bool) -> None:
+    """Draw a series over the others, in braille or with an ASCII mark."""
+    across, up = (1, 1) if mark else (2, 4)
+    dots = len(grid) * up
+    masks: dict[tuple[int, int], int] = defaultdict(int)
+    before: int | None = None
+    zero = _level(-row.low, row.top - row.low, dots - 1)
+    for x, value in enumerate(_stretch(row.series.values, len(grid[0]) * across)):
+        level = None if value is None else _level(value - row.low, row.top - row.low, dots - 1)
+        if level is not None and (is_first or value):  # a line of zeros would hide the first series
+            low, high = sorted((level, zero if is_first else level if before is None else before))
+            for dot in range(low, high + 1):
+                masks[dot // up, x // across] |= _DOTS[dot % 4][x % 2]
+        before = level
+    for (y, x), mask in masks.items():
+        grid[-1 - y][x] = mark or chr(0x2800 + mask), row.tone
+
+
+def _stretch(values: Values, number: int) -> list[float | None]:
+    """Return `number` values; between fewer ones, they are interpolated.
+
+    >>> _stretch([0, 4, None], 9)
+    [0.0, 1.0, 2.0, 3.0, 4, 4, 4, None, None]
+    """
+    if not 1 < len(values) < number:
+        return fit_values(values, number)
+    found: list[float | None] = []
+    for column in range(number):
+        index, share = divmod(column * (len(values) - 1) / (number - 1), 1)
+        left, right = values[int(index)], values[min(int(index) + 1, len(values) - 1)]
+        if left is None or right is None:
+            found.append(left if share <= 0.5 else right)
+        else:
+            found.append(left + (right - left) * share)
+    return found
+
+
+def _times(begin: datetime, end: datetime, cells: int) -> str:
+    """Return the times at both ends of an axis, and between them if there is room."""
+    length = 8 if end - begin < timedelta(minutes=30) else 5
+    number = min(6, max(2, cells // (length + 12))) if cells > 2 * length else 1
+    text = ""
+    for n in range(number):
+        share = n / (number - 1) if number > 1 else 1.0
+        label = clock_time(begin + (end - begin) * share, "seconds")[11 : 11 + length]
+        text = text.ljust(min(cells - length, max(0, round(cells * share - length / 2)))) + label
+    return text
 
 
 def _level(value: float, top: float, most: int) -> int:
     return min(most, max(0, round(value / top * most)))
-
-
-def _plain_lines(values: Values, cells: int, rows: int, top: float) -> list[str]:
-    grid = [[" "] * cells for _ in range(rows)]
-    for column, value in enumerate(fit_values(values, cells)):
-        if value is not None:
-            grid[rows - 1 - _level(value, top, rows - 1)][column] = "*"
-    return ["".join(row) for row in grid]
-
-
-def _braille_lines(values: Values, cells: int, rows: int, top: float) -> list[str]:
-    masks = [[0] * cells for _ in range(rows)]
-    before: int | None = None
-    for column, value in enumerate(fit_values(values, cells * 2)):
-        level = None if value is None else _level(value, top, rows * 4 - 1)
-        if level is not None:
-            low, high = sorted((level, level if before is None else before))
-            for dot in range(low, high + 1):
-                masks[rows - 1 - dot // 4][column // 2] |= _DOTS[dot % 4][column % 2]
-        before = level
-    return ["".join(chr(0x2800 + mask) if mask else " " for mask in row) for row in masks]

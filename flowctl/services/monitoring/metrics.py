@@ -1,146 +1,70 @@
-"""Time series of metrics of one object for charts.
+"""The charts of one object, from the samples of the scheduler.
 
-The scheduler records a value when it changes; it is valid until the next one.
+A level, such as the depth of a queue, is recorded when it changes and is valid until the next sample. Traffic
+is recorded as counts, which are added for each step of a chart.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
-from statistics import fmean
+from math import ceil
 from typing import NamedTuple
 
-from msgspec import Struct
-
 from flowctl.errors import NotFound
+from flowctl.model.cluster.charts import Chart, Series, Unit, Values, percentiles
+from flowctl.model.cluster.reports import Sample
+from flowctl.model.networks.naming import DEAD
+from flowctl.model.summaries import QueueRow
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 
-_HELD = timedelta(minutes=2)
-"""The maximum age of a valid value: unchanged ones are recorded again each minute."""
-_OF_PROCESSOR = ("calls", "failed", "duration", "waiting", "running", "deployed", "wanted")
-"""The metrics of a processor, in the order of its charts."""
-Values = tuple[float | None, ...]
-
 RECENT = 15.0
-"""How many minutes small charts show."""
+"""How many minutes charts show by default."""
+POINTS = 180
+"""The default maximum of values in a series."""
+_HELD = 150.0
+"""Seconds for which a level is valid: unchanged ones are recorded again each minute."""
+_INTERVAL = 5.0
+"""Seconds between samples, if no traffic shows it."""
+_RANKS = (50, 95, 99)
 
+_OF_QUEUE = ("messages", "waiting", "duration", "bytes")
+CHARTS: dict[str, tuple[str, ...]] = {
+    **dict.fromkeys(("cluster", "network"), ("calls", *_OF_QUEUE[1:], "concurrency")),
+    "processor": (*_OF_QUEUE, "concurrency"),
+    **dict.fromkeys(("socket", "plug", "queue"), _OF_QUEUE),
+    "agent": ("usage", "load"),
+    "worker": ("cpu", "memory", "executors"),
+}
+"""The names of the charts of each kind of object, the most important first."""
 
-class Series(Struct, frozen=True, kw_only=True):
-    """A metric of one object in equal time steps."""
-
-    kind: str
-    object: str
-    metric: str
-    begin: datetime
-    end: datetime
-    values: tuple[float | None, ...]
-    """None for missing measurements."""
-
-
-def of(
-    control: Control, kind: str, name: str, *, minutes: float = 60.0, points: int = 120
-) -> dict[str, Series]:
-    """Return the time series of an object for the last `minutes`, by metric.
-
-    The kinds are agent (cpu, load, memory, disk), worker (cpu, memory, busy), processor
-    (`network/name`: wanted, deployed, running; calls and failed per second and their mean duration, measured
-    once a minute; waiting: the messages in its queues), queue (ready, unacked; in and out per second,
-    averaged over a minute), plug and socket (those of their queue) and cluster (`all`). A processor that stands
-    for a network has those of its copies together.
-    """
-    if kind in ("plug", "socket"):
-        kind, name = "queue", queues.find(control, name)
-    end = control.clock.now()
-    begin = end - timedelta(minutes=minutes)
-
-    def read(name: str) -> dict[str, Values]:
-        steps: dict[str, list[TimedValue]] = {}
-        for sample in control.store.scheduling.samples(kind, name, "", begin - _HELD):
-            value = TimedValue(sample.at.timestamp(), sample.value)
-            steps.setdefault(sample.metric, []).append(value)
-        if kind == "processor" and (waiting := _waiting_series(control, name, begin - _HELD)):
-            steps["waiting"] = waiting
-        return {
-            metric: tuple(resample(found, begin.timestamp(), end.timestamp(), points))
-            for metric, found in sorted(steps.items())
-        }
-
-    if kind == "processor":
-        found = _of_processor(
-            [read(address) for address in _working_processors(control, name)], points
-        )
-    else:
-        found = read(name)
-    return {
-        metric: Series(kind=kind, object=name, metric=metric, begin=begin, end=end, values=values)
-        for metric, values in found.items()
-    }
-
-
-def _working_processors(control: Control, address: str) -> list[str]:
-    """Return a processor, or its copies if it stands for a network."""
-    network, _, name = address.partition("/")
-    try:
-        _, *copies = processors.with_copies(control, control.store.flows.processor(name, network))
-    except NotFound:  # its metrics remain
-        return [address]
-    return [f"{network}/{copy.name}" for copy in copies] or [address]
-
-
-def _of_processor(parts: Sequence[Mapping[str, Values]], points: int) -> dict[str, Values]:
-    """Return the metrics of processors together; one that has no values yet is included if others have."""
-    if not any(parts):
-        return {}
-    empty: Values = (None,) * points
-    columns = {
-        metric: list(zip(*(part.get(metric, empty) for part in parts), strict=True))
-        for metric in _OF_PROCESSOR
-    }
-    found = {metric: tuple(map(_sum, values)) for metric, values in columns.items()}
-    found["duration"] = tuple(map(_mean, columns["duration"], columns["calls"]))
-    return found
-
-
-def _sum(values: Values) -> float | None:
-    known = [value for value in values if value is not None]
-    return sum(known) if known else None
-
-
-def _mean(durations: Values, rates: Values) -> float | None:
-    """Return the mean duration of calls at these rates; without calls, that of the last durations."""
-    known = [pair for pair in zip(durations, rates, strict=True) if pair[0] is not None]
-    weights = [rate or 0.0 for _, rate in known]
-    values = [duration or 0.0 for duration, _ in known]
-    return fmean(values, weights if any(weights) else None) if known else None
-
-
-def _waiting_series(control: Control, address: str, since: datetime) -> list[TimedValue]:
-    """Return the number of messages that waited in all queues of a processor, each time it changed."""
-    network, _, processor = address.partition("/")
-    names = [
-        row.name
-        for row in queues.rows_of(control, network)
-        if row.role != "dead" and row.reader == processor
-    ]
-    found = [
-        sample
-        for name in names
-        for sample in control.store.scheduling.samples("queue", name, "ready", since)
-    ]
-    present: dict[str, float] = {}
-    steps = []
-    for sample in sorted(found, key=lambda sample: sample.at):
-        present[sample.object] = sample.value
-        steps.append(TimedValue(sample.at.timestamp(), sum(present.values())))
-    return steps
-
-
-def recent_cpu(control: Control, agent: str, points: int) -> tuple[float | None, ...]:
-    """Return the recent CPU usage of a host in percent; empty without measurements."""
-    found = of(control, "agent", agent, minutes=RECENT, points=points)
-    return found["cpu"].values if "cpu" in found else ()
+_SERIES: dict[str, tuple[Unit, dict[str, str]]] = {
+    "calls": (Unit.PER_SECOND, {"calls": "calls", "failed": "failed"}),
+    "messages": (Unit.PER_SECOND, {"out": "taken", "in": "arrived", "failed": "failed"}),
+    "waiting": (Unit.NUMBER, {"waiting": "ready", "dead letters": "dead"}),
+    "duration": (Unit.SECONDS, {f"p{rank}": f"p{rank}" for rank in _RANKS} | {"mean": "duration"}),
+    "bytes": (Unit.BYTES_PER_SECOND, {"inputs": "bytes_in", "results": "bytes_out"}),
+    "concurrency": (Unit.NUMBER, {"busy": "busy", "running": "running", "desired": "wanted"}),
+    "usage": (Unit.PERCENT, {"CPU": "cpu", "memory": "memory", "disk": "disk"}),
+    "load": (Unit.NUMBER, {"load": "load"}),
+    "cpu": (Unit.PERCENT, {"CPU": "cpu"}),
+    "memory": (Unit.BYTES, {"memory": "memory"}),
+    "executors": (Unit.NUMBER, {"busy": "busy"}),
+}
+"""The unit of each chart, and the metric of each of its series."""
+_COUNTS = ("calls", "taken", "arrived", "failed", "bytes_in", "bytes_out")
+"""The attributes of `Traffic` that become rates."""
+_FORMER = {
+    "taken": ("out", "calls"),
+    "arrived": ("in",),
+    "calls": ("calls",),
+    "failed": ("failed",),
+}
+"""The levels in which schedulers before schema 26 record these rates."""
+_LEVELS = ("wanted", "running", "busy", "cpu", "memory", "disk", "load")
 
 
 class TimedValue(NamedTuple):
@@ -150,19 +74,180 @@ class TimedValue(NamedTuple):
     value: float
 
 
-def resample(
-    steps: Sequence[TimedValue], begin: float, end: float, number: int
-) -> list[float | None]:
-    """Return the value at the end of each of `number` equal spans; None before the first value.
+class Steps(NamedTuple):
+    """Equal steps of time, in seconds since 1970."""
 
-    >>> resample([TimedValue(0, 1.0), TimedValue(5, 3.0)], -2, 10, 4)
-    [1.0, 1.0, 3.0, 3.0]
+    begin: float
+    end: float
+    number: int
+
+    def place(self, at: float) -> float:
+        """Return how many steps after the beginning a moment is."""
+        return (at - self.begin) / (self.end - self.begin) * self.number
+
+
+def charts(
+    control: Control, kind: str, name: str = "", *, minutes: float = RECENT, points: int = POINTS
+) -> dict[str, Chart]:
+    """Return the charts of an object by name, as listed in `CHARTS`; none if nothing was recorded.
+
+    They span the samples of the last `minutes`, in at most `points` steps. `name` is an address such as
+    `shop/price`. A processor that stands for a network has the metrics of its copies together.
+    """
+    now = control.clock.now()
+    samples = _read(control, kind, name, now - timedelta(minutes=minutes, seconds=_HELD))
+    if not samples:
+        return {}
+    interval = next((s.traffic.seconds for s in reversed(samples) if s.traffic), _INTERVAL)
+    last = samples[-1].at.timestamp()
+    # The time after the last sample is not measured yet; it would look like a fall to zero.
+    end = last if now.timestamp() - last < 2 * interval else now.timestamp()
+    begin = min(max(end - minutes * 60, samples[0].at.timestamp()), end - interval)
+    steps = Steps(begin, end, min(points, round((end - begin) / interval)))
+    found = _measure(samples, steps, interval)
+    since, until = (datetime.fromtimestamp(at, now.tzinfo) for at in (begin, end))
+    return {
+        chart: Chart(name=chart, unit=unit, begin=since, end=until, series=_series(metrics, found))
+        for chart in CHARTS[kind]
+        for unit, metrics in [_SERIES[chart]]
+    }
+
+
+def _series(metrics: Mapping[str, str], found: Mapping[str, Values]) -> tuple[Series, ...]:
+    """Return the series that have values."""
+    every = (Series(name, found.get(metric, ())) for name, metric in metrics.items())
+    return tuple(series for series in every if series.last is not None)
+
+
+def _read(control: Control, kind: str, name: str, since: datetime) -> list[Sample]:
+    """Return the samples of an object and of its queues, oldest first."""
+    read = control.store.scheduling.samples_of
+    if kind in ("agent", "worker"):
+        return read(kind, [name], _LEVELS, since)
+    if kind in ("network", "cluster"):
+        names = [name] if kind == "network" else [n.name for n in control.store.flows.networks()]
+        return read("network", names, (*_LEVELS[:3], "ready", "dead", "traffic"), since)
+    found, metrics = [], ["ready", "traffic"]
+    if kind == "processor":
+        network, working = name.partition("/")[0], _working_processors(control, name)
+        own = (*_LEVELS[:3], "calls", "failed", "duration")
+        found = read(kind, [f"{network}/{processor}" for processor in working], own, since)
+        names = [row.name for row in queues.rows_of(control, network) if row.reader in working]
+    else:
+        names, metrics = _queues_of(control, kind, name), [*metrics, "in", "out"]
+    return sorted(found + read("queue", names, metrics, since), key=lambda sample: sample.at)
+
+
+def _queues_of(control: Control, kind: str, name: str) -> list[str]:
+    """Return the queue of a plug or a queue itself; for a socket, all that it reads and its dead letters."""
+    queue = queues.find(control, name)
+    if kind != "socket":
+        return [queue]
+    network, _, socket = queue.partition(".")
+    rows: Iterable[QueueRow] = queues.rows_of(control, network)
+    return [row.name for row in rows if (row.target or row.owner) == socket]
+
+
+def _working_processors(control: Control, address: str) -> list[str]:
+    """Return the name of a processor, or those of its copies if it stands for a network."""
+    network, _, name = address.partition("/")
+    try:
+        _, *copies = processors.with_copies(control, control.store.flows.processor(name, network))
+    except NotFound:  # its metrics remain
+        return [name]
+    return [copy.name for copy in copies] or [name]
+
+
+def _measure(samples: Sequence[Sample], steps: Steps, interval: float) -> dict[str, Values]:
+    """Return the values of each metric; those of several objects are added."""
+    timed: dict[tuple[str, str], list[TimedValue]] = defaultdict(list)
+    for sample in samples:
+        if not sample.traffic:
+            metric = "dead" if sample.kind == "queue" and sample.object.endswith(DEAD) else ""
+            # Half an interval earlier, so that it belongs to the step with the nearest end.
+            at = sample.at.timestamp() - interval / 2
+            timed[metric or sample.metric, sample.object].append(TimedValue(at, sample.value))
+    parts: dict[str, list[Values]] = defaultdict(list)
+    for (metric, _), values in timed.items():
+        parts[metric].append(resample(values, steps, _HELD))
+    found = {metric: tuple(map(_sum, zip(*rows, strict=True))) for metric, rows in parts.items()}
+    if len(parts["duration"]) > 1:  # means cannot be added
+        del found["duration"]
+    return found | _rates(samples, steps, found) | _durations(samples, steps)
+
+
+def _sum(values: Values) -> float | None:
+    known = [value for value in values if value is not None]
+    return sum(known) if known else None
+
+
+def _rates(
+    samples: Sequence[Sample], steps: Steps, levels: Mapping[str, Values]
+) -> dict[str, Values]:
+    """Return the counts per second. A step without traffic has zero if depths were recorded in it."""
+    seconds = (steps.end - steps.begin) / steps.number
+    sums: dict[int, list[float]] = defaultdict(lambda: [0.0] * len(_COUNTS))
+    for sample in samples:
+        if traffic := sample.traffic:
+            at, counts = sample.at.timestamp(), [getattr(traffic, name) for name in _COUNTS]
+            first, last = steps.place(at - traffic.seconds), steps.place(at)
+            for step in range(max(0, int(first)), min(steps.number, ceil(last))):
+                share = (min(last, step + 1) - max(first, step)) / (last - first) / seconds
+                sums[step] = [
+                    old + new * share for old, new in zip(sums[step], counts, strict=True)
+                ]
+    idle = [None if depth is None else 0.0 for depth in levels.get("ready", [None] * steps.number)]
+    found: dict[str, Values] = {}
+    for index, name in enumerate(_COUNTS):
+        former = next((levels[key] for key in _FORMER.get(name, ()) if key in levels), idle)
+        found[name] = tuple(
+            round(max(0.0, sums[step][index]), 3)
+            if step in sums
+            else (idle[step] if former[step] is None else former[step])
+            for step in range(steps.number)
+        )
+    return found
+
+
+def _durations(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:
+    """Return the percentiles of all calls in each step, from the sum of their histograms."""
+    histograms: list[Counter[int]] = [Counter() for _ in range(steps.number)]
+    for sample in samples:
+        if (traffic := sample.traffic) and (last := steps.place(sample.at.timestamp())) > 0:
+            first = round(steps.place(sample.at.timestamp() - traffic.seconds))
+            first = min(max(0, first), steps.number - 1)
+            for histogram in histograms[first : max(first + 1, round(last))]:
+                histogram.update(traffic.durations)
+    columns = zip(*(percentiles(histogram, _RANKS) for histogram in histograms), strict=True)
+    return {f"p{rank}": values for rank, values in zip(_RANKS, columns, strict=True)}
+
+
+def recent(control: Control, kind: str, name: str, metric: str, points: int) -> Values:
+    """Return a level in the last `RECENT` minutes, for a sparkline; empty without samples."""
+    end = control.clock.now()
+    begin = end - timedelta(minutes=RECENT)
+    samples = control.store.scheduling.samples(kind, name, metric, begin - timedelta(seconds=_HELD))
+    values = [TimedValue(sample.at.timestamp(), sample.value) for sample in samples]
+    return resample(values, Steps(begin.timestamp(), end.timestamp(), points)) if values else ()
+
+
+def recent_cpu(control: Control, agent: str, points: int) -> Values:
+    """Return the recent CPU usage of a host in percent; empty without measurements."""
+    return recent(control, "agent", agent, "cpu", points)
+
+
+def resample(values: Sequence[TimedValue], steps: Steps, held: float = float("inf")) -> Values:
+    """Return the value at the end of each step; None before the first, and `held` seconds after the last.
+
+    >>> resample([TimedValue(0, 1.0), TimedValue(5, 3.0)], Steps(-2, 13, 5), held=6)
+    (1.0, 1.0, 3.0, 3.0, None)
     """
     found: list[float | None] = []
-    held, index = None, 0
-    for column in range(1, number + 1):
-        until = begin + (end - begin) * column / number
-        while index < len(steps) and steps[index].at <= until:
-            held, index = steps[index].value, index + 1
-        found.append(held)
-    return found
+    index = 0
+    for step in range(1, steps.number + 1):
+        until = steps.begin + (steps.end - steps.begin) * step / steps.number
+        while index < len(values) and values[index].at <= until:
+            index += 1
+        is_valid = index and until - values[index - 1].at <= held
+        found.append(values[index - 1].value if is_valid else None)
+    return tuple(found)

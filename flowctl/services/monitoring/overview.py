@@ -14,7 +14,6 @@ def read(control: Control, network: str = "") -> Overview:
     seen = checks.observe(control, network, may_write=False)  # it is read every few seconds
     numbers = queue_rates.measure(control, seen.network)
     queues = queue_rates.with_rates([row for row in seen.queues or () if row.held], numbers)
-    calls = metrics.of(control, "cluster", "all", minutes=metrics.RECENT, points=_POINTS)
     return Overview(
         at=control.clock.now(),
         leader=seen.leader,
@@ -24,8 +23,8 @@ def read(control: Control, network: str = "") -> Overview:
         processors=tuple(seen.processors),
         cpu={agent.name: metrics.recent_cpu(control, agent.name, _POINTS) for agent in seen.agents},
         queues=tuple(sorted(queues, key=lambda queue: -queue.held)),
-        calls=calls["calls"].values if "calls" in calls else (),
-        failed=calls["failed"].values if "failed" in calls else (),
+        calls=metrics.recent(control, "cluster", "all", "calls", _POINTS),
+        failed=metrics.recent(control, "cluster", "all", "failed", _POINTS),
         minutes=metrics.RECENT,
         broker=seen.queues is not None,
     )

@@ -262,6 +262,20 @@ class Calls(Repository):
         ]
 
     @reading
+    def count_joined(self, since: datetime, until: datetime) -> list[tuple[str, str, str, int]]:
+        """Count by network, socket and plug the messages of a period whose values were stored in joins."""
+        keys = (CallRow.network, CallRow.socket, CallRow.plug)
+        query = CallRow.select(*keys, fn.COUNT(SQL("*"))).where(
+            SQL("status <> 'finished'"),  # enables the partial index
+            CallRow.status.in_([CallStatus.WAITING, CallStatus.JOINED]),
+            CallRow.at > since,
+            CallRow.at <= until,
+            CallRow.started_at.is_null(),
+            CallRow.worker != "",
+        )
+        return list(self.database.rows(query.group_by(*keys)))
+
+    @reading
     def short_results(
         self, network: str, processor: str, since: datetime, limit: int
     ) -> list[tuple[datetime, str, bytes]]:

@@ -280,4 +280,5 @@ def _attempt(outcome: Finished, row: Row) -> Attempt:
         f"{call.failure.type}: {call.failure.message}"[:500] if call.failure else "",
         outcome.is_reported,
         outcome.traceparent,
+        outcome.input_size,
     )

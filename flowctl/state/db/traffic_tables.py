@@ -11,6 +11,7 @@ from peewee import BigIntegerField, BooleanField, CompositeKey, DoubleField, Tex
 from flowctl.model.calls.call_columns import CALL_COLUMNS, CallColumn
 from flowctl.model.calls.calls import Trait
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.journal import Difference, Shift
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.state.db.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
@@ -211,6 +212,7 @@ class SampleRow(Table):
     object = TextField()
     metric = TextField()
     value = DoubleField()
+    traffic = JsonColumn(Traffic, null=True)
 
     class Meta:
         primary_key = False

@@ -14,7 +14,7 @@ from flowctl.model.cluster.fleet import Lease
 from flowctl.model.cluster.reports import Fire, Sample
 from flowctl.model.states import CallStatus
 from flowctl.state.calls.outbox import put
-from flowctl.state.db.bulk_sql import insert_rows
+from flowctl.state.db.bulk_sql import chunks, insert_rows
 from flowctl.state.db.database import Repository, reading, telemetry_writing, writing
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import (
@@ -180,6 +180,22 @@ class Scheduling(Repository):
         where = within(SampleRow, kind=kind, object=object, metric=metric)
         where += [SampleRow.at >= since, *([SampleRow.at <= until] if until else [])]
         return load(self.database, Sample, SampleRow, *where, order=(SampleRow.at,))
+
+    @reading
+    def samples_of(
+        self, kind: str, objects: Sequence[str], metrics: Sequence[str], since: datetime
+    ) -> list[Sample]:
+        """Return the samples of several objects and metrics, oldest first; all of it uses the index."""
+        where = [SampleRow.kind == kind, SampleRow.metric.in_(list(metrics)), SampleRow.at >= since]
+        order = (SampleRow.object, SampleRow.metric, SampleRow.at)
+        found = [
+            sample
+            for some in chunks(list(objects))
+            for sample in load(
+                self.database, Sample, SampleRow, *where, SampleRow.object.in_(some), order=order
+            )
+        ]
+        return sorted(found, key=lambda sample: sample.at)
 
     def expire(self, before: datetime) -> int:
         """Delete older samples and due times, except the last `KEPT_RUNS` of each socket; return their number."""

@@ -49,6 +49,16 @@ class Events(Repository):
         return events[::-1] if newest else events
 
     @reading
+    def emitted(
+        self, network: str, processor: str, since: datetime, limit: int
+    ) -> Sequence[tuple[datetime, str]]:
+        """Return the time and note of the latest events with data that a processor emitted, oldest first."""
+        where = within(EventRow, kind="call", action="data", network=network)
+        where += [EventRow.at >= since, EventRow.note.contains(f'"{processor}.')]
+        query = EventRow.select(EventRow.at, EventRow.note).where(*where)
+        return list(self.database.rows(query.order_by(EventRow.at.desc()).limit(limit)))[::-1]
+
+    @reading
     def lost_starts(self, call_id: str, most: int) -> int:
         """Count the starts of a call since its last outcome, up to `most`."""
         actions = EventRow.action.in_([STARTED, ORPHANED, *OUTCOMES])

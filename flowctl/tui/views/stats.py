@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from flowctl.model.cluster.charts import Chart
 from flowctl.render.basics import lines as text
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.tones import Tone
@@ -57,7 +58,7 @@ class Stats(TextView):
     def lines(self, value: Any) -> Sequence[Line]:
         """Draw the charts for the width there is."""
         plain = self.pager.painter.ascii
-        drawn = charts(value, self.size.width - 4, self._minutes, ascii_only=plain)
+        drawn = charts(value, self.size.width - 4, ascii_only=plain)
         return drawn or [
             text.line(("No metrics yet. The scheduler records them while it runs.", Tone.DIM))
         ]
@@ -90,12 +91,12 @@ class Stats(TextView):
         self.read_again()
 
 
-def _read(control: Control, about: Target, minutes: float) -> list[metrics.Series]:
+def _read(control: Control, about: Target, minutes: float) -> list[Chart]:
     """Return the numbers that calls returned, then the metrics."""
     return [
         series
-        for read in (result_values.of, metrics.of)
-        for series in read(control, about.kind, about.address, minutes=minutes, points=240).values()
+        for read in (result_values.charts, metrics.charts)
+        for series in read(control, about.kind, about.address, minutes=minutes).values()
     ]
 
 

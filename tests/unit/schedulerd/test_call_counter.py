@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -15,11 +14,9 @@ from flowctl.model.calls.call_totals import totals_of
 from flowctl.model.calls.calls import Event
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-from flowctl.services.monitoring import metrics
 from flowctl.state.records.events import Events
 from schedulerd.monitoring import call_counter
 from schedulerd.monitoring.call_counter import CallCounter
-from schedulerd.monitoring.rates import EVERY
 from tests.stores import call, finished_commit
 
 PLACE = ("shop", "parse")
@@ -71,14 +68,14 @@ def test_a_new_leader_continues_the_totals(
     declare(parse={}, store={})
     control.store.traffic.recorder.commit([finished_commit("before the first leader")])
     first = lead("first")
-    first.run(clock.now())
+    first.run()
     assert control.store.call_totals.read() == {}
     for number in range(5):
         control.store.traffic.recorder.commit([finished_commit(f"a{number}")])
-    first.run(clock.now())
+    first.run()
     control.store.traffic.recorder.begin([call("b1", status=CallStatus.RUNNING, finished_at=None)])
     second = lead("second")
-    second.run(clock.now())
+    second.run()
     control.store.traffic.recorder.commit(
         [
             finished_commit("b1"),
@@ -87,16 +84,16 @@ def test_a_new_leader_continues_the_totals(
         ]
     )
     with pytest.raises(Conflict):
-        first.run(clock.now())
-    second.run(clock.now())
-    second.run(clock.now())
+        first.run()
+    second.run()
+    second.run()
     totals = control.store.call_totals.read()
     assert totals[PLACE] == Counter(
         {"finished": 6, "failed": 1, "0.5": 7, "microseconds": 1_750_000}
     )
     assert totals["shop", "store"]["finished"] == 1
     declare(parse={})
-    lead("third").run(clock.now())
+    lead("third").run()
     assert control.store.call_totals.read() == {PLACE: totals[PLACE]}
 
 
@@ -109,7 +106,7 @@ def test_other_events_are_searched_once(
 ) -> None:
     declare(parse={})
     counter = lead("first")
-    counter.run(clock.now())
+    counter.run()
     read, searched = Events.stream, []
 
     def stream(self: Events, after: Mark, **options: Any) -> Any:
@@ -121,11 +118,11 @@ def test_other_events_are_searched_once(
     for _ in range(2):
         control.store.events.add([event] * 3)
         for _ in range(3):
-            counter.run(clock.now())
+            counter.run()
     assert len(searched) == 2
     assert searched[1].id == searched[0].id + 3
     control.store.traffic.recorder.commit([finished_commit("c1")])
-    counter.run(clock.now())
+    counter.run()
     assert control.store.call_totals.read()[PLACE]["finished"] == 1
 
 
@@ -134,60 +131,11 @@ def test_totals_of_removed_processors_are_deleted_while_one_scheduler_leads(
 ) -> None:
     declare(parse={}, store={})
     counter = lead("first")
-    counter.run(clock.now())
+    counter.run()
     control.store.traffic.recorder.commit(
         [finished_commit("c1"), finished_commit("c2", socket="store.x")]
     )
-    counter.run(clock.now())
+    counter.run()
     declare(parse={})
-    clock.pass_(EVERY)
-    counter.run(clock.now())
+    counter.run()
     assert control.store.call_totals.read().keys() == {PLACE}
-
-
-def test_charts_of_a_new_leader_begin_with_its_own_time(
-    control: Control, clock: Any, declare: Callable[..., None], lead: Callable[[str], CallCounter]
-) -> None:
-    declare(parse={})
-    first = lead("first")
-    first.run(clock.now())
-    control.store.traffic.recorder.commit([finished_commit(f"c{number}") for number in range(60)])
-    clock.pass_(EVERY)
-    first.run(clock.now())
-    control.store.traffic.recorder.commit(
-        [finished_commit(f"nobody leads {number}") for number in range(600)]
-    )
-    second = lead("second")
-    for _ in range(2):
-        second.run(clock.now())
-        clock.pass_(EVERY)
-    second.run(clock.now())
-    charts = metrics.of(control, "processor", "shop/parse", minutes=2, points=2)
-    assert charts["calls"].values == (0.0, 0.0)
-
-
-def test_rates_and_durations_become_charts(
-    control: Control,
-    clock: Any,
-    declare: Callable[..., None],
-    lead: Callable[[str], CallCounter],
-) -> None:
-    declare(parse={})
-    counter = lead("first")
-    counter.run(clock.now())
-    calls = [finished_commit(f"c{number}", duration=0.5) for number in range(30)]
-    calls += [
-        finished_commit(f"f{number}", duration=2.0, status=CallStatus.FAILED)
-        for number in range(30)
-    ]
-    control.store.traffic.recorder.commit(calls)
-    for _ in range(3):
-        clock.pass_(EVERY)
-        counter.run(clock.now())
-    charts = metrics.of(control, "processor", "shop/parse", minutes=3, points=3)
-    assert charts["calls"].values == (1.0, 0.0, 0.0)
-    assert charts["failed"].values == (0.5, 0.0, 0.0)
-    assert charts["duration"].values == (1.25, 1.25, 1.25)
-    since = clock.now() - timedelta(hours=1)
-    stored = control.store.scheduling.samples("processor", "shop/parse", "calls", since)
-    assert len(stored) == 2, "an idle processor writes one zero"

@@ -1,10 +1,11 @@
-from datetime import timedelta
+import pytest
+from msgspec import structs
 
 from flowctl.broker.base import Depth
 from flowctl.model.cluster.fleet import Resources
-from flowctl.model.states import AgentStatus, Desired, ProcessorStatus
+from flowctl.model.states import AgentStatus, CallStatus, Desired, ProcessorStatus
+from flowctl.services.monitoring import metrics
 from schedulerd.flow_cache import FlowCache
-from schedulerd.monitoring.rates import EVERY, Rates
 from schedulerd.monitoring.stats import STALE, Sampler, fleet_values, queue_values
 from schedulerd.snapshot import SnapshotReader
 from tests import stores
@@ -39,6 +40,7 @@ def test_fleet_metrics_are_sampled():
     assert values["worker", "h1.shop.parse.deploy1.worker.1", "memory"] == 12_000_000
     assert values["worker", "h1.shop.parse.deploy1.worker.1", "busy"] == 1
     assert values["processor", "shop/parse", "wanted"] == 2
+    assert values["processor", "shop/parse", "busy"] == values["network", "shop", "busy"] == 1
     assert values["cluster", "all", "cpus_total"] == 4
     assert values["cluster", "all", "processors_running"] == 1
     assert values["cluster", "all", "processors_ready"] == 1
@@ -56,37 +58,81 @@ def test_only_changed_samples_are_stored(control, clock, declare, beat):
     control.store.fleet.request_agent("h1", Desired.PAUSED)
     assert sampler.run(clock.now()) == 2, "agents that run, and their cpus"
     declare(parse={"concurrency": 3})
-    assert sampler.run(clock.now()) == 1
+    assert sampler.run(clock.now()) == 2, "that of the processor, and that of its network"
 
 
-def test_queue_rates_derive_from_completions_and_growth(control, clock, declare):
-    declare(parse={}, store={})
-    model = FlowCache(control).fresh()
-    (entry,) = [socket for socket in model.sockets if socket.processor == "parse"]
-    other = next(socket.queue for socket in model.sockets if socket.processor == "store")
-    rates = Rates(control)
-
-    def measure(ready: int) -> dict[tuple[str, str], float]:
-        depths = {entry.queue: Depth(ready=ready), other: Depth()}
-        return dict(rates.measure(clock.now(), model, depths))
-
-    assert measure(30) == {}, "nothing moved yet"
-    for number in range(120):
-        at = clock.now() + timedelta(seconds=number / 4)
-        finished = stores.finished_commit(
-            f"{number:032x}",
-            socket=entry.name,
-            sent_at=at,
-            received_at=at,
-            started_at=at,
-            finished_at=at,
+def commit(control, clock, number, duration, **fields):
+    at = clock.now()
+    times = dict.fromkeys(("received_at", "started_at", "finished_at"), at)
+    batch = [
+        stores.finished_commit(
+            f"{at} {duration} {n}", duration=duration, size=10, **times, **fields
         )
-        control.store.traffic.recorder.commit([finished])
-    clock.pass_(EVERY / 2)
-    assert measure(90) == {}, "a minute is not over"
-    clock.pass_(EVERY / 2)
-    assert measure(90) == {(entry.queue, "in"): 3.0, (entry.queue, "out"): 2.0}
-    clock.pass_(EVERY)
-    assert measure(60) == {(entry.queue, "in"): 0.0, (entry.queue, "out"): 0.0}
-    clock.pass_(EVERY)
-    assert measure(60) == {(entry.queue, "in"): 0.0, (entry.queue, "out"): 0.0}
+        for n in range(number)
+    ]
+    for finished in batch:
+        finished.input_size = 100
+    control.store.traffic.recorder.commit(batch)
+
+
+def sampler_of(control, clock):
+    """Return a sampler after its first run."""
+    sampler = Sampler(control, SnapshotReader(control, FlowCache(control), good_for=0))
+    sampler.run(clock.now())
+    return sampler
+
+
+def values_of(control, kind, name, **span):
+    found = metrics.charts(control, kind, name, **span).values()
+    return {series.name: series.values for chart in found for series in chart.series}
+
+
+def test_calls_become_charts_of_rates_bytes_and_percentiles(control, clock):
+    stores.apply(control.store, stores.shop())
+    control.broker.declare(FlowCache(control).fresh().queues)
+    commit(control, clock, 600, 9.0)
+    clock.pass_(1)
+    sampler = sampler_of(control, clock)  # these calls belong to the time without a leader
+    commit(control, clock, 90, 0.1)
+    control.broker.publish([stores.outgoing(f"m{n}", "shop.parse.rows") for n in range(10)])
+    clock.pass_(5)
+    sampler.run(clock.now())
+    commit(control, clock, 10, 2.0, status=CallStatus.FAILED)
+    for _ in range(2):
+        clock.pass_(5)
+        written = sampler.run(clock.now())
+    assert written == 0, "an idle system writes nothing"
+    clock.pass_(5)
+    found = values_of(control, "processor", "shop/parse")
+    assert found["out"] == (18, 2, 0, 0)
+    assert found["in"] == (20, 2, 0, 0)
+    assert found["failed"] == (0, 2, 0, 0)
+    assert found["waiting"] == (10, 10, 10, 10)
+    assert (found["inputs"], found["results"]) == ((1800, 200, 0, 0), (180, 20, 0, 0))
+    assert found["p50"] == (pytest.approx(0.1, rel=0.02), pytest.approx(2, rel=0.02), None, None)
+    for kind, name in (("socket", "shop/parse.rows"), ("network", "shop"), ("cluster", "")):
+        # The mean of both medians would be 1.05 s.
+        whole = values_of(control, kind, name, points=1)
+        assert (whole["p50"], whole["p95"]) == (
+            pytest.approx((0.1,), rel=0.02),
+            pytest.approx((2,), rel=0.02),
+        )
+        assert (whole["failed"], whole["waiting"]) == ((0.5,), (10,))
+
+
+def test_values_that_wait_in_a_join_have_left_their_queue(control, clock):
+    shop = stores.shop()
+    plugs = tuple(structs.replace(plug, argument="left") for plug in shop.plugs)
+    stores.apply(control.store, structs.replace(shop, plugs=plugs))
+    (plug,) = control.store.flows.plugs("shop")
+    sampler = sampler_of(control, clock)
+    unstarted = {"received_at": clock.now(), "started_at": None, "finished_at": None}
+    control.store.traffic.recorder.begin(
+        [
+            stores.call(f"c{n}", socket="store.save", plug=plug.name, status=CallStatus.WAITING, **unstarted)
+            for n in range(5)
+        ]
+    )  # fmt: skip
+    clock.pass_(5)
+    sampler.run(clock.now())
+    assert values_of(control, "plug", f"shop/{plug.name}")["out"] == (1,)

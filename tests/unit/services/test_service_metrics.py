@@ -1,20 +1,42 @@
 """Time series from recorded values."""
 
 from datetime import timedelta
+from typing import Any
 
+from flowctl.model.cluster.charts import Series, Values
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.nodes import no_source
 from flowctl.services.control import Control
 from flowctl.services.monitoring import metrics, queue_rates
-from flowctl.services.monitoring.metrics import TimedValue, resample
+from flowctl.services.monitoring.metrics import Steps, TimedValue, resample
 from flowctl.services.networks import renaming
 from tests import stores
 
 
 def test_spans_before_the_first_value_are_unknown() -> None:
-    assert resample([], 0, 10, 3) == [None, None, None]
-    assert resample([TimedValue(6, 2.0)], 0, 10, 2) == [None, 2.0]
+    assert resample([], Steps(0, 10, 3)) == (None, None, None)
+    assert resample([TimedValue(6, 2.0)], Steps(0, 10, 2)) == (None, 2.0)
+
+
+def values_of(control: Control, address: str, **span: Any) -> dict[str, Values]:
+    found = metrics.charts(control, "processor", address, **span).values()
+    return {series.name: series.values for chart in found for series in chart.series}
+
+
+def test_a_chart_spans_its_samples_up_to_its_range(control: Control) -> None:
+    now = control.clock.now()
+    assert metrics.charts(control, "agent", "h1") == {}
+    control.store.scheduling.sample(
+        [
+            Sample(at=now - timedelta(seconds=ago), kind="agent", object="h1", metric="cpu", value=ago)
+            for ago in range(0, 121, 5)
+        ]
+    )  # fmt: skip
+    whole, part = (metrics.charts(control, "agent", "h1", minutes=n)["usage"] for n in (60, 1))
+    assert (whole.begin, whole.end) == (now - timedelta(minutes=2), now)
+    assert whole.series == (Series("CPU", tuple(range(115, -1, -5))),)
+    assert (part.begin, len(part.series[0].values)) == (now - timedelta(minutes=1), 12)
 
 
 def test_the_messages_that_wait_for_a_processor_are_those_of_all_its_queues(
@@ -25,7 +47,7 @@ def test_the_messages_that_wait_for_a_processor_are_those_of_all_its_queues(
     (socket,) = control.store.flows.sockets("shop", "store")
     now = control.clock.now()
     recorded = (
-        (9, plug.queue, 4.0), (9, f"{socket.queue}.dead", 50.0), (6, socket.queue, 1.0), (3, plug.queue, 0.0),
+        (3, plug.queue, 4.0), (3, f"{socket.queue}.dead", 50.0), (1.5, socket.queue, 1.0), (0.5, plug.queue, 0.0),
     )  # fmt: skip
     control.store.scheduling.sample(
         [
@@ -33,10 +55,10 @@ def test_the_messages_that_wait_for_a_processor_are_those_of_all_its_queues(
             for ago, queue, value in recorded
         ]
     )  # fmt: skip
-    found = metrics.of(control, "processor", "shop/store", minutes=10, points=5)
-    assert found["waiting"].values == (4.0, 5.0, 5.0, 1.0, 1.0)
-    assert list(found)[:4] == ["calls", "failed", "duration", "waiting"]
-    assert set(found["calls"].values) == {None}
+    found = values_of(control, "shop/store", points=3)
+    assert found["waiting"] == (4.0, 5.0, 1.0)
+    assert found["dead letters"] == (50.0, 50.0, None), "no scheduler has confirmed it since"
+    assert found["out"] == (0.0, 0.0, 0.0)
 
 
 def test_embedded_network_has_the_metrics_of_its_copies(
@@ -59,11 +81,10 @@ def test_embedded_network_has_the_metrics_of_its_copies(
     ]
     samples.append(Sample(at=at, kind="queue", object=plug.queue, metric="ready", value=7.0))
     control.store.scheduling.sample(samples)
-    found = metrics.of(control, "processor", "mall/all", minutes=4, points=2)
-    expected = {"calls": 4.0, "failed": 1.0, "duration": 2.0, "waiting": 7.0, "running": 3.0}
-    assert {name: found[name].values for name in expected} == {
-        name: (None, value) for name, value in expected.items()
-    }
+    found = values_of(control, "mall/all", points=1)
+    expected = {"out": 4.0, "failed": 1.0, "waiting": 7.0, "running": 3.0}
+    assert {name: found[name] for name in expected} == {n: (v,) for n, v in expected.items()}
+    assert values_of(control, "mall/all-store", points=1)["mean"] == (5.0,), "of schema 24"
 
 
 def test_a_queue_belongs_to_the_target_of_its_plug_whatever_its_name(control: Control) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from flowctl.render.cluster.stats import charts
+from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
 from flowctl.services.monitoring import result_values
 from tests.screen import Home, Screen, shop
@@ -34,8 +34,8 @@ def record(control: Control, minutes_ago: float, result: object, socket: str = "
 
 
 def read(control: Control, kind: str, name: str) -> dict[str, tuple[float | None, ...]]:
-    found = result_values.of(control, kind, name, minutes=4, points=4)
-    return {title: series.values for title, series in found.items()}
+    found = result_values.charts(control, kind, name, minutes=4, points=4).values()
+    return {f"{chart.name} {one.name}": one.values for chart in found for one in chart.series}
 
 
 def test_each_number_is_valid_until_the_next(home: Home) -> None:
@@ -46,36 +46,38 @@ def test_each_number_is_valid_until_the_next(home: Home) -> None:
     record(home.control, 9, 99)
     record(home.control, 0.9, 5, socket="store.do")
     assert read(home.control, "processor", "shop/parse") == {
-        "amount returned by do": (None, None, None, 3.0),
+        "amount returned by do": (3.0, 3.0, 3.0, 3.0),
         "value returned by do": (7.0, 7.0, -2.5, -2.5),
     }
     assert read(home.control, "socket", "shop/store.do") == {
-        "value returned by do": (None, None, None, 5.0)
+        "value returned by do": (5.0, 5.0, 5.0, 5.0)
     }
     assert read(home.control, "agent", "h1") == {}
 
 
-def test_negative_numbers_are_below_zero(home: Home) -> None:
-    record(home.control, 3.5, -2)
-    record(home.control, 1.5, 2)
-    found = result_values.of(home.control, "processor", "shop/parse", minutes=4, points=4)
-    rows = [line.text for line in charts(found.values(), 12, 4.0, ascii_only=True)]
-    assert rows[1] == " 2 |    ****"
-    assert rows[6] == "-2 |****"
+def test_emitted_numbers_have_charts(home: Home) -> None:
+    emitted = (("data", "parse.do", {"rows": 3}), ("log", "parse.do", 1), ("data", "store.do", {"parse.x": 2}))  # fmt: skip
+    home.control.store.events.add(
+        [
+            Event(id=0, at=NOON, kind="call", object="c", action=channel, network="shop",
+                  note=json.dumps({"socket": socket, "attempt": 1, "data": data}))
+            for channel, socket, data in emitted
+        ]
+    )  # fmt: skip
+    assert read(home.control, "processor", "shop/parse") == {
+        "rows emitted by do": (None, None, None, 3.0)
+    }
 
 
 def test_cockpit_charts_result_values(home: Home) -> None:
-    record(home.control, 30, 12)
+    record(home.control, 12, 12)
     record(home.control, 10, -40)
-    found = result_values.of(home.control, "processor", "shop/parse", minutes=60, points=60)
-    (drawn, *_rest) = charts(found.values(), 80, 60.0)
-    assert drawn.text == "value returned by do  now -40, max 12"
 
     async def play(screen: Screen) -> None:
         await screen.press("5")
         await screen.until_shows("2 processors")
         await screen.type("/parse")
         await screen.press("enter", "s")
-        await screen.until_shows("value returned by do  now -40, max 12")
+        await screen.until_shows("returned by do -40")
 
     home.play(play)

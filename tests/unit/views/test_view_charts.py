@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import doctest
+from datetime import timedelta
 
 from hypothesis import given
 from hypothesis import strategies as st
 
+from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.render.basics import charts
+from tests.stores import NOON
 
 VALUES = st.lists(st.none() | st.floats(0, 1e12, allow_nan=False), max_size=50)
 
@@ -18,12 +21,21 @@ def test_docstring_examples_pass() -> None:
     assert not failed
 
 
-@given(values=VALUES, width=st.integers(1, 60), height=st.integers(1, 12), plain=st.booleans())
-def test_a_chart_fits(values: charts.Values, width: int, height: int, plain: bool) -> None:
-    lines = charts.chart(values, width, height, begin="5m", ascii_only=plain)
-    assert 1 <= len(lines) <= height
-    assert all(len(line) <= width for line in lines)
-    assert not plain or all(line.isascii() for line in lines)
+def chart_of(*values: charts.Values, unit: Unit = Unit.NUMBER, name: str = "waiting") -> Chart:
+    series = tuple(Series(f"s{n}", tuple(one)) for n, one in enumerate(values))
+    return Chart(name=name, unit=unit, begin=NOON, end=NOON + timedelta(minutes=2), series=series)
+
+
+@given(
+    values=st.lists(st.lists(st.none() | st.floats(-1e299, 1e299), max_size=20), max_size=3),
+    unit=st.sampled_from(Unit), width=st.integers(0, 60), height=st.integers(0, 14),
+)  # fmt: skip
+def test_charts_fill_their_place_exactly(
+    values: list[charts.Values], unit: Unit, width: int, height: int
+) -> None:
+    chart = chart_of(*values, unit=unit)
+    for lines in (charts.draw(chart, width, height), charts.stack([chart] * 2, width, height)):
+        assert [len(line.text) for line in lines] == [width] * height
 
 
 @given(values=VALUES, width=st.integers(1, 60), plain=st.booleans())
@@ -32,16 +44,30 @@ def test_a_sparkline_and_a_gauge_fit(values: charts.Values, width: int, plain: b
     assert len(charts.gauge(len(values), 50, width, ascii_only=plain)) == width
 
 
-def test_a_line_rises_from_below_to_the_top() -> None:
-    lines = charts.chart(
-        [0, 1, 2, 3, 4, 5, 6, 7], 12, 4, begin="5m", label=lambda item: f"{item:.0f}"
+def test_few_values_fill_the_width_between_axes_with_units_and_times() -> None:
+    legend, *plot, times = (
+        line.text for line in charts.draw(chart_of([0, 0.1, 0.2], unit=Unit.SECONDS), 30, 5)
     )
-    assert lines[0].startswith("7 ┤")
-    assert lines[2].startswith("0 ┤⣀") or lines[2].startswith("0 ┤⡠")
-    assert lines[0].rstrip()[-1] in "⠁⠉⠊⠋⠎⠏"
-    assert lines[-1].split() == ["5m", "now"]
+    assert legend.rstrip() == "■ s0 200ms"
+    assert (plot[0][:6], plot[-1][:7]) == ("200ms┤", "    0┤⣀")
+    assert [row[-1] for row in plot] == ["⣿"] * 3
+    assert times.split() == [f"{at.astimezone():%T}" for at in (NOON, NOON + timedelta(minutes=2))]
+
+
+def test_negative_numbers_are_below_zero() -> None:
+    rows = [line.text for line in charts.draw(chart_of([-2, None, 2]), 23, 5, ascii_only=True)]
+    assert rows[1:4] == [
+        " 2+               #####",
+        "  |#####          #####",
+        "-2+#####               ",
+    ]
+
+
+def test_few_lines_hold_sparklines_and_series_of_zeros_give_way() -> None:
+    found = [chart_of([1, 2], [0, 0]), chart_of([4, 8], unit=Unit.PER_SECOND)]
+    assert [line.text for line in charts.stack(found, 11, 2)] == ["s0 ▅▅██   2", "s0 ▅▅██ 8/s"]
 
 
 def test_no_data_draws_nothing() -> None:
     assert charts.sparkline([None, None]) == "  "
-    assert [line.strip("┤ 01") for line in charts.chart([None], 20, 3)] == ["", "", "now"]
+    assert [line.text.strip() for line in charts.draw(chart_of(), 20, 3)] == ["", "no data yet", ""]

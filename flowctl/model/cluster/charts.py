@@ -1,0 +1,113 @@
+"""Charts as data, and the traffic that the scheduler records for them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from enum import StrEnum
+from math import ceil, log
+
+from msgspec import Struct
+
+Values = tuple[float | None, ...]
+"""Values in equal time steps; None is a missing measurement."""
+
+_GROWTH = 1.04
+"""The ratio of the bounds of a bucket of durations, so a percentile is exact to 2 %."""
+_LOG_GROWTH = log(_GROWTH)
+_SHORTEST = 1e-6
+
+
+class Unit(StrEnum):
+    """What the values of a chart measure."""
+
+    NUMBER = "number"
+    PER_SECOND = "per second"
+    BYTES = "bytes"
+    BYTES_PER_SECOND = "bytes per second"
+    SECONDS = "seconds"
+    PERCENT = "percent"
+
+
+class Series(Struct, frozen=True):
+    """One line of a chart."""
+
+    name: str
+    values: Values
+
+    @property
+    def last(self) -> float | None:
+        """The latest known value."""
+        return next((value for value in reversed(self.values) if value is not None), None)
+
+
+class Chart(Struct, frozen=True, kw_only=True):
+    """Series with one unit and one time span. The first is the main one."""
+
+    name: str
+    """Such as `messages` or `duration`, or the name of a value of the flow."""
+    unit: Unit
+    begin: datetime
+    end: datetime
+    series: tuple[Series, ...]
+    is_value: bool = False
+    """Whether it shows numbers that calls returned or emitted."""
+
+
+class Traffic(Struct, array_like=True):
+    """What passed through a queue or a network within `seconds`."""
+
+    seconds: float = 0.0
+    taken: int = 0
+    """Messages that left the queue: they became a call, or their value waits in a join."""
+    growth: int = 0
+    """The change of the number of messages in the queue."""
+    failed: int = 0
+    bytes_in: int = 0
+    """The sizes of the inputs of calls; `bytes_out` are those of their results."""
+    bytes_out: int = 0
+    durations: dict[int, int] = {}
+    """The number of ended calls by `bucket_of` their duration."""
+
+    @property
+    def calls(self) -> int:
+        """The number of ended calls."""
+        return sum(self.durations.values())
+
+    @property
+    def arrived(self) -> int:
+        """The number of messages that entered the queue."""
+        return self.taken + self.growth
+
+    def add(self, other: Traffic) -> None:
+        """Add the counts of another queue or time."""
+        self.taken += other.taken
+        self.growth += other.growth
+        self.failed += other.failed
+        self.bytes_in += other.bytes_in
+        self.bytes_out += other.bytes_out
+        for bucket, number in other.durations.items():
+            self.durations[bucket] = self.durations.get(bucket, 0) + number
+
+
+def bucket_of(seconds: float) -> int:
+    """Return the bucket of a duration in a histogram."""
+    return round(log(max(seconds, _SHORTEST)) / _LOG_GROWTH)
+
+
+def percentiles(durations: Mapping[int, int], ranks: Iterable[int]) -> list[float | None]:
+    """Return the durations that these percentages of calls did not exceed; None without calls.
+
+    >>> found = percentiles({bucket_of(0.2): 98, bucket_of(3.0): 2}, (50, 98, 99))
+    >>> [round(seconds, 1) for seconds in found]
+    [0.2, 0.2, 3.0]
+    """
+    buckets, total = iter(sorted(durations.items())), sum(durations.values())
+    found: list[float | None] = []
+    bucket = seen = 0
+    for rank in ranks:
+        while seen < ceil(total * rank / 100):
+            bucket, number = next(buckets)
+            seen += number
+        found.append(_GROWTH**bucket if total else None)
+    return found
