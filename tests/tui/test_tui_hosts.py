@@ -98,15 +98,15 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
         await screen.press("s")
-        await screen.until_shows("CPU usage, % of all cores")
+        await screen.until_shows("CPU 43%")
         assert "last 1h" in screen.heading
-        assert "100 ┤" in screen.text
-        assert "1h ago" in screen.text
+        assert "100%┤" in screen.text
+        assert "11:00 " in screen.text
         assert any("⠀" < char <= "⣿" for char in screen.text)
         for span in ("6h", "24h", "15m"):
             await screen.press("apostrophe")
             await screen.until_shows(f"last {span}")
-        await screen.until_shows("15m ago")
+        await screen.until_shows("11:45:00")
         await screen.press("s")
         assert screen.main_screen.view.word == "stats"
 
@@ -116,7 +116,7 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
 def test_charts_without_unicode_and_without_data(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":stats agent/h1")
-        await screen.until_shows("CPU usage, % of all cores")
+        await screen.until_shows("CPU 43%")
         assert screen.text.isascii()
         screen.main_screen.command_line.run(":stats agent/h3")
         await screen.until_shows("No metrics yet")

@@ -386,6 +386,7 @@ RULES: dict[str, Rule] = {
             "CASE kind"
             f" WHEN 'queue' THEN split_part(object, '.', 1) = ANY ({NETWORKS})"
             f" WHEN 'processor' THEN split_part(object, '/', 1) = ANY ({NETWORKS})"
+            f" WHEN 'network' THEN object = ANY ({NETWORKS})"
             " WHEN 'worker' THEN EXISTS (SELECT 1 FROM worker WHERE worker.name = object)"
             " ELSE TRUE END"
         ),

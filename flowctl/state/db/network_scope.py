@@ -45,6 +45,7 @@ def _sample(networks: str, schema: str) -> str:
     workers = f'SELECT name FROM {schema}"worker" WHERE network IN ({networks})'
     return (
         f"(kind = 'processor' AND {processor} OR kind = 'queue' AND {queue}"
+        f" OR kind = 'network' AND object IN ({networks})"
         f" OR kind = 'worker' AND object IN ({workers}) OR kind = 'agent')"
     )
 

@@ -30,6 +30,7 @@ from flowctl.model.networks.flow import (
     ProcessorSpec,
     SocketSpec,
 )
+from flowctl.model.networks.pages import Page
 from flowctl.model.states import (
     AgentStatus,
     DeploymentStatus,
@@ -113,6 +114,7 @@ class NetworkRow(Table):
     recipe = TextColumn()
     description = TextColumn()
     comments = JsonColumn(tuple[Comment, ...])
+    pages = JsonColumn(tuple[Page, ...])
 
 
 class AgentSpecRow(Table):

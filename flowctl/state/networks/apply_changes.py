@@ -66,6 +66,7 @@ def _network(database: Database, network: str, change: Change) -> None:
             "recipe": "",
             "description": spec.description,
             "comments": (),
+            "pages": (),
         }
         insert(database, NetworkRow, [row])
     else:
