@@ -116,21 +116,27 @@ def test_failure_is_deleted_after_confirmation(ran: Home) -> None:
     assert not replays.failures(ran.control, replays.Choice())
 
 
-def test_run_is_shown_as_a_live_waterfall(ran: Home) -> None:
+def test_run_is_shown_as_a_live_timeline_and_on_the_graph(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("runs")
         await screen.until_shows("1 run")
         await screen.press("enter")
         await screen.until_shows("3 calls  1 failed")
-        rows = {line.split()[0]: line for line in screen.content() if ".do" in line}
-        assert set(rows) == {"parse.do", "├", "└"}
-        bars = {line.split("do ")[1].split()[0]: line for line in screen.lines() if ".do" in line}
-        assert "✗" in bars["failed"]
-        assert screen.text.index("█") < screen.text.index("✗")
-        await screen.press("j", "enter")
-        await screen.until_shows("Times")
+        await screen.until_shows("ValueError: no address")  # the failure is selected, with its page
+        axis, *rows = screen.content()[:4]
+        assert axis.split()[4:7] == ["0", "2s", "4s"]
+        assert [row.split(".do")[0].strip() for row in rows] == ["parse", "├ store", "└ mail"]
+        two, four = axis.index("2s"), axis.index("4s")
+        assert [row[two] for row in rows] == ["▇", "┊", "┊"]
+        assert [row[four + 1] for row in rows] == [" ", "░", "▇"]
+        assert rows[2].rstrip().endswith("▇✗")
+        await screen.press("p")
+        await screen.until_shows("✗ failed in 4s")
+        assert "✓ done in 2s" in screen.text
+        await screen.press("enter")
+        await screen.until_shows("in send")
         await screen.press("t")
-        await screen.until_shows("─ waiting")
+        await screen.until_shows("░ waiting")
         now = ran.clock.now()
         ran.control.store.traffic.recorder.commit(
             [stores.finished_commit(

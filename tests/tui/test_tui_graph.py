@@ -362,7 +362,7 @@ def test_the_path_of_a_run_follows_its_hops(home: Home) -> None:
         await screen.type(":path call/" + "0" * 32)
         await screen.press("enter")
         await screen.until_shows("2 calls, ran 500ms")
-        assert "wait 500ms" in screen.text
+        assert "500ms wait" in screen.text
         assert "parse  1 call, ran 250ms" in screen.text
         await screen.press("n")
         await screen.until_shows("1 message, waited 500ms")
