@@ -8,7 +8,7 @@ PROCESSES := 4
 # Where PYTHONDONTWRITEBYTECODE is set, each process would compile edited files again.
 COMPILE = @$(PY) -m compileall -q flowctl agentd schedulerd
 
-.PHONY: help demo test test-fast test-lowest test-newest test-servers check format bench figures chaos faults install screens servers versions clean
+.PHONY: help demo test test-fast test-lowest test-newest test-servers check format bench figures reference chaos faults install screens servers versions clean
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
@@ -86,6 +86,9 @@ bench: $(VENV)/.installed-dev servers  ## Measure flowctl and other systems (BEN
 
 figures: $(VENV)/.installed-dev  ## Write the tables of docs/speed.md and README.md from docs/speed.json
 	$(PY) -m tests.bench report $(or $(JSON),docs/speed.json)
+
+reference: $(VENV)/.installed-dev  ## Write the commands, recipe keys and settings into docs/reference
+	$(PY) -m tests.reference
 
 chaos: $(VENV)/.installed-dev servers  ## Run the crash tests (SECONDS=60 SEED=N)
 	$(PY) -m tests.chaos --seconds $(SECONDS_) $(if $(SEED),--seed $(SEED),) $(CHAOS)

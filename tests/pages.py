@@ -1,8 +1,34 @@
-"""Pages of the documents whose examples are run."""
+"""The pages of the documentation, for tests that read them or run their examples."""
 
 from __future__ import annotations
 
 import re
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[1]
+DOCS = ROOT / "docs"
+PAGES = sorted(
+    {
+        *ROOT.glob("*.md"),
+        *DOCS.rglob("*.md"),
+        *(path for folder in ("flowctl", "agentd", "schedulerd", "recipes", "tests/bench")
+          for path in (ROOT / folder).rglob("README.md")),
+    }
+)  # fmt: skip
+FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+"""A block of code: its language and its text."""
+GENERATED = re.compile(r"<!-- generated: (\w+) -->\n.*?<!-- end -->", re.DOTALL)
+"""A block that `make reference` writes, with its name."""
+
+
+def name(page: Path) -> str:
+    """Return the path of a page in the repository."""
+    return str(page.relative_to(ROOT))
+
+
+def anchor(heading: str) -> str:
+    """Return the anchor of a heading, as GitHub makes it."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
 def with_long_timeouts(page: str) -> str:

@@ -64,31 +64,37 @@ Layer = tuple[Mapping[str, str], str]
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The settings of a process."""
+    """The settings of a process; `make reference` copies their docstrings into the manual."""
 
     paths: Paths
     state: str
-    """URL: `sqlite:////abs/path` or `postgresql://user@host/db`."""
+    """URL of the database: `postgresql://USER@HOST/DB` or `sqlite:////PATH`. Default: a SQLite file."""
     broker: str
-    """URL: `embedded:////abs/path` or `amqp://user@host/vhost`, `amqps://`."""
+    """URL of the broker: `amqp://USER@HOST/VHOST`, `amqps://` or `embedded:////PATH`. Default: embedded."""
     network: str = ""
-    """The network of commands that name none."""
+    """Network of commands that name none."""
     agent: str = field(default_factory=socket.gethostname)
+    """Name of the agent of this host. Default: the host name."""
     log_level: str = "info"
+    """Level of the daemons' logs: `debug`, `info` (default), `warning` or `error`."""
     log_format: str = "auto"
+    """Format of the daemons' logs: `auto` (default), `text`, `json` or `journal`."""
     readonly: bool = False
+    """Refuse changes."""
     adaptors: tuple[str, ...] = ()
-    """URLs of the event adaptors, see docs/guides/events.md."""
+    """URLs to which the leading scheduler sends events."""
     allowed_sources: tuple[str, ...] = ()
-    """Patterns of the only sources that the agent takes code from; empty means all."""
+    """Patterns of the only sources that the agent takes code from. Default: all."""
     allowed_users: tuple[str, ...] = ()
-    """Users that code may run as, besides that of the agent."""
+    """Users that code may run as, besides that of the agent. Default: none."""
     theme: str = ""
+    """Theme of the cockpit."""
     secret_keys: Path = Path()
-    """The file with the private keys that decrypt secrets; it may not exist."""
+    """File with the keys that decrypt secrets. Default: `secret.keys` in the data directory."""
     production: bool = False
-    """Whether destructive changes require the name of the context as confirmation."""
+    """Require `--confirm NAME`, the name of the context, for destructive commands."""
     context: str = DEFAULT
+    """Name of the cluster to use; see `flowctl context ls`."""
     config: Path = Path()
     """The configuration file in use: that of the user, or in the home of the context."""
     origin: Mapping[str, str] = field(default_factory=dict)
