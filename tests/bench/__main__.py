@@ -19,7 +19,7 @@ import flowctl
 from tests.bench.figures import Notes
 from tests.bench.options import Options
 from tests.bench.parts import PARTS
-from tests.bench.report import PAGES, limits, report
+from tests.bench.report import LIMITS, limits, report
 from tests.bench.run import run
 from tests.bench.tables import all_tables
 
@@ -27,6 +27,7 @@ TITLES = {
     "goals": "Goals", "hops": "Beside others", "fairness": "Fairness, growth, canvases",
     "guarantees": "Guarantees", "alone": "flowctl alone", "api": "HTTP API", "idle": "Idle", "start": "Start",
     "editing": "Graph editor", "trip": "Steps of a round trip", "payloads": "Sizes of values",
+    "planner": "Planning", "containers": "Containers",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
     "large": "Large", "backlog": "A million messages that wait", "run": "This run",
 }  # fmt: skip
@@ -97,7 +98,7 @@ def _measure(given: argparse.Namespace) -> int:
     for name, title in TITLES.items():
         if tables[name]:
             print(f"\n{title}\n\n{tables[name]}")
-    for number, words in limits(PAGES[0].read_text(), record).items():
+    for number, words in limits(LIMITS.read_text(), record).items():
         print(f"\n{number} is not met. {words}")
     return 1 if record["failures"] else 0
 
@@ -105,7 +106,7 @@ def _measure(given: argparse.Namespace) -> int:
 def _report(record: Path) -> int:
     missing = report(record)
     for number in missing:
-        print(f"docs/speed.md does not say what limits {number}", file=sys.stderr)
+        print(f"{LIMITS} does not explain goal {number}", file=sys.stderr)
     return 1 if missing else 0
 
 

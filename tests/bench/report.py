@@ -9,18 +9,19 @@ from typing import Any
 
 from tests.bench.figures import Figures
 from tests.bench.goals import verdicts
-from tests.bench.tables import all_tables
+from tests.bench.tables import page_tables
 
 ROOT = Path(__file__).parents[2]
 PAGES = (ROOT / "docs" / "speed.md", ROOT / "README.md")
+LIMITS = ROOT / "tests" / "bench" / "README.md"
 BLOCK = re.compile(r"<!-- bench: (\w+) -->\n.*?<!-- end -->", re.DOTALL)
 LIMIT = re.compile(r"^- \*\*([\d a-z,]+)\*\* (.*(?:\n  .*)*)", re.MULTILINE)
-"""How docs/speed.md says what limits goals: `- **3a, 3b** ...`, over as many lines as it takes."""
+"""How `LIMITS` explains goals: `- **3a, 3b** ...`, over as many lines as it takes."""
 
 
 def with_tables(text: str, record: dict[str, Any]) -> str:
     """Return a document with the tables of this run."""
-    tables = all_tables(record)
+    tables = page_tables(record)
     return BLOCK.sub(
         lambda found: f"<!-- bench: {found[1]} -->\n{tables[found[1]]}\n<!-- end -->", text
     )
@@ -45,4 +46,4 @@ def report(record: Path) -> list[str]:
     results = json.loads(record.read_text())
     for page in PAGES:
         page.write_text(with_tables(page.read_text(), results))
-    return [number for number, words in limits(PAGES[0].read_text(), results).items() if not words]
+    return [number for number, words in limits(LIMITS.read_text(), results).items() if not words]

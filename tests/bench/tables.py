@@ -33,24 +33,15 @@ LAP = (
     ("calls/s, 1 process", "one"), ("calls/s, 2 processes", "two"), ("two-stage flows/s", "flows"),
     ("round trip, median, ms", "p50"), ("round trip, 99th percentile, ms", "p99"),
 )  # fmt: skip
-MAIN = (
-    "1a",
-    "1b",
-    "1c",
-    "1e",
-    "3a",
-    "3c",
-    "5",
-    "6d",
-    "7a",
-    "7e",
-    "8a",
-    "8d",
-    "9a",
-    "9d",
-    "10b",
-    "11c",
-)
+HEADLINE = (
+    ("calls per second, one process", "one", max), ("two-stage flows per second", "flows", max),
+    ("round trip of a call, ms", "p50", min), ("1,000 parallel calls, gathered, s", "wide", min),
+    ("chain of 100 calls, s", "deep", min),
+)  # fmt: skip
+"""The figures of the README, each with the function that selects the best value."""
+HEADLINE_SYSTEMS = {
+    OURS: "flowctl", CELERY_REDIS: "Celery", DRAMATIQ: "Dramatiq", DBOS: "DBOS", HUEY: "Huey", RAY: "Ray",
+}  # fmt: skip
 UNKNOWN = "-"
 NOISE = 10.0
 """Percent of all cpus that others may use before the figures are to be doubted."""
@@ -87,12 +78,17 @@ BACKLOG = {
 
 
 def all_tables(record: dict[str, Any]) -> dict[str, str]:
-    """Return every table of a run by its name."""
+    """Return every table of a run by its name, with the goals and the dates of its parts."""
+    found = verdicts(Figures(record["figures"], record["failures"]))
+    return page_tables(record) | {"run": run(record), "goals": goals(found)}
+
+
+def page_tables(record: dict[str, Any]) -> dict[str, str]:
+    """Return the tables that the documents may contain, by name."""
     figures = Figures(record["figures"], record["failures"])
     return {
-        "run": run(record),
-        "goals": goals(verdicts(figures)),
-        "main": main(figures),
+        "machine": machine(record),
+        "main": headline(figures),
         "hops": racers(figures, LAP),
         "fairness": racers(figures, FAIR),
         "guarantees": guarantees(figures),
@@ -106,6 +102,8 @@ def all_tables(record: dict[str, Any]) -> dict[str, str]:
         "start": start(figures),
         "editing": editor_table(figures),
         "large": large(figures),
+        "planner": planner(figures),
+        "containers": containers(figures),
         "backlog": by_pair(figures, "backlog", "what is measured", _backlog_text),
     }
 
@@ -132,13 +130,30 @@ def run(record: dict[str, Any]) -> str:
         for name, part in separate.items()
         if _doubt(part[words])
     ]
-    failed = [
+    return "\n".join([*lines, *_failures(record)])
+
+
+def machine(record: dict[str, Any]) -> str:
+    """Describe the hardware, the length of the comparison, and what could not be measured."""
+    parts, options = record["parts"], record["options"]
+    machines = dict.fromkeys(part.get("machine", record["machine"]) for part in parts.values())
+    rounds = parts.get("race", {}).get("rounds", options["rounds"])
+    counted = "once" if rounds == 1 else f"{rounds} times, and the median counts"
+    line = (
+        f"Machine: {'; '.join(machines)}. "
+        f"In the comparison, each measurement of about {options['seconds']:g} s ran {counted}."
+    )
+    return "\n".join([line, *_failures(record)])
+
+
+def _failures(record: dict[str, Any]) -> list[str]:
+    lines = [
         f"- {name} failed in some rounds; the others count."
         if name in record["figures"]
         else f"- Not measured: {name} ({why})."
         for name, why in sorted(record["failures"].items())
     ]
-    return "\n".join([*lines, *([""] if failed else []), *failed])
+    return ["", *lines] if lines else []
 
 
 def _doubt(busy: float) -> str:
@@ -158,13 +173,18 @@ def goals(found: Sequence[Verdict]) -> str:
     return _table(rows, ["", "what is measured", "goal", "measured", ""])
 
 
-def main(figures: Figures) -> str:
-    """The goals that say most, and how many of all are met."""
-    found = verdicts(figures)
-    measured = [verdict for verdict in found if verdict.value is not None]
-    met = sum(verdict.is_met for verdict in measured)
-    table = goals([verdict for verdict in found if verdict.goal.number in MAIN])
-    return f"{table}\n\n{met} of the {len(measured)} measured goals are met."
+def headline(figures: Figures) -> str:
+    """Five figures beside those of other systems; the best of each is bold."""
+    rows = []
+    for title, what, best in HEADLINE:
+        names = [f"race/{who}/{what}" for who in HEADLINE_SYSTEMS]
+        winner = best(figures.values.keys() & names, key=figures.get, default=None)
+        cells = [
+            f"**{_cell(figures, name)}**" if name == winner else _cell(figures, name)
+            for name in names
+        ]
+        rows.append([title, *cells])
+    return _table(_known_rows(rows), ["", *HEADLINE_SYSTEMS.values()])
 
 
 def racers(figures: Figures, columns: Sequence[tuple[str, str]]) -> str:
@@ -332,12 +352,42 @@ def payloads(figures: Figures) -> str:
 
 
 def endurance(figures: Figures) -> str:
-    """The memory of the daemons by the number of calls so far."""
+    """The memory of scheduler and worker by the number of calls so far."""
+    counts = list(series(figures, "endurance/schedulerd/"))
     rows = [
-        [f"{calls:,}", format_figure(memory), _cell(figures, f"endurance/worker/{calls}")]
-        for calls, memory in series(figures, "endurance/schedulerd/").items()
+        [who, *(_cell(figures, f"endurance/{who}/{calls}") for calls in counts)]
+        for who in ("schedulerd", "worker")
     ]
-    return _table(rows, ["calls", "resident memory of schedulerd, MB", "of the worker, MB"])
+    titles = (f"{calls / 1e6:g}" for calls in counts)
+    return _table(_known_rows(rows), ["resident MB after millions of calls", *titles])
+
+
+def planner(figures: Figures) -> str:
+    """The time to place 10,000 deployments on 1,000 agents."""
+    measures = {
+        "plan, `balanced`": "BALANCED/plan", "plan, `efficient`": "EFFICIENT/plan",
+        "store in SQLite": "SQLite/commit", "store in Postgres": "Postgres/commit",
+    }  # fmt: skip
+    cells = [_cell(figures, f"planner/{what}, s") for what in measures.values()]
+    return _table(_known_rows([["10,000 deployments on 1,000 agents, s", *cells]]), ["", *measures])
+
+
+def containers(figures: Figures) -> str:
+    """A function in a container beside the same on the host."""
+    measures = {"round trip, ms": "call/{}, ms", "`flowctl scale NAME=2 --wait`, s": "scale, s/{}"}
+    rows = [
+        [
+            text,
+            *(
+                _cell(figures, f"containers/{what.format(place)}")
+                for place in ("host", "container")
+            ),
+        ]
+        for text, what in measures.items()
+    ]
+    return _table(
+        _known_rows(rows), ["what is measured", "on the host", "in a container, local image"]
+    )
 
 
 def _backlog_text(figure: str) -> str:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pytest
 
-from tests.bench.report import PAGES, ROOT, limits, with_tables
+from tests.bench.report import LIMITS, PAGES, ROOT, limits, with_tables
 
 RECORD = json.loads((ROOT / "docs" / "speed.json").read_text())
 
@@ -18,4 +19,9 @@ def test_tables_match_the_recorded_figures(page: Path) -> None:
 
 
 def test_every_missed_goal_explains_its_limiting_factor() -> None:
-    assert all(limits(PAGES[0].read_text(), RECORD).values())
+    assert all(limits(LIMITS.read_text(), RECORD).values())
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_pages_have_no_goals_and_no_dates_of_runs(page: Path) -> None:
+    assert re.findall(r"\bgoals?\b|\bmet\b|\b20\d\d-\d\d-\d\d \d\d:\d\d;", page.read_text()) == []

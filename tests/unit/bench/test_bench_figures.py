@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 import pytest
 
 from tests.bench.figures import Figures, Notes, collect
 from tests.bench.goals import verdicts
-from tests.bench.names import CELERY, OURS
+from tests.bench.names import CELERY, HUEY, OURS
 from tests.bench.report import limits, with_tables
 
 
@@ -53,7 +54,7 @@ def test_a_goal_is_met_not_met_or_not_measured() -> None:
 
 
 def test_documents_keep_their_prose_and_get_updated_tables() -> None:
-    page = "Before.\n<!-- bench: hops -->\nold\n<!-- end -->\nBetween.\n<!-- bench: run -->\n<!-- end -->\n"
+    page = "Before.\n<!-- bench: hops -->\nold\n<!-- end -->\nBetween.\n<!-- bench: machine -->\n<!-- end -->\n"
     found = with_tables(page, sample_record(**{f"race/{OURS}/one": 4321.0}))
     assert "Before." in found
     assert "Between." in found
@@ -61,6 +62,13 @@ def test_documents_keep_their_prose_and_get_updated_tables() -> None:
     assert f"| {OURS} | 4,321 " in found
     assert "backlog/the part" in found
     assert with_tables(found, sample_record(**{f"race/{OURS}/one": 4321.0})) == found
+
+
+def test_the_headline_marks_the_best_system_of_each_figure() -> None:
+    figures = {f"race/{OURS}/one": 900.0, f"race/{HUEY}/one": 100.0}
+    figures |= {f"race/{OURS}/p50": 3.0, f"race/{HUEY}/p50": 2.0}
+    table = with_tables("<!-- bench: main -->\n<!-- end -->", sample_record(**figures))
+    assert re.findall(r"\*\*(.*?)\*\*", table) == ["900", "2"]
 
 
 def test_missed_goal_needs_an_explanation() -> None:
