@@ -1,4 +1,4 @@
-"""The examples in the guides to building flows print what is shown."""
+"""The examples in the tutorial and the guides to building flows print what is shown."""
 
 from __future__ import annotations
 
@@ -6,32 +6,24 @@ import doctest
 import re
 import shlex
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from tests.cluster import TIMEOUT, Cluster
-from tests.pages import with_long_timeouts
+from tests.pages import DOCS, FENCE, with_long_timeouts
 from tests.warm_cli import flowctl
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-GUIDES = Path(__file__).parents[2] / "docs" / "guides"
-PAGES = (
-    "patterns",
-    "routing",
-    "data",
-    "schedules",
-    "functions",
-    "calls",
-    "canvases",
-    "subnetworks",
-)
-"""Later pages use the networks of earlier ones."""
-BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+GUIDES = ("testing", "patterns", "routing", "data", "programs", "calls", "canvases", "subnetworks")
+PAGES = (DOCS / "tutorial.md", *(DOCS / "guides" / f"{name}.md" for name in GUIDES))
+"""Later pages use the files and networks of earlier ones."""
 COMMAND = re.compile(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
-EXIT = re.compile(r"^exit (\d+)\n\Z", re.MULTILINE)
+DURATION = re.compile(r"  [\d.]+m?s\b")
+FILE_NAME = re.compile(r"\A# (\w+\.py)$|^network: (\w+)$", re.MULTILINE)
 
 
 @pytest.fixture
@@ -48,38 +40,34 @@ def cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Cluster
 
 
 def shell(cluster: Cluster, line: str, expected: str) -> None:
-    """Run a command line; it must say what follows it, and leave with 0 or as `exit` says."""
+    """Run a command line; it must succeed and print what follows it, apart from durations."""
     program = f'flowctl() {{ {shlex.join(flowctl())} "$@"; }}\n{line}'
     done = subprocess.run(
         ["sh", "-c", program], env=cluster.env, cwd=cluster.home, capture_output=True, text=True,
         timeout=3 * TIMEOUT, check=False,
     )  # fmt: skip
-    found = EXIT.search(expected)
-    expected_text = EXIT.sub("", expected)
-    status = int(found[1]) if found else 0
-    assert (line, done.stdout, done.returncode) == (line, expected_text, status), done.stderr
+    printed = DURATION.sub("", done.stdout)
+    assert (line, printed, done.returncode) == (line, DURATION.sub("", expected), 0), done.stderr
 
 
 def test_documented_examples_run(cluster: Cluster) -> None:
-    page = with_long_timeouts("".join((GUIDES / f"{name}.md").read_text() for name in PAGES))
     names: dict[str, object] = {"__name__": "page"}
     parser, runner = doctest.DocTestParser(), doctest.DocTestRunner(verbose=False)
     commands = 0
-    for match in BLOCK.finditer(page):
-        kind, text = match[1], match[2]
-        if kind == "yaml":
-            name = re.search(r"^network: (\w+)$", text, re.MULTILINE)
-            assert name
-            Path(f"{name[1]}.yaml").write_text(text)
-        elif kind == "console":
-            for line, expected in COMMAND.findall(text):
-                shell(cluster, line, expected)
-                commands += 1
-        elif kind == "pycon":
-            line_number = page.count("\n", 0, match.start(2)) + 1
-            test = parser.get_doctest(text, names, f"line {line_number}", str(GUIDES), line_number)
-            runner.run(test, clear_globs=False)
-            names.update(test.globs)
+    for page in PAGES:
+        for kind, text in FENCE.findall(with_long_timeouts(page.read_text())):
+            if kind == "console":
+                for line, expected in COMMAND.findall(text):
+                    shell(cluster, line, expected)
+                    commands += 1
+            elif kind == "pycon":
+                test = parser.get_doctest(text, names, page.name, str(page), 0)
+                runner.run(test, clear_globs=False)
+                names.update(test.globs)
+            elif file := FILE_NAME.search(text):
+                Path(file[1] or f"{file[2]}.yaml").write_text(text)
+        if page.name == "testing.md":
+            shell(cluster, f"{sys.executable} -m pytest -q test_shop.py >&2", "")
     assert runner.summarize().failed == 0
-    assert commands >= 20
+    assert commands >= 19
     assert runner.tries >= 8

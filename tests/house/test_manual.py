@@ -1,0 +1,60 @@
+"""The pages of the manual are short, listed in its contents, and their links resolve."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+import pytest
+
+from tests.pages import DOCS, FENCE, GENERATED, PAGES, anchor, name
+
+MAX_LINES = 350
+MANUAL = [page for page in PAGES if DOCS in page.parents]
+LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]+))?\)")
+HEADING = re.compile(r"^#+ (.*)$", re.MULTILINE)
+
+
+def anchors(page: Path) -> set[str]:
+    return set(map(anchor, HEADING.findall(FENCE.sub("", page.read_text()))))
+
+
+def links(page: Path) -> list[tuple[Path, str]]:
+    """Return the file and the anchor of each link within the repository."""
+    found = LINK.findall(FENCE.sub("", page.read_text()))
+    return [
+        ((page.parent / file).resolve() if file else page, heading)
+        for file, heading in found
+        if "://" not in file
+    ]
+
+
+def test_pages_are_short_apart_from_generated_text() -> None:
+    lengths = {name(page): GENERATED.sub("", page.read_text()).count("\n") for page in MANUAL}
+    assert {page: lines for page, lines in lengths.items() if lines > MAX_LINES} == {}
+
+
+def test_the_contents_list_every_page() -> None:
+    contents = DOCS / "README.md"
+    assert set(MANUAL) - {file for file, _ in links(contents)} == {contents}
+
+
+@pytest.mark.parametrize("page", PAGES, ids=name)
+def test_every_link_leads_to_a_file_and_a_heading(page: Path) -> None:
+    targets = links(page)
+    assert [str(file) for file, _ in targets if not file.exists()] == []
+    known = {file: anchors(file) for file in {file for file, heading in targets if heading}}
+    assert [
+        (file, heading) for file, heading in targets if heading and heading not in known[file]
+    ] == []
+
+
+def test_pages_that_the_source_names_exist() -> None:
+    named = {
+        path
+        for package in ("flowctl", "agentd", "schedulerd")
+        for source in (DOCS.parent / package).rglob("*.py")
+        for path in re.findall(r"\bdocs/([\w/-]+\.md)", source.read_text())
+    }
+    assert named
+    assert {path for path in named if not (DOCS / path).exists()} == set()
