@@ -1,4 +1,4 @@
-"""`top`: current resource usage, once or live."""
+"""`top`: current resource usage, once or live, and charts."""
 
 from __future__ import annotations
 
@@ -31,19 +31,39 @@ app = command_app()
 TABLES = ("hosts", "processors", "queues")
 
 
-@app.command(name="top", epilog=("flowctl top\nflowctl top processors --watch"))
+@app.command(
+    name="top",
+    epilog=(
+        "flowctl top\nflowctl top processors --watch\nflowctl top processor/price --since 1h\n"
+        "flowctl top page/shop/sales"
+    ),
+)
 def top(
     ctx: typer.Context,
     what: Annotated[
         str,
-        typer.Argument(metavar="[hosts|processors|queues]", help="Table to show (default: all)."),
+        typer.Argument(
+            metavar="[hosts|processors|queues|KIND/NAME]",
+            help="Table to show (default: all), or the object or page/NETWORK/NAME to show charts of.",
+        ),
     ] = "",
     follow: Watch = False,
+    since: Annotated[
+        str, typer.Option("--since", help="Start time of charts, such as 1h (default: 15m).")
+    ] = "",
 ) -> None:
-    """Show resource usage of hosts, processors and queues, the busiest first."""
+    """Show resource usage of hosts, processors and queues, or charts of one object."""
+    if "/" in what:
+        from flowctl.cli.frame.charts import show_charts
+
+        with session_of(ctx).control() as control:
+            show_charts(control, what, since, session_of(ctx).flags, follow=follow)
+        return
     if what and what not in TABLES:
         known = ", ".join(TABLES)
-        raise InvalidInput(f'invalid table "{what}"', remedy=f"use one of {known}")
+        raise InvalidInput(f'invalid table "{what}"', remedy=f"use one of {known}, or KIND/NAME")
+    if since:
+        raise InvalidInput("--since needs an object", remedy="flowctl top network/NAME --since 1h")
     flags = session_of(ctx).flags
     if not what and (flags.columns or flags.sort):
         raise InvalidInput(

@@ -29,8 +29,8 @@ def watch_all(control: Control, look: Callable[[], Sequence[Table]], flags: Flag
     def read_tables() -> list[Table]:
         return [shape_table(table, flags) for table in look()]
 
-    if _is_screen(flags):
-        _in_place(control, lambda: text(read_tables(), flags))
+    if is_screen(flags):
+        in_place(control, lambda: text(read_tables(), flags))
     else:
         _as_lines(read_tables, flags)
 
@@ -44,11 +44,13 @@ def text(tables: Sequence[Table], flags: Flags) -> str:
     return "\n".join(f"{table.kind.capitalize()}\n{grid_text}" for table, grid_text in pairs)
 
 
-def _is_screen(flags: Flags) -> bool:
+def is_screen(flags: Flags) -> bool:
+    """Return whether output is text on a terminal."""
     return sys.stdout.isatty() and flags.output in (OutputFormat.TABLE, OutputFormat.WIDE)
 
 
-def _in_place(control: Control, look: Callable[[], str]) -> None:
+def in_place(control: Control, look: Callable[[], str]) -> None:
+    """Keep a text on the terminal up to date until Ctrl-C."""
     for _ in poll(_PAUSE):
         lines = look().splitlines()
         room = shutil.get_terminal_size().lines - 2

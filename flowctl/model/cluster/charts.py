@@ -12,6 +12,16 @@ from msgspec import Struct
 Values = tuple[float | None, ...]
 """Values in equal time steps; None is a missing measurement."""
 
+_OF_QUEUE = ("messages", "waiting", "duration", "bytes")
+CHARTS: dict[str, tuple[str, ...]] = {
+    **dict.fromkeys(("cluster", "network"), ("calls", *_OF_QUEUE[1:], "concurrency")),
+    "processor": (*_OF_QUEUE, "concurrency"),
+    **dict.fromkeys(("socket", "plug", "queue"), _OF_QUEUE),
+    "agent": ("usage", "load"),
+    "worker": ("cpu", "memory", "executors"),
+}
+"""The names of the charts of each kind of object, the most important first."""
+
 _GROWTH = 1.04
 """The ratio of the bounds of a bucket of durations, so a percentile is exact to 2 %."""
 _LOG_GROWTH = log(_GROWTH)

@@ -2,10 +2,59 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from collections.abc import Callable, Iterable
+from typing import Annotated
+
+from msgspec import Struct, structs
+
+from flowctl.model.declarations import RecipeKey
+
+_CHARTS = (
+    "Chart of metrics: messages (of the network: calls), waiting, duration, bytes or concurrency; "
+    "of a host: usage or load."
+)
+_VALUE = (
+    "Instead of chart: the key of a number that the processor or socket returns, or emits as data; "
+    "`value` for a number alone."
+)
+OBJECTS = ("processor", "socket", "plug", "host")
+"""The fields of a pin that name its object."""
+
+
+class Pin(Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """A chart of one object, or of the whole network if it names none."""
+
+    chart: Annotated[str, RecipeKey(_CHARTS, "named")] = ""
+    value: Annotated[str, RecipeKey(_VALUE, "some_text")] = ""
+    processor: Annotated[str, RecipeKey("Processor to chart.", "named", "the whole network")] = ""
+    socket: Annotated[str, RecipeKey("Socket to chart, as processor.socket.", "address")] = ""
+    plug: Annotated[str, RecipeKey("Name of the plug to chart.", "plug_name")] = ""
+    host: Annotated[str, RecipeKey("Name of the agent to chart.", "host")] = ""
+
+    @property
+    def name(self) -> str:
+        """The name of its object; empty for the network."""
+        return self.processor or self.socket or self.plug or self.host
+
+    @property
+    def kind(self) -> str:
+        """The kind of its object."""
+        found = next((field for field in OBJECTS if getattr(self, field)), "network")
+        return "agent" if found == "host" else found
+
+    def address(self, network: str) -> str:
+        """Return the address of its object."""
+        return self.host or (f"{network}/{self.name}" if self.name else network)
 
 
 class Page(Struct, frozen=True, kw_only=True):
-    """A named page of charts."""
+    """A named page with at least one chart."""
 
     name: str
+    charts: tuple[Pin, ...]
+
+
+def changed_pins(pages: Iterable[Page], change: Callable[[Pin], Pin | None]) -> tuple[Page, ...]:
+    """Return pages with each pin replaced, or removed for None; pages that become empty are removed."""
+    found = (structs.replace(p, charts=tuple(filter(None, map(change, p.charts)))) for p in pages)
+    return tuple(page for page in found if page.charts)

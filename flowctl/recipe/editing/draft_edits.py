@@ -15,7 +15,7 @@ from flowctl.model.networks.naming import kept_name, plug_name
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.load.build import in_order
 from flowctl.recipe.load.copied_plugs import wait_all_sockets
-from flowctl.recipe.load.new_names import renamed_network, renamed_plug
+from flowctl.recipe.load.new_names import renamed_network, renamed_pages, renamed_plug
 from flowctl.recipe.syntax.functions import Function, functions, imported_names
 
 
@@ -112,8 +112,10 @@ def renamed_live(
         name = kept_name(present, changed, is_argument=is_open or present.target in joins)
         return replace(changed, name=name)
 
-    changed = renamed_network(spec, old, new)
-    return in_order(replace(changed, plugs=tuple(map(plug, spec.plugs))))
+    plugs = tuple(map(plug, spec.plugs))
+    names = dict(zip(map(plug_name, spec.plugs), map(plug_name, plugs), strict=True))
+    pages = renamed_pages(spec.pages, old, new, names)
+    return in_order(replace(renamed_network(spec, old, new), plugs=plugs, pages=pages))
 
 
 def with_new_names(spec: NetworkSpec, names: Mapping[str, str]) -> NetworkSpec:

@@ -9,6 +9,7 @@ from msgspec import structs
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec, SourceKind
 from flowctl.model.networks.naming import plug_name
+from flowctl.model.networks.pages import Page, changed_pins
 from flowctl.recipe.load.build import default_module, in_order
 from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.load.nodes import is_without_code, no_source
@@ -19,12 +20,13 @@ def renamed_network(spec: NetworkSpec, old: str, new: str) -> NetworkSpec:
     """Return a network in which the processor `old` is called `new`."""
     processors = tuple(with_own_steps(processor, spec.name) for processor in spec.processors)
     plugs = tuple(renamed_plug(plug, old, new) for plug in spec.plugs)
-    names = zip(map(plug_name, spec.plugs), map(plug_name, plugs), strict=True)
+    names = dict(zip(map(plug_name, spec.plugs), map(plug_name, plugs), strict=True))
     changed = structs.replace(
         spec,
         processors=tuple(renamed_processor(processor, old, new) for processor in processors),
         plugs=plugs,
-        comments=renamed_comments(spec.comments, old, new, dict(names)),
+        comments=renamed_comments(spec.comments, old, new, names),
+        pages=renamed_pages(spec.pages, old, new, names),
         deployments=tuple(
             structs.replace(item, processor=new) if item.processor == old else item
             for item in spec.deployments
@@ -45,6 +47,21 @@ def renamed_comments(
         return paths.get(path, path)
 
     return tuple(structs.replace(item, path=renamed_path(item.path)) for item in comments)
+
+
+def renamed_pages(
+    pages: tuple[Page, ...], old: str, new: str, plugs: Mapping[str, str]
+) -> tuple[Page, ...]:
+    """Return pages whose charts follow a renamed processor; `plugs` are as for comments."""
+    return changed_pins(
+        pages,
+        lambda pin: structs.replace(
+            pin,
+            processor=new if pin.processor == old else pin.processor,
+            socket=renamed_socket(pin.socket, old, new),
+            plug=plugs.get(pin.plug, pin.plug),
+        ),
+    )
 
 
 def with_own_steps(spec: ProcessorSpec, network: str) -> ProcessorSpec:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from flowctl.model.cluster.charts import Chart, Series, Unit
 from flowctl.render.basics import text_width
-from flowctl.render.basics.boxes import fit
+from flowctl.render.basics.boxes import centered, fit
 from flowctl.render.basics.lines import EMPTY, Line, Span, join_cells, line
 from flowctl.render.basics.tones import Tone
 from flowctl.text.formatting import NOTHING, clock_time, count, duration, printable, size
@@ -27,6 +27,7 @@ _DOTS = ((0x40, 0x80), (0x04, 0x20), (0x02, 0x10), (0x01, 0x08))
 """Bits of a braille cell: rows from below, left and right."""
 LEAST_HEIGHT = 5
 """The lines that a chart with a legend and axes needs."""
+NO_DATA = "no data yet"
 _LEAST_WIDTH = 22
 _PLAIN_MARKS = "#*ox"
 _ROUND = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
@@ -102,19 +103,21 @@ def format_value(value: float | None, unit: Unit) -> str:
         return f"{value * 1e6:.0f}µs" if 0 < value < 1e-3 else duration(value)
     if unit in _BYTES:
         return size(value) + _SUFFIXES.get(unit, "")
+    if unit is Unit.NUMBER and 1 <= abs(value) < 99_999:
+        return f"{value:,.5g}"
     is_extreme = 0 < abs(value) < 1 or abs(value) >= 1e15
     return (f"{value:.2g}" if is_extreme else count(value)) + _SUFFIXES.get(unit, "")
 
 
-def title_of(chart: Chart) -> str:
-    """Return the title of a chart."""
-    return printable(chart.name) if chart.is_value else _TITLES.get(chart.name, chart.name)
+def title_of(name: str) -> str:
+    """Return the title of a chart of metrics."""
+    return _TITLES.get(name, name)
 
 
 def draw(chart: Chart, width: int, height: int, *, ascii_only: bool = False) -> list[Line]:
     """Return a chart in exactly `height` lines of `width` cells.
 
-    The first series is filled and the others are lines. The legend above it has the latest values. In fewer
+    The first series and failures are areas, the others lines. The legend has the latest values. In fewer
     than `LEAST_HEIGHT` lines, each series is a labelled sparkline.
 
     >>> noon = datetime(2026, 1, 1, 12).astimezone()
@@ -130,7 +133,7 @@ def draw(chart: Chart, width: int, height: int, *, ascii_only: bool = False) -> 
         12:00:00      12:00:20
     """
     if not chart.series:
-        rows = [EMPTY] * ((height - 1) // 2) + [line(("no data yet".center(width), Tone.DIM))]
+        rows = centered(NO_DATA, width, height, Tone.DIM)
     elif height < LEAST_HEIGHT or width < _LEAST_WIDTH:
         rows = _sparklines(_rows_of(chart)[:height], width, ascii_only)
     else:
@@ -217,17 +220,21 @@ def _sparklines(rows: Sequence[_Row], width: int, ascii_only: bool) -> list[Line
 
 def _legend(chart: Chart, width: int, ascii_only: bool) -> list[Line]:
     """Return the mark, name and latest value of each series, in as many lines as they need."""
-    lines: list[list[Span]] = [[]]
-    for number, row in enumerate(_rows_of(chart)):
-        mark = _PLAIN_MARKS[number % 4] if ascii_only else "━" if number else "■"
-        entry = [
-            Span(f"{mark} ", row.tone),
+    entries = [
+        [
+            Span(f"{_PLAIN_MARKS[n % 4] if ascii_only else '━' if n else '■'} ", row.tone),
             Span(f"{printable(row.series.name)} ", Tone.DIM),
             Span(format_value(row.series.last, row.unit), Tone.STRONG),
         ]
+        for n, row in enumerate(_rows_of(chart))
+    ]
+    needed = sum(text_width.size(span.text) for entry in entries for span in entry)
+    gap = Span("  " if needed + 2 * (len(entries) - 1) <= width else " ")
+    lines: list[list[Span]] = [[]]
+    for entry in entries:
         if lines[-1] and sum(text_width.size(span.text) for span in lines[-1] + entry) > width:
             lines.append([])
-        lines[-1] += [*entry, Span("  ")]
+        lines[-1] += [*entry, gap]
     return [Line(tuple(spans)) for spans in lines]
 
 
@@ -236,8 +243,8 @@ def _plot(chart: Chart, width: int, height: int, ascii_only: bool) -> list[Line]
     rows, lines = _rows_of(chart), height - 1
     low, top = rows[0].low, rows[0].top
     marks = {0: top, lines - 1: low}
-    if lines >= 7:
-        marks[lines // 2] = top - (top - low) * (lines // 2 + 0.5) / lines
+    if lines >= 7:  # with an even number of lines, the middle is the upper edge of this one
+        marks[lines // 2] = (top + low) / 2
     labels = {y: format_value(value, chart.unit) if value else "0" for y, value in marks.items()}
     margin = max(map(len, labels.values()))
     cells = width - margin - 1
@@ -263,15 +270,19 @@ def _paint(grid: list[list[tuple[str, Tone]]], row: _Row, mark: str, *, is_first
     masks: dict[tuple[int, int], int] = defaultdict(int)
     before: int | None = None
     zero = _level(-row.low, row.top - row.low, dots - 1)
+    is_filled = is_first or row.tone is Tone.ERROR_LINE
     for x, value in enumerate(_stretch(row.series.values, len(grid[0]) * across)):
         level = None if value is None else _level(value - row.low, row.top - row.low, dots - 1)
         if level is not None and (is_first or value):  # a line of zeros would hide the first series
-            low, high = sorted((level, zero if is_first else level if before is None else before))
+            low, high = sorted((level, zero if is_filled else level if before is None else before))
             for dot in range(low, high + 1):
                 masks[dot // up, x // across] |= _DOTS[dot % 4][x % 2]
         before = level
     for (y, x), mask in masks.items():
-        grid[-1 - y][x] = mark or chr(0x2800 + mask), row.tone
+        # A cell has one tone. A line keeps the edge of an area, and is a gap within it.
+        below = ord(grid[-1 - y][x][0]) - 0x2800
+        kept = below if 0 < below < 0xFF and not is_filled else 0
+        grid[-1 - y][x] = mark or chr(0x2800 + (mask | kept)), row.tone
 
 
 def _stretch(values: Values, number: int) -> list[float | None]:

@@ -13,7 +13,7 @@ from math import ceil
 from typing import NamedTuple
 
 from flowctl.errors import NotFound
-from flowctl.model.cluster.charts import Chart, Series, Unit, Values, percentiles
+from flowctl.model.cluster.charts import CHARTS, Chart, Series, Unit, Values, percentiles
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.summaries import QueueRow
@@ -30,16 +30,6 @@ _HELD = 150.0
 _INTERVAL = 5.0
 """Seconds between samples, if no traffic shows it."""
 _RANKS = (50, 95, 99)
-
-_OF_QUEUE = ("messages", "waiting", "duration", "bytes")
-CHARTS: dict[str, tuple[str, ...]] = {
-    **dict.fromkeys(("cluster", "network"), ("calls", *_OF_QUEUE[1:], "concurrency")),
-    "processor": (*_OF_QUEUE, "concurrency"),
-    **dict.fromkeys(("socket", "plug", "queue"), _OF_QUEUE),
-    "agent": ("usage", "load"),
-    "worker": ("cpu", "memory", "executors"),
-}
-"""The names of the charts of each kind of object, the most important first."""
 
 _SERIES: dict[str, tuple[Unit, dict[str, str]]] = {
     "calls": (Unit.PER_SECOND, {"calls": "calls", "failed": "failed"}),

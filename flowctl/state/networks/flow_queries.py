@@ -21,6 +21,7 @@ from flowctl.model.networks.flow import (
     Topology,
 )
 from flowctl.model.networks.naming import plug_name
+from flowctl.model.networks.pages import Page
 from flowctl.model.states import Desired
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import find, load, select, within
@@ -46,9 +47,10 @@ class _Place(Struct, frozen=True):
 
 
 class CommentedNetwork(Network, frozen=True, kw_only=True):
-    """A network with the comments of its recipe."""
+    """A network with the comments and the pages of its recipe."""
 
     comments: tuple[Comment, ...] = ()
+    pages: tuple[Page, ...] = ()
 
 
 def commented_network(database: Database, name: str) -> CommentedNetwork:
@@ -81,6 +83,7 @@ def spec(database: Database, name: str) -> NetworkSpec:
         strategy=found.strategy,
         description=found.description,
         comments=found.comments,
+        pages=found.pages,
         processors=tuple(own.spec for own in processors(database, ProcessorRow.network == name)),
         plugs=tuple(sorted((plug.spec for plug in inner), key=plug_name)),
         agents=agents(database, name),

@@ -22,6 +22,7 @@ from flowctl.model.networks.flow import (
     Topology,
 )
 from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.pages import Page
 from flowctl.model.states import Desired, may_request
 from flowctl.planning.health import Health
 from flowctl.recipe.changes.diff import Changes, diff
@@ -52,6 +53,11 @@ from flowctl.state.networks.removal import delete_network, remove_if_idle
 
 class Flows(Repository):
     """Networks and their objects."""
+
+    @reading
+    def pages(self, network: str) -> tuple[Page, ...]:
+        """Return the pages of charts of a network; `NotFound` if there is no such network."""
+        return flow_queries.commented_network(self.database, network).pages
 
     @reading
     def networks(self) -> list[Network]:

@@ -1,48 +1,55 @@
-"""Charts of the metrics of one object, and of the numbers that its calls return."""
+"""Charts of the metrics of one object, and of the numbers that its calls return or emit."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, NamedTuple
 
-from flowctl.model.cluster.charts import Chart
-from flowctl.render.basics import lines as text
-from flowctl.render.basics.lines import Line, Span
+from msgspec import structs
+
+from flowctl.model.cluster.charts import CHARTS, Chart
+from flowctl.model.networks.pages import Pin
 from flowctl.render.basics.tones import Tone
-from flowctl.render.cluster.stats import SPANS, charts
+from flowctl.render.cluster import stats
 from flowctl.services.control import Control
-from flowctl.services.monitoring import metrics, result_values
-from flowctl.tui.core.actions import Action, Group, on
+from flowctl.services.monitoring import chart_pages
+from flowctl.services.networks import pages
+from flowctl.tui.core import chart_grid
+from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
-from flowctl.tui.core.textview import TextView
 from flowctl.tui.core.view import opens
 from flowctl.tui.core.view_history import ViewPlace
 
-MEASURED = frozenset({"agent", "worker", "processor", "queue", "plug", "socket"})
+MEASURED = frozenset(CHARTS) - {"cluster"}
 """The kinds of objects that have metrics."""
 
 
-class Stats(TextView):
+class _Reading(NamedTuple):
+    charts: list[Chart]
+    pin: Pin | None = None
+    """Names the object; None if its charts cannot be pinned."""
+    network: str = ""
+    pages: pages.Pages = {}
+
+
+class Stats(chart_grid.ChartGrid):
     """The charts of one object."""
 
     word, also = "stats", ("charts",)
     words = "Charts of the metrics of one object"
-    scopes = frozenset({"text", "object"})
+    scopes = chart_grid.ChartGrid.scopes | {"object"}
     needs = True
-    period = 5.0
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
         """Return its actions."""
         return (
             Action("look.stats", ("s",), "charts over time", Group.LOOK, "pick", MEASURED, handler=opens("stats")),
-            Action("stats.since", ("'",), "time range: 15m, 1h, 6h, 24h", Group.TEXT, "stats", handler=on(Stats, lambda view: view.do_span())),
+            *chart_grid.ACTIONS,
         )  # fmt: skip
 
     def __init__(self, place: ViewPlace) -> None:
-        super().__init__(place)
-        self._minutes = SPANS[1]
+        super().__init__(place, stats.SPANS[1])
 
     @property
     def about(self) -> Target:
@@ -51,54 +58,46 @@ class Stats(TextView):
         return self.place.about
 
     def reader(self) -> Read:
-        """Read its series."""
-        about, minutes = self.about, self._minutes
-        return lambda control: _read(control, about, minutes)
+        """Read its charts."""
+        about, minutes, network = self.about, self.minutes, self.main_screen.network
+        return lambda control: _read(control, about, minutes, network)
 
-    def lines(self, value: Any) -> Sequence[Line]:
-        """Draw the charts for the width there is."""
-        plain = self.pager.painter.ascii
-        drawn = charts(value, self.size.width - 4, ascii_only=plain)
-        return drawn or [
-            text.line(("No metrics yet. The scheduler records them while it runs.", Tone.DIM))
-        ]
-
-    def on_resize(self) -> None:
-        """Draw again for another width."""
-        if self.reading.value is not None:
-            self.display_reading()
-
-    def heading(self) -> list[Span]:
-        """Show the time range."""
-        return [*super().heading(), Span(f"  last {_format_minutes(self._minutes)}", Tone.NOTE)]
-
-    def memory(self) -> dict[str, Any]:
-        """Keep the time range."""
-        return {**super().memory(), "minutes": self._minutes}
-
-    def recall(self, memory: Mapping[str, Any]) -> None:
-        """Restore the time range."""
-        super().recall(memory)
-        self._minutes = memory.get("minutes", self._minutes)
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the charts."""
+        self.show_charts([*map(stats.titled, value.charts)])
 
     def command(self) -> str:
-        """Return the most similar command."""
-        return line("flowctl", "show", self.about.kind, self.about.address)
+        """Return the same as a command."""
+        about, since = self.about, f"{self.minutes:g}m"
+        return line("flowctl", "top", f"{about.kind}/{about.address}", "--since", since)
 
-    def do_span(self) -> None:
-        """Select the next time range."""
-        self._minutes = SPANS[(SPANS.index(self._minutes) + 1) % len(SPANS)]
-        self.read_again()
+    def do_pin(self) -> None:
+        """Pin the selected chart to a page."""
+        found: _Reading | None = self.reading.value
+        if not found or not found.charts:
+            why = "there is no chart to pin"
+        elif found.pin is None:
+            why = f"the charts of this {self.about.kind} cannot be pinned; pin those of a processor"
+        elif not found.network:
+            why = f"pages belong to a network: choose one with {self.key_of('context')}"
+        else:
+            chart = found.charts[self.cursor]
+            pin = structs.replace(found.pin, **{"value" if chart.is_value else "chart": chart.name})
+            self.choose_page(found.network, found.pages, pin)
+            return
+        self.main_screen.show_message(why, Tone.WARN)
 
 
-def _read(control: Control, about: Target, minutes: float) -> list[Chart]:
-    """Return the numbers that calls returned, then the metrics."""
-    return [
-        series
-        for read in (result_values.charts, metrics.charts)
-        for series in read(control, about.kind, about.address, minutes=minutes).values()
-    ]
-
-
-def _format_minutes(minutes: float) -> str:
-    return f"{minutes / 60:.0f}h" if minutes >= 60 else f"{minutes:.0f}m"
+def _read(control: Control, about: Target, minutes: float, chosen: str) -> _Reading:
+    """Return the charts, and where they can be pinned: those of a host in the chosen or the only network."""
+    if about.kind not in MEASURED:
+        return _Reading([])
+    address = chart_pages.address_of(control, about.kind, about.address)
+    charts = chart_pages.of_object(control, about.kind, address, minutes)
+    if not (found := chart_pages.pin_of(control, about.kind, address)):
+        return _Reading(charts)
+    names = [network.name for network in control.store.flows.networks()]
+    network = found[0] or chosen or (names[0] if len(names) == 1 else "")
+    return _Reading(
+        charts, found[1], network, pages.of(control, network) if network in names else {}
+    )
