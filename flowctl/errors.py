@@ -100,6 +100,10 @@ class InvalidInput(FlowError):
     """A value given by the user (argument, payload, expression) is invalid."""
 
 
+class InvalidArguments(InvalidInput):
+    """The arguments of a call do not match the annotations of its task; nothing was sent."""
+
+
 class NotText(InvalidInput):
     """A file or stdin contains bytes that are invalid in its detected encoding."""
 

@@ -98,8 +98,8 @@ class LocalQueue:
             return
         admission = self._admissions[runner.assignment.processor.name]
         calls = list(runner.triage.sort([local_delivery(outgoing)], {}).calls.values())
-        while calls or admission.waiting:
-            self._admission_time += admission.delay(self._admission_time) + _MIN_SKIP
+        while calls or admission.waiting or admission.held:
+            self._admission_time += admission.next_start(self._admission_time) + _MIN_SKIP
             calls = self._carry_out(admission.admit(calls, self._admission_time))
 
     def _carry_out(self, decisions: Decisions) -> list[ActiveCall]:

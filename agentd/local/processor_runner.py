@@ -119,7 +119,7 @@ class ProcessorRunner:
         """
         self.switcher.show(self.context)
         if isinstance(self.source, ContainedCode):
-            return self.source.run(item, self._time_left())
+            return self.source.run(item, self._time_left(item))
         item.start(self.control.clock.monotonic(), self.control.clock.now())
         outcome = self._execute(item)
         item.move(CallState.ENDED)
@@ -128,7 +128,7 @@ class ProcessorRunner:
     def _execute(self, item: ActiveCall) -> CallEnd:
         if isinstance(self.source, Python):
             self.source.reset()  # another processor may have run in between
-        ear, limit = RecordingWire(), self._time_left()
+        ear, limit = RecordingWire(), self._time_left(item)
         source: Any = self.source
         if self.post_mortem:
             source = DebuggedSource(source)
@@ -157,9 +157,9 @@ class ProcessorRunner:
         self.switcher.show(self.context)
         self.source.stop()
 
-    def _time_left(self) -> float:
+    def _time_left(self, item: ActiveCall) -> float:
         """Return how many seconds a call may take; 0 for any."""
-        limit = self.assignment.processor.spec.timeout or inf
+        limit = item.time_limit(self.assignment.processor.spec.timeout) or inf
         if self.end < inf:  # rounded up, so that the run has reached its limit, too
             left = ceil(10 * (self.end - self.control.clock.monotonic())) / 10
             limit = min(limit, max(0.1, left))

@@ -9,7 +9,7 @@ from typing import Any
 
 from flowctl.portable import app
 from flowctl.portable.scalar_types import Converter, Mismatch
-from flowctl.portable.signatures import Signature, schema_of
+from flowctl.portable.signatures import Signature, arguments_of, by_position, schema_of
 
 from .authoring import Route
 from .outputs import PLAIN, is_route
@@ -17,6 +17,7 @@ from .tasks import MAKE, OFFERED, Task, describe
 from .values import Fault
 
 _BINARY = (bytes, bytearray, memoryview)
+_BYTES, _RAW = ("bytes", "bytearray"), '{"type":"string","format":"binary"}'
 
 
 class TypedTask(Task):
@@ -32,12 +33,15 @@ class TypedTask(Task):
         self._takes_context = bool(declared and declared.takes_context)
         self.offers = () if declared else self.offers
         parameters, converters = self._signature.parameters, self._signature.converters
-        self._optional = all(describe(0, item)["has_default"] for item in parameters)
         self.arguments = [
             {**describe(position, item), "schema": _schema_text(converters[item.name])}
             for position, item in enumerate(parameters)
         ]
-        self.result_schema = _schema_text(self._signature.result)
+        self._parameters = [
+            (item["name"], item["kind"], item["has_default"]) for item in self.arguments
+        ]
+        result = self._signature.result
+        self.result_schema = _RAW if result.name in _BYTES else _schema_text(result)
 
     def call(self, value: Any, form: dict[str, Any], offered: dict[str, Any]) -> Any:
         """Call the function with converted arguments; what it returns or yields becomes JSON values."""
@@ -64,8 +68,8 @@ class TypedTask(Task):
                 raise Fault("malformed", "the input must be an object of arguments")
             return value
         if "args" in form:
-            return self._signature.by_name(value)
-        return {} if value is None and self._optional else self._signature.by_name([value])
+            return by_position(value, self._parameters)
+        return arguments_of(value, self._parameters)
 
     async def _await(self, awaitable: Any) -> Any:
         return _dump(self._signature.result, await awaitable)
@@ -92,7 +96,7 @@ def _dump(converter: Converter, value: Any) -> Any:
     if type(value) not in PLAIN and is_route(value):
         return Route(_dump(converter, value.result), value.plugs)
     try:
-        if isinstance(value, _BINARY) and converter.name in ("Any", "bytes", "bytearray"):
+        if isinstance(value, _BINARY) and converter.name in ("Any", *_BYTES):
             return value
         return converter.dump(value)
     except Mismatch as error:

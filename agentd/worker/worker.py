@@ -26,7 +26,7 @@ from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
 from agentd.worker.intake.admission import Admission, Decisions
-from agentd.worker.intake.consumer import MAX_GATHERED, Consumer
+from agentd.worker.intake.consumer import CALLS, GATHERS, MAX_GATHERED, Consumer
 from agentd.worker.intake.handover import Handover
 from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.shutdown import Shutdown
@@ -67,6 +67,7 @@ class Worker:
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._next_tick, self._supervise_at, self._timeout_at, self._prefetch = 0.0, inf, inf, 0
+        self._has_timeouts = False
         self._callbacks = ExecutorCallbacks(
             self._on_ended, self._on_returned, self._on_ready, self._on_broken
         )
@@ -157,7 +158,7 @@ class Worker:
         return self._next_work()
 
     def _proceed(self) -> None:
-        if self._admission.waiting:
+        if self._admission.waiting or self._admission.held:
             self._admit(())
         self._supervise_at = self._executors.supervise()
         self._consumer.send_due_acks()
@@ -165,11 +166,11 @@ class Worker:
     def _next_work(self) -> float:
         """Return when there is something to do without an event."""
         times = [self._next_tick, self._supervise_at, self._consumer.acks_due]
-        if limit := self._timeout():
-            self._timeout_at = self._executors.timeout_due(limit)
+        if self._has_timeouts:
+            self._timeout_at = self._executors.timeout_due(self._timeout())
             times.append(self._timeout_at)
-        if self._admission.waiting and (
-            wait := self._admission.delay(now := self._clock.monotonic())
+        if (self._admission.waiting or self._admission.held) and (
+            wait := self._admission.next_start(now := self._clock.monotonic())
         ):
             times.append(now + wait)
         return min(times)
@@ -185,13 +186,14 @@ class Worker:
         self._triage.assign(assignment)
         if self._admission.assign(assignment):
             self._give_back()  # there may be more calls than the new limits let start soon
-        gathers = {plug.queue for plug in assignment.inbound if plug.spec.gather}
-        self._consumer.consume(self._triage.queues(), gathers)
+        self._consumer.consume(self._triage.lanes())
         self._set_up_executors(assignment)
 
     def _set_up_executors(self, assignment: Assignment) -> None:
         """Start the executors of an assignment; those that run are replaced only if their setup changed."""
         before, self._setup = self._setup, assignment
+        timeouts = (socket.spec.timeout for socket in assignment.sockets)
+        self._has_timeouts = bool(self._timeout()) or any(timeouts)
         if before is None or needs_new_executors(before, assignment, self._identity):
             self._reporter.executor_generation = assignment.processor.generation
             # Or the error of the former code would count as that of the new.
@@ -359,7 +361,9 @@ class Worker:
 
     def _end_if_idle(self, now: float) -> None:
         # The next worker could run a call at once, so this one must be allowed to do so.
-        is_busy = self._in_flight or not self._executors.pool.is_idle or self._admission.delay(now)
+        is_busy = (
+            self._in_flight or not self._executors.pool.is_idle or self._admission.is_limited(now)
+        )
         if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.outage)):
             self._reporter.is_idle = True
             self.shutdown.begin()
@@ -378,7 +382,11 @@ class Worker:
         self._prefetch = 0 if idle or stuck else held
         waiting = self._admission.waiting
         self._is_crowded = stuck and (self._is_crowded or any(map(is_gathered, waiting)))
-        self._consumer.window(self._prefetch, 0 if idle or self._is_crowded else MAX_GATHERED)
+        windows = {CALLS: self._prefetch, GATHERS: 0 if idle or self._is_crowded else MAX_GATHERED}
+        for socket, rate in self._admission.socket_rates.items():
+            own = sum(call.route.socket.name == socket for call in running)
+            windows[socket] = min(self._prefetch, rate.window(own, TICK))
+        self._consumer.window(windows)
         if idle or stuck:
             self._give_back()
 

@@ -19,7 +19,7 @@ from flowctl.api.fixed_operations import (
 )
 from flowctl.api.references import as_components
 from flowctl.model.calls.joining import needs, takes
-from flowctl.model.networks.flow import Argument, Socket
+from flowctl.model.networks.flow import Argument, Socket, Task
 
 _TYPES: Mapping[str, Schema] = {
     "int": {"type": "integer"},
@@ -147,7 +147,9 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
         "responses": {
             "200": {
                 "description": "The result of the function",
-                "content": _content(_schemas(socket)[1]),
+                "content": _content(
+                    as_components(_schemas(socket)[1], f"{name}-result", components)
+                ),
             },
             "202": accepted_response("The call was accepted"),
             "422": problem(
@@ -179,7 +181,7 @@ def _request_body(socket: Socket, name: str, components: dict[str, Schema]) -> S
     content = _content(as_components(schema, name, components))
     if schema == _TYPES["str"]:
         content["text/plain"] = {"schema": schema}
-    body: Schema = {"required": _is_required(schema), "content": content}
+    body: Schema = {"required": requires_body(socket), "content": content}
     if takes_text(socket):
         body["description"] = "JSON, text (text/plain) or bytes (application/octet-stream)"
     return body
@@ -211,7 +213,11 @@ def _named_parameters(socket: Socket) -> list[Schema]:
 def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Schema:
     """Return the schema of the object of arguments, for a function that needs several."""
     assert socket.task is not None
-    arguments, annotations = socket.task.arguments, _annotations(socket.task.source)[0]
+    arguments, annotations = socket.task.arguments, _annotated(socket.task)[0]
+    annotations = {
+        key: as_components(schema, f"{name}.{key}", components)
+        for key, schema in annotations.items()
+    }
     declared = {
         key: as_components(_parse_schema(text), f"{name}.{key}" if key else name, components)
         for key, text in socket.spec.schemas.items()
@@ -228,7 +234,9 @@ def _named_input(socket: Socket, name: str, components: dict[str, Schema]) -> Sc
 
 def requires_body(socket: Socket) -> bool:
     """Return whether a request without a body cannot be a valid call."""
-    return _is_required(_schemas(socket)[0])
+    if socket.task and socket.task.result:
+        return not all(argument.has_default for argument in socket.task.arguments)
+    return "null" not in _schemas(socket)[0].get("type", "null")
 
 
 def takes_text(socket: Socket) -> bool:
@@ -236,13 +244,17 @@ def takes_text(socket: Socket) -> bool:
     return "string" in _schemas(socket)[0].get("type", "string")
 
 
-def _is_required(schema: Schema) -> bool:
-    return "null" not in schema.get("type", "null")
+def _annotated(task: Task | None) -> tuple[dict[str, Schema], Schema]:
+    """Return the schemas of the arguments and of the result: exact ones if the task is typed."""
+    if task and task.result:
+        schemas = {argument.name: json.loads(argument.schema) for argument in task.arguments}
+        return schemas, json.loads(task.result)
+    return _annotations(task.source if task else "")
 
 
 def _schemas(socket: Socket) -> tuple[Schema, Schema]:
     """Return the schemas of the input and of the result; empty ones accept any value."""
-    annotations, returned = _annotations(socket.task.source if socket.task else "")
+    annotations, returned = _annotated(socket.task)
     arguments = [
         argument
         for argument in (socket.task.arguments if socket.task else ())

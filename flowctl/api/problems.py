@@ -11,6 +11,7 @@ from flowctl import exit_codes
 from flowctl.errors import (
     CallFailed,
     FlowError,
+    InvalidArguments,
     InvalidInput,
     Malformed,
     PublishFailed,
@@ -77,6 +78,8 @@ def response_of(error: FlowError, pending_call: str = "") -> Response:
     status, headers = _status(error), {}
     if isinstance(error, CallFailed | RejectedInput):
         more["kind"] = error.kind
+    if isinstance(error, InvalidArguments):
+        more["kind"] = "schema"
     if isinstance(error, RecipeError):
         more["problems"] = [str(found) for found in error.problems]
     if call_id := error.call_id if isinstance(error, CallFailed) else pending_call:
@@ -98,7 +101,7 @@ def _status(error: FlowError) -> HTTPStatus:
             return HTTPStatus.SERVICE_UNAVAILABLE
         case UnsupportedType():
             return HTTPStatus.UNSUPPORTED_MEDIA_TYPE
-        case CallFailed(kind="schema" | "malformed"):  # the worker refused the input
+        case InvalidArguments() | CallFailed(kind="schema" | "malformed"):
             return HTTPStatus.UNPROCESSABLE_ENTITY
         case _:
             return _STATUSES[exit_codes.code_of(error)]

@@ -83,7 +83,9 @@ def _source(app: App, project: str, declared: Mapping[str, Any] | None) -> Value
     folder, module = home_of(app)
     if declared and declared.keys() & {"git", "path", "project"}:
         return {"module": module, **declared}
-    return {"path": folder, "module": module, **(declared or {})}
+    inner = folder.removeprefix(project).strip("/")
+    path = {} if inner in ("", ".", "src") else {"path": inner}  # agents search both
+    return {"project": project, **path, "module": module, **(declared or {})}
 
 
 def _entry(app: App, task: Task[..., Any]) -> DecoratedFunction:

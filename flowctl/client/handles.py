@@ -24,8 +24,10 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.render.calls.traces import trace_text
 from flowctl.services.calls import calls, cancellations
+from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
+from flowctl.services.monitoring import events
 
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
@@ -38,6 +40,8 @@ else:
 
 QUEUED = "queued"
 """The status of a call that no worker has received yet."""
+UNKNOWN = "unknown"
+"""The status of an ID that is neither queued nor on record."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,12 +196,26 @@ class Handle(Generic[T_co]):
 
     @property
     def status(self) -> str:
-        """A `CallStatus`, or `queued` until a worker has received the call."""
+        """A `CallStatus`, or `queued` until a worker has received the call.
+
+        A handle that was made from an ID is `unknown` if no queue and no record has that ID.
+        """
         try:
             return self.call.status.value
         except NotFound:
-            is_dropped = calls.is_dropped(self._session.control, self._pending.ids)
-            return CallStatus.CANCELLED.value if is_dropped else QUEUED
+            control, ids = self._session.control, self._pending.ids
+            if calls.is_dropped(control, ids):
+                return CallStatus.CANCELLED.value
+            is_foreign = isinstance(self._pending, RecordedCall)
+            return UNKNOWN if is_foreign and MissingCall(ids).is_unknown(control) else QUEUED
+
+    @property
+    def progress(self) -> Any:
+        """The last value that the call reported with `Context.progress` or `emit("data", ...)`, or None.
+
+        It is about a second old at most.
+        """
+        return events.latest_data(self._session.control, self.id)
 
     @property
     def done(self) -> bool:
@@ -228,6 +246,10 @@ class Handle(Generic[T_co]):
     async def astatus(self) -> str:
         """Return the same as `status`, without blocking the event loop."""
         return await asyncio.to_thread(lambda: self.status)
+
+    async def aprogress(self) -> Any:
+        """Return the same as `progress`, without blocking the event loop."""
+        return await asyncio.to_thread(lambda: self.progress)
 
     async def atrace(self) -> Trace:
         """Return the same as `trace`, without blocking the event loop."""

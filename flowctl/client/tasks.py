@@ -32,7 +32,7 @@ class ClusterDispatcher(Dispatcher):
     def send(self, request: Request) -> Handle[Any]:
         """Send a call; it is durable when this returns."""
         task, session = request.task, self._session(request.task.app)
-        options = SendOptions(key=request.key, delay=delay_seconds(request.delay))
+        options = SendOptions(key=request.key, delay=delay_seconds(request.delay), is_checked=True)
         with within(timeout_seconds(request.timeout)):
             record = _find(session, task)
             ids = calls.send(session.control, record, [arguments(request.arguments)], options)
@@ -74,7 +74,7 @@ class ClusterDispatcher(Dispatcher):
         requester, payloads = session.requester, [arguments(request.arguments)]
         will_wait = may_block or requester.is_idle
         pending = requester.send(
-            record, payloads, SendOptions(key=request.key), will_wait=will_wait
+            record, payloads, SendOptions(key=request.key, is_checked=True), will_wait=will_wait
         )
         return Handle(session, pending, record, task.signature.result)
 

@@ -200,11 +200,16 @@ def _merge(schema: dict[str, Any], definitions: dict[str, Any]) -> dict[str, Any
     }
     text = json.dumps([schema, {names[name]: part for name, part in own.items()}])
     rest, moved = json.loads(_REFERENCE.sub(lambda m: f'"#/$defs/{names.get(m[1], m[1])}"', text))
-    root = rest.get("$ref", "").rpartition("/")[2]
-    if root in moved and json.dumps(moved).count(f'/{root}"') == 0:
-        rest = moved.pop(root)
+    rest = inline_root(rest, moved)
     definitions.update(moved)
     return dict(rest)
+
+
+def inline_root(schema: dict[str, Any], definitions: dict[str, Any]) -> dict[str, Any]:
+    """Replace a schema that is a reference by its definition, unless others refer to that as well."""
+    root = schema.get("$ref", "").rpartition("/")[2]
+    is_only_use = root in definitions and f'/{root}"' not in json.dumps(definitions)
+    return definitions.pop(root) if is_only_use else schema
 
 
 def _pydantic(hint: Any) -> Converter:

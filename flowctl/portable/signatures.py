@@ -10,11 +10,15 @@ import sys
 import types
 import typing
 from collections import abc, defaultdict
-from typing import Any, Callable
+from typing import TYPE_CHECKING, Any, Callable
 
 from flowctl.portable.conversion import ANY, converter
-from flowctl.portable.record_types import check_names, convert_each, hints
+from flowctl.portable.record_types import check_names, convert_each, hints, inline_root
 from flowctl.portable.scalar_types import Converter, Mismatch
+
+if TYPE_CHECKING:  # Python 3.8 cannot evaluate it
+    Parameters = abc.Sequence[tuple[str, str, bool]]
+    """The name of each parameter, its kind, and whether it may be omitted."""
 
 _P = inspect.Parameter
 _PLACED = (_P.POSITIONAL_ONLY, _P.POSITIONAL_OR_KEYWORD)
@@ -79,16 +83,6 @@ class Signature:
         args = [kwargs.pop(item.name, item.default) for item in self._placed]
         return [*args, *kwargs.pop(self._rest, ())], kwargs
 
-    def by_name(self, values: list[Any]) -> dict[str, Any]:
-        """Return positional JSON values as an object of arguments."""
-        names = [item.name for item in self.parameters if item.kind is not _P.VAR_KEYWORD]
-        if self._rest:
-            count = names.index(self._rest)
-            return {**dict(zip(names[:count], values)), self._rest: values[count:]}
-        if len(values) > len(names):
-            raise Mismatch(f"too many values: expected {len(names)}, got {len(values)}")
-        return dict(zip(names, values))
-
     def _convert(self, values: dict[str, Any], steps: dict[str, Any]) -> dict[str, Any]:
         if values.keys() != steps.keys() or self._others:
             check_names(values, values if self._others else steps, self._required, "argument")
@@ -133,8 +127,40 @@ class Signature:
         return hints(holder, self._names)["value"]
 
 
+def arguments_of(value: Any, parameters: Parameters) -> dict[str, Any]:
+    """Return the arguments for the one value of a plug, a schedule or a command: it is the first.
+
+    If that cannot be enough, an object contains the arguments by name. `null` is no argument if none is needed.
+
+    >>> both = [("a", "KEYWORD_ONLY", False), ("b", "KEYWORD_ONLY", False)]
+    >>> arguments_of({"a": 1, "b": 2}, both), arguments_of({"a": 1}, both[:1])
+    ({'a': 1, 'b': 2}, {'a': {'a': 1}})
+    """
+    needed = [name for name, _, has_default in parameters if not has_default]
+    if value is None and not needed:
+        return {}
+    has_first = bool(parameters) and parameters[0][1] != "VAR_KEYWORD"
+    if isinstance(value, dict) and not (has_first and needed in ([], [parameters[0][0]])):
+        return value
+    return by_position([value], parameters)
+
+
+def by_position(values: list[Any], parameters: Parameters) -> dict[str, Any]:
+    """Return positional JSON values as an object of arguments."""
+    found: dict[str, Any] = {}
+    for name, kind, _ in parameters:
+        if kind == "VAR_POSITIONAL":
+            return {**found, name: values[len(found) :]}
+        if kind != "VAR_KEYWORD" and len(found) < len(values):
+            found[name] = values[len(found)]
+    if len(found) < len(values):
+        raise Mismatch(f"expected {len(found) or 'no'} input values, got {len(values)}")
+    return found
+
+
 def schema_of(found: Converter) -> dict[str, Any]:
     """Return the JSON Schema of a converter, with the definitions that it refers to."""
     definitions: dict[str, Any] = {}
     schema = found.schema(definitions)
+    schema = inline_root(schema, definitions)
     return {**schema, "$defs": definitions} if definitions else schema

@@ -101,7 +101,8 @@ def demand_of(queues: Iterable[str], depths: Mapping[str, Depth], busy: int) -> 
 def _without_rate_limited(processor: Processor, demand: Demand) -> Demand:
     """Return a demand without calls that wait for the rate limit: concurrency does not help them."""
     are_busy = 0 < processor.spec.concurrency <= demand.busy
-    if processor.spec.rate is None or are_busy:
+    has_rate = processor.spec.rate or any(socket.rate for socket in processor.spec.sockets)
+    if not has_rate or are_busy:
         return demand
     return msgspec.structs.replace(demand, ready=min(demand.ready, 1))
 

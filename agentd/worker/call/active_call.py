@@ -128,6 +128,11 @@ class ActiveCall(Struct):
             return True
         return bool(self.joined) and any(message.reply_to for message in self.joined)
 
+    def time_limit(self, default: float) -> float:
+        """Return the seconds that it may run, 0 for any: those of its socket, or else `default`."""
+        own = self.route.socket.spec.timeout
+        return default if own is None else own
+
     def merge(self, delivery: Delivery) -> bool:
         """Add another delivery of the message; return whether it is a duplicate to be acknowledged.
 

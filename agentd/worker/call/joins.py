@@ -60,6 +60,8 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     _check_names(item, together or (argument,), arguments)
     rule = item.route.socket.spec.join
     is_whole = set(needed) <= set(together)
+    if item.route.processor.spec.typed and item.route.inbound is None and not item.route.waits:
+        _check_complete(needed, together or (argument,))
     return Arrival(
         slot=_slot(item, message.run_id if rule.by_run or is_whole else "", argument),
         call=waiting_record(item.route, message, received_at=item.received_at),
@@ -79,6 +81,12 @@ def _check_names(item: ActiveCall, names: Sequence[str], arguments: Sequence[Arg
     if wrong := [name for name in names if known and name not in known]:
         spec = item.route.socket.spec
         raise Malformed(f'{spec.task or spec.name} has no argument "{wrong[0]}"')
+
+
+def _check_complete(needed: Sequence[str], given: Sequence[str]) -> None:
+    """Refuse a direct call of a typed task that lacks an argument: only its plugs start a join."""
+    if missing := [name for name in needed if name not in given]:
+        raise Malformed(f'missing argument "{missing[0]}"')
 
 
 def complete(item: ActiveCall, slots: Sequence[Slot]) -> None:

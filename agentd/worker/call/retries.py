@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from agentd.worker.call.exceptions import classes_of, is_covered
 from flowctl.model.calls.messages import Failure, Message
-from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.limits import Retry
 from flowctl.system.backoff import Backoff
 
 CRASH_ATTEMPTS = 3
@@ -19,14 +19,13 @@ _CRASHES = frozenset({"killed", "memory"})
 
 
 def next_attempt(
-    processor: Processor,
+    rule: Retry,
     message: Message,
     failure: Failure,
     classes: Sequence[str],
     jitter: float,
 ) -> float | None:
     """Return the seconds until the next attempt, or None where there is none."""
-    rule = processor.spec.retry
     if failure.type == "interrupted":  # by a forced stop, which is no fault of the call
         return 0.0
     if failure.type in _CRASHES and message.attempt < CRASH_ATTEMPTS:

@@ -108,7 +108,8 @@ def route_outcome(
             return finished
     if outcome.failure.type == "cancelled":
         return _route_cancellation(route, message, outcome, received_at)
-    delay = next_attempt(route.processor, message, outcome.failure, outcome.classes, jitter)
+    rule = route.socket.spec.retry or route.processor.spec.retry
+    delay = next_attempt(rule, message, outcome.failure, outcome.classes, jitter)
     if delay is None:
         return _route_failure(route, message, outcome, received_at)
     return _route_retry(route, message, outcome, received_at, max(delay, outcome.retry_after))

@@ -137,16 +137,19 @@ class SerialExecutor:
         return min(due, memory.due)
 
     def timeout_due(self, limit: float) -> float:
-        """Return when the running call exceeds `limit` seconds."""
-        return self.calls[0].started + limit if self.calls and not self.interruption else inf
+        """Return when the running call exceeds the time limit of its socket, or else `limit`."""
+        if not self.calls or self.interruption:
+            return inf
+        return self.calls[0].started + (self.calls[0].time_limit(limit) or inf)
 
     def end_late(self, now: float, limit: float) -> None:
         """Interrupt a late call; after its grace period, request its stack and kill the process."""
         interruption = self.interruption
         if interruption is None:
-            if limit and now >= self.timeout_due(limit):
+            if now >= self.timeout_due(limit):
                 self._interrupt(
-                    TIMEOUT, lambda call, clock: outcomes.from_timeout(call, limit, clock)
+                    TIMEOUT,
+                    lambda call, clock: outcomes.from_timeout(call, call.time_limit(limit), clock),
                 )
         elif now < interruption.deadline:
             pass

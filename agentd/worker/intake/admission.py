@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum, auto
+from itertools import chain
 from typing import Protocol
 
 from msgspec import Struct
@@ -29,8 +30,10 @@ from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, Task
+from flowctl.model.networks.limits import Rate
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
+_SOON = 1e-6
 # To look up a member takes as long as a call of a function.
 _RECEIVED, _WAITING, _READY = CallState.RECEIVED, CallState.WAITING, CallState.READY
 
@@ -43,6 +46,8 @@ class Action(Enum):
     COUNT_START = auto()
     WAIT = auto()
     """Only for `START_RULES`: the call keeps its place, and those behind it wait, too."""
+    HOLD = auto()
+    """Only for `START_RULES`: the call waits for the rate of its socket, and those of other sockets pass."""
 
 
 Decision = CallEnd | Failure | Arrival | Action
@@ -82,8 +87,12 @@ def look_up_duplicate(call: ActiveCall, _admission: Admission) -> Decision | Non
     return Action.LOOK_UP if call.may_be_duplicate else None
 
 
-def limit_rate(_call: ActiveCall, admission: Admission) -> Decision | None:
-    """Hold calls until the rate of the processor allows the next one."""
+def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Hold calls until the rates of their socket and of the processor allow the next one."""
+    if admission.socket_rates:
+        own = admission.socket_rates.get(call.route.socket.name)
+        if own and own.wait(admission.now):
+            return Action.HOLD
     rate = admission.rate
     return Action.WAIT if rate.per_second and rate.wait(admission.now) else None
 
@@ -171,7 +180,7 @@ class Decisions(Struct):
             case Action.COUNT_START:
                 call.move(CallState.COUNTING)
                 self.starts.append(call)
-            case Action.WAIT:
+            case Action.WAIT | Action.HOLD:
                 assert call.state is not _RECEIVED, "only a start rule can let a call wait"
 
 
@@ -191,6 +200,11 @@ class Executors(Protocol):
         ...
 
 
+def _bucket(present: TokenBucket | None, rate: Rate | None, workers: int) -> TokenBucket:
+    """Return the bucket for a rate: the present one, with its tokens, if the limits are the same."""
+    return present if present and present.limits == (rate, workers) else TokenBucket(rate, workers)
+
+
 class Admission:
     """The calls of one processor that wait for their start, and what the rules read."""
 
@@ -198,11 +212,14 @@ class Admission:
         self.executors, self._clock = executors, clock
         self.waiting: deque[ActiveCall] = deque()
         """In the order in which they start."""
+        self.held: dict[str, list[ActiveCall]] = {}
+        """The calls that wait for the rate of their socket, by its name."""
         self.assignment: Assignment | None = None
         self.tasks: tuple[Task, ...] = ()
         self.cancellations = Cancellations()
         self.builtin = BuiltinProcessors(clock)
         self.rate = TokenBucket(None)
+        self.socket_rates: dict[str, TokenBucket] = {}
         self.now = 0.0
         """The time that `admit` was given."""
 
@@ -210,10 +227,14 @@ class Admission:
         """Set the processor and its sockets; return whether its limits changed."""
         self.assignment = assignment
         self.builtin.assign(assignment.processor.spec, assignment.sockets)
-        if (limits := (assignment.processor.spec.rate, assignment.workers)) == self.rate.limits:
-            return False
-        self.rate = TokenBucket(*limits)
-        return True
+        before, workers = (self.rate, self.socket_rates), assignment.workers
+        self.rate = _bucket(self.rate, assignment.processor.spec.rate, workers)
+        self.socket_rates = {
+            socket.name: _bucket(self.socket_rates.get(socket.name), socket.spec.rate, workers)
+            for socket in assignment.sockets
+            if socket.spec.rate
+        }
+        return before != (self.rate, self.socket_rates)
 
     def admit(self, calls: Iterable[ActiveCall], now: float) -> Decisions:
         """Add calls that are new or return from the database, and start as many waiting ones as possible."""
@@ -229,6 +250,9 @@ class Admission:
             else:
                 call.move(_WAITING)
                 self.waiting.append(call)
+        if self.held:
+            for socket in [name for name in self.held if not self._socket_delay(name, now)]:
+                self.put_back(self.held.pop(socket))
         self._start_waiting(decisions)
         return decisions
 
@@ -243,7 +267,7 @@ class Admission:
     def _start_waiting(self, decisions: Decisions) -> None:
         waiting, take, rate = self.waiting, self.executors.take, self.rate
         while waiting:
-            call = waiting[0]
+            call, decision = waiting[0], None
             for rule in START_RULES:
                 if (decision := rule(call, self)) is not None:
                     decisions.add(call, decision)
@@ -255,12 +279,37 @@ class Admission:
             if not has_left:
                 return
             waiting.popleft()
+            if self.socket_rates and self._holds(call, decision):
+                continue
             if rate.per_second:
                 rate.take()
+
+    def _holds(self, call: ActiveCall, decision: Decision | None) -> bool:
+        """Keep a call that waits for the rate of its socket, or else count it."""
+        socket = call.route.socket.name
+        if decision is Action.HOLD:
+            self.held.setdefault(socket, []).append(call)
+        elif socket in self.socket_rates:
+            self.socket_rates[socket].take()
+        return decision is Action.HOLD
+
+    def _socket_delay(self, socket: str, now: float) -> float:
+        return self.socket_rates[socket].wait(now) if socket in self.socket_rates else 0.0
 
     def delay(self, now: float) -> float:
         """Return the seconds for which the rules let no call start."""
         return self.rate.wait(now)
+
+    def next_start(self, now: float) -> float:
+        """Return the seconds until a rate lets a waiting call start; 0 if no call waits for a rate."""
+        delays = [max(_SOON, self._socket_delay(socket, now)) for socket in self.held]
+        if self.waiting and (delay := self.delay(now)):
+            delays.append(delay)
+        return min(delays, default=0.0)
+
+    def is_limited(self, now: float) -> bool:
+        """Return whether any rate would delay a call."""
+        return any(rate.wait(now) for rate in (self.rate, *self.socket_rates.values()))
 
     def put_back(self, calls: Sequence[ActiveCall]) -> None:
         """Let calls that an executor did not start go first."""
@@ -268,7 +317,8 @@ class Admission:
 
     def withdraw(self) -> list[ActiveCall]:
         """Remove and return all waiting calls."""
-        calls = list(self.waiting)
+        calls = [*chain.from_iterable(self.held.values()), *self.waiting]
+        self.held.clear()
         self.waiting.clear()
         return calls
 

@@ -1,13 +1,15 @@
-"""A worker's two subscriptions: one for calls, one for values of gathers.
+"""A worker's subscriptions, called lanes: for calls, for values of gathers, and for each socket with a rate.
 
 A value for a gather is only stored, and thousands of them lead to one call. With the prefetch of
-long calls, a worker would receive them one at a time.
+long calls, a worker would receive them one at a time. The calls that wait for the rate of their
+socket would fill a shared prefetch, and keep those of other sockets out.
 """
 
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from math import inf
 
 from msgspec import structs
@@ -15,6 +17,9 @@ from msgspec import structs
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
 from flowctl.clock import Clock
 
+CALLS, GATHERS = "calls", "gathers"
+"""Lanes; the others have the name of their socket."""
+_LANES = 1 << 16
 MAX_GATHERED = 256
 """Values for gathers that a worker holds at once; one transaction stores them."""
 ACK_DELAY = 0.02
@@ -27,9 +32,10 @@ Receive = Callable[[Sequence[Delivery | Broken]], None]
 
 
 class Consumer:
-    """Both subscriptions of a worker. `ack`, `ack_later` and `nack` may be called from any thread.
+    """The subscriptions of a worker. `ack`, `ack_later` and `nack` may be called from any thread.
 
-    Each subscription numbers its tags separately: those of gathers are negative here.
+    Each subscription numbers its tags separately: here those of all lanes but the first are negative,
+    and contain the number of their lane.
     """
 
     def __init__(
@@ -44,10 +50,10 @@ class Consumer:
         self._name = name
         self._receive = receive
         self._on_state = on_state
-        self._queues: dict[bool, frozenset[str]] = {False: frozenset(), True: frozenset()}
-        self._subscriptions: dict[bool, Subscription] = {}
-        """Keyed by whether it is the subscription for gathers."""
-        self._windows: dict[bool, int] = {}
+        self._queues: dict[str, frozenset[str]] = {CALLS: frozenset()}
+        """By lane; a lane keeps its position, which is its number."""
+        self._subscriptions: dict[int, Subscription] = {}
+        self._windows: Mapping[str, int] = {}
         self._clock = clock
         self._lock = threading.Lock()
         self._delayed: list[Tag] = []
@@ -56,45 +62,45 @@ class Consumer:
 
     def queues(self) -> frozenset[str]:
         """Return the queues that are consumed."""
-        return self._queues[False] | self._queues[True]
+        return frozenset().union(*self._queues.values())
 
-    def consume(self, queues: Set[str], gathers: Set[str]) -> None:
-        """Consume from exactly these queues; values for gathers come from `gathers`."""
-        for is_gather, to_consume in (
-            (False, frozenset(queues - gathers)),
-            (True, frozenset(queues & gathers)),
-        ):
-            before, self._queues[is_gather] = self._queues[is_gather], to_consume
-            if subscription := self._subscriptions.get(is_gather):
-                subscription.add(to_consume - before)
-                subscription.drop(before - to_consume)
-            elif to_consume or not is_gather:
-                self._subscribe(to_consume, is_gather=is_gather)
+    def consume(self, lanes: Mapping[str, str]) -> None:
+        """Consume from exactly these queues, each in its lane."""
+        before = self._queues
+        self._queues = {
+            lane: frozenset(queue for queue in lanes if lanes[queue] == lane)
+            for lane in dict.fromkeys([*before, *lanes.values()])
+        }
+        for number, (lane, queues) in enumerate(self._queues.items()):
+            if subscription := self._subscriptions.get(number):
+                subscription.add(queues - before[lane])
+                subscription.drop(before[lane] - queues)
+            else:
+                subscription = self._broker.consume(
+                    queues,
+                    prefetch=self._windows.get(lane, 0),
+                    on_delivery=partial(self._receive_in, number) if number else self._receive,
+                    on_state=None if number else self._on_state,
+                    name=self._name,
+                )
+                # A new dict: other threads iterate over it.
+                self._subscriptions = {**self._subscriptions, number: subscription}
 
-    def _subscribe(self, queues: Set[str], *, is_gather: bool) -> None:
-        self._subscriptions[is_gather] = self._broker.consume(
-            queues,
-            prefetch=self._windows.get(is_gather, 0),
-            on_delivery=self._receive_gathered if is_gather else self._receive,
-            on_state=None if is_gather else self._on_state,
-            name=self._name,
-        )
+    def _receive_in(self, number: int, batch: Sequence[Delivery | Broken]) -> None:
+        self._receive([structs.replace(item, tag=_in_lane(item.tag, number)) for item in batch])
 
-    def _receive_gathered(self, batch: Sequence[Delivery | Broken]) -> None:
-        self._receive([structs.replace(delivery, tag=_negate(delivery.tag)) for delivery in batch])
-
-    def window(self, calls: int, gathered: int) -> None:
-        """Set the prefetch of calls and of values for gathers."""
-        for is_gather, queues in ((False, calls), (True, gathered)):
-            if queues != self._windows.get(is_gather):
-                self._windows[is_gather] = queues
-                if subscription := self._subscriptions.get(is_gather):
-                    subscription.window(queues)
+    def window(self, windows: Mapping[str, int]) -> None:
+        """Set the prefetch of lanes."""
+        before, self._windows = self._windows, windows
+        for number, lane in enumerate(self._queues):
+            is_changed = windows.get(lane, 0) != before.get(lane, 0)
+            if is_changed and (subscription := self._subscriptions.get(number)):
+                subscription.window(windows.get(lane, 0))
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
-        for is_gather, subscription in self._subscriptions.items():
-            if mine := _tags_of(tags, is_gather=is_gather):
+        for number, subscription in self._subscriptions.items():
+            if mine := _tags_of(tags, number):
                 subscription.ack(mine)
 
     def ack_later(self, tags: Sequence[Tag]) -> None:
@@ -102,7 +108,7 @@ class Consumer:
 
         A broker writes each acknowledgement to its disk, and the next message would wait behind it.
         """
-        room = self._windows.get(False, 0) // (_DELAYED_SHARE * max(1, len(self._queues[False])))
+        room = self._windows.get(CALLS, 0) // (_DELAYED_SHARE * max(1, len(self._queues[CALLS])))
         with self._lock:
             self._delayed.extend(tags)
             self.acks_due = min(self.acks_due, self._clock.monotonic() + ACK_DELAY)
@@ -122,8 +128,8 @@ class Consumer:
 
     def nack(self, tags: Sequence[Tag]) -> None:
         """Return deliveries to their queues."""
-        for is_gather, subscription in self._subscriptions.items():
-            if mine := _tags_of(tags, is_gather=is_gather):
+        for number, subscription in self._subscriptions.items():
+            if mine := _tags_of(tags, number):
                 subscription.nack(mine)
 
     def close(self) -> None:
@@ -133,9 +139,12 @@ class Consumer:
             subscription.close()
 
 
-def _negate(tag: Tag) -> Tag:
-    return -tag[0], -tag[1]
+def _in_lane(tag: Tag, number: int) -> Tag:
+    return -tag[0], -(tag[1] * _LANES + number)
 
 
-def _tags_of(tags: Sequence[Tag], *, is_gather: bool) -> Sequence[Tag]:
-    return [_negate(tag) if is_gather else tag for tag in tags if (tag[1] < 0) == is_gather]
+def _tags_of(tags: Sequence[Tag], number: int) -> Sequence[Tag]:
+    """Return the tags of one lane, as its subscription knows them."""
+    if not number:
+        return [tag for tag in tags if tag[1] >= 0]
+    return [(-era, -own // _LANES) for era, own in tags if own < 0 and -own % _LANES == number]

@@ -12,6 +12,7 @@ from agentd.execution.identity import Identity
 from agentd.worker.call.active_call import ActiveCall, CallState, active_call_of
 from agentd.worker.call.builtin_processors import call_extras
 from agentd.worker.call.routing import CallRoute
+from agentd.worker.intake.consumer import CALLS, GATHERS
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
@@ -72,6 +73,10 @@ class Triage:
         """Return the queues to consume."""
         return set(self._routes)
 
+    def lanes(self) -> dict[str, str]:
+        """Return the subscription of the `Consumer` for each queue."""
+        return {queue: _lane(route) for queue, route in self._routes.items()}
+
     def sort(
         self,
         batch: Sequence[Delivery | Broken],
@@ -105,7 +110,7 @@ class Triage:
     def eager(self, step: Outgoing, flight: Mapping[Key, ActiveCall]) -> ActiveCall | None:
         """Return the call for a step that was not published; None unless it is new, due and for this worker."""
         route = self._routes.get(step.queue)
-        if route is None or step.delay or key_of(step.message) in flight:
+        if route is None or step.delay or route.socket.spec.rate or key_of(step.message) in flight:
             return None
         call = active_call_of(local_delivery(step), route, self._clock.now())
         call.tags, call.outbox_entry = [], step
@@ -140,6 +145,12 @@ class Triage:
             generator=assignment.generators.get(inbound.spec.gather, "") if inbound else "",
             extras=call_extras(assignment.processor.spec, socket, outbound),
         )
+
+
+def _lane(route: CallRoute) -> str:
+    if route.inbound and route.inbound.spec.gather:
+        return GATHERS
+    return route.socket.name if route.socket.spec.rate else CALLS
 
 
 def _waits(assignment: Assignment, socket: Socket) -> tuple[str, ...]:

@@ -71,6 +71,8 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     """Seconds for which the messages wait as timers."""
     run_id: str = ""
     """The run of the messages; empty if each starts a new one."""
+    is_checked: bool = False
+    """The sender has the code of the task, and checked the arguments by its annotations."""
     scheduled: bool = False
     replays: str = ""
 

@@ -7,7 +7,7 @@ network during a call.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from msgspec import Struct
@@ -64,16 +64,21 @@ def _references(node: Any) -> Iterator[tuple[str, str]]:
 
 
 class Contract:
-    """A compiled schema.
+    """A compiled schema; `formats` has the checks of its keyword `format`, which is otherwise ignored.
 
     Raises:
         ValueError: the schema is invalid.
     """
 
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, formats: dict[str, Callable[[str], bool]] | None = None) -> None:
         import jsonschema_rs
 
-        self._validator: Any = jsonschema_rs.validator_for(json.loads(text), offline=True)
+        self._validator: Any = jsonschema_rs.validator_for(
+            json.loads(text),
+            offline=True,
+            formats=formats,
+            validate_formats=True if formats else None,
+        )
 
     def violations(self, value: Any, argument: str = "") -> list[Violation]:
         """Return the violations of a value; their paths begin with `argument`."""

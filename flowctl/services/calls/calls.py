@@ -170,6 +170,10 @@ def messages(
 
     `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
     """
+    if socket.task and socket.task.result and not options.is_checked:
+        from flowctl.services.calls import argument_checks  # its imports take time
+
+        argument_checks.check(control, socket, payloads)
     ids = ids or call_ids(socket.queue, options.key, range(len(payloads)))
     together = ",".join(part.argument for part in payloads) if _are_arguments(payloads) else ""
     if together and not options.run_id:

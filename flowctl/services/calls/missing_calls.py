@@ -65,6 +65,17 @@ class MissingCall:
         self._search_at = control.clock.monotonic() + pause
         return answer
 
+    def is_unknown(self, control: Control) -> bool:
+        """Return whether the call is certainly in no queue; False if a search would disturb or miss it."""
+        try:
+            if not is_id(self._ids[-1]) or self._is_searchable(control):
+                queued.find(control, self._ids[-1])
+        except NotFound as error:
+            return error.remedy != queued.UNSEARCHED
+        except Unavailable:
+            pass
+        return False
+
     def _search(self, control: Control, *, was_missing: bool) -> Answer | None:
         if not self._is_searchable(control):
             return None

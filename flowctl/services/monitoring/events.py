@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Any
@@ -25,6 +26,12 @@ class EventQuery(Struct, frozen=True, kw_only=True):
 def newest(control: Control, which: EventQuery, limit: int = 100) -> list[Event]:
     """Return the newest events, oldest of them first."""
     return _list_events(control, which, limit=limit, newest=True)
+
+
+def latest_data(control: Control, call_id: str) -> Any:
+    """Return the last value that a call emitted on the channel `data`; None if there is none."""
+    found = control.store.events.list("call", call_id, limit=1, newest=True, action="data")
+    return json.loads(found[0].note).get("data") if found else None
 
 
 def after(control: Control, which: EventQuery, last: int, limit: int = 500) -> Sequence[Event]:

@@ -315,7 +315,7 @@ def test_client_works_only_while_open(home: Path) -> None:
     with pytest.raises(Refused):
         closed.handle("c1").result(0)
     with closed as again:
-        assert again.handle("c1").status == "queued"
+        assert again.handle("c1").status == "unknown"
     with pytest.raises(Misconfigured, match='Flow: state "mysql://x"'):
         Flow(state="mysql://x")
 
@@ -327,4 +327,4 @@ def test_a_reader_may_not_send(shop: Flow, monkeypatch: pytest.MonkeyPatch) -> N
     with Flow("shop") as reader:
         with pytest.raises(Denied):
             reader.price.total.send(1)
-        assert reader.handle(CallId("x")).status == "queued"
+        assert reader.handle(CallId("x")).status == "unknown"

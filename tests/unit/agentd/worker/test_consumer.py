@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from agentd.worker.intake.consumer import ACK_DELAY, Consumer
+from agentd.worker.intake.consumer import ACK_DELAY, CALLS, GATHERS, Consumer
 from flowctl.broker.base import Broken, Delivery
 from tests.flows import delivery
 from tests.screen import StillClock
@@ -50,11 +50,11 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     broker: Any = Broker()
     received: list[Delivery | Broken] = []
     consumer = Consumer(broker, "w1", StillClock(), received.extend, lambda *_: None)
-    consumer.window(5, 256)
-    consumer.consume({"calls"}, set())
+    consumer.window({CALLS: 5, GATHERS: 256, "p.slow": 2})
+    consumer.consume({"calls": CALLS})
     assert len(broker.made) == 1
-    consumer.consume({"calls", "values"}, {"values"})
-    calls, gathers = broker.made
+    consumer.consume({"calls": CALLS, "values": GATHERS, "slow": "p.slow"})
+    calls, gathers, slow = broker.made
     assert (calls.queues, calls.prefetch, calls.name) == ({"calls"}, 5, "w1")
     assert (gathers.queues, gathers.prefetch) == ({"values"}, 256)
     for item in (calls, gathers):
@@ -66,17 +66,20 @@ def test_tags_and_windows_go_to_the_subscription_that_they_belong_to() -> None:
     consumer.nack([other.tag])
     assert (calls.acked, calls.nacked) == ([(1, 7)], [])
     assert (gathers.acked, gathers.nacked) == ([(1, 7)], [(1, 7)])
-    consumer.window(0, 256)
+    slow.on_delivery([delivery(7)])
+    consumer.ack([received[-1].tag])
+    assert (slow.prefetch, slow.acked, gathers.acked) == (2, [(1, 7)], [(1, 7)])
+    consumer.window({CALLS: 0, GATHERS: 256})
     assert (calls.prefetch, gathers.prefetch) == (0, 256)
-    consumer.consume({"calls", "values"}, set())
+    consumer.consume({"calls": CALLS, "values": CALLS})
     assert (calls.queues, gathers.queues) == ({"calls", "values"}, set())
 
 
 def start_consumer(prefetch: int, *queues: str) -> tuple[Consumer, Subscription, StillClock]:
     broker, clock = Broker(), StillClock()
     consumer = Consumer(broker, "w1", clock, lambda _: None, lambda *_: None)
-    consumer.consume(set(queues), set())
-    consumer.window(prefetch, 0)
+    consumer.consume(dict.fromkeys(queues, CALLS))
+    consumer.window({CALLS: prefetch})
     return consumer, broker.made[0], clock
 
 

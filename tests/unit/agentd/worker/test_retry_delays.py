@@ -5,7 +5,7 @@ import pytest
 from agentd.worker.call.retries import next_attempt
 from flowctl.model.calls.messages import Failure
 from flowctl.model.networks.limits import Retry
-from tests.flows import message, route
+from tests.flows import message
 
 
 @pytest.mark.parametrize(
@@ -15,6 +15,6 @@ from tests.flows import message, route
 def test_jitter_adds_up_to_a_quarter_or_half_a_second_and_never_exceeds_the_cap(
     attempt: int, cap: float, jitter: float, delay: float
 ) -> None:
-    processor = route(retry=Retry(max=9, backoff=1.0, cap=cap)).processor
+    rule = Retry(max=9, backoff=1.0, cap=cap)
     failure = Failure(type="ValueError", message="boom")
-    assert next_attempt(processor, message(attempt=attempt), failure, (), jitter) == delay
+    assert next_attempt(rule, message(attempt=attempt), failure, (), jitter) == delay

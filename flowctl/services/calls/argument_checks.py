@@ -1,0 +1,103 @@
+"""Refuses wrong arguments of a typed task before they are sent, for senders that lack its code.
+
+They are checked against the schemas that its workers derived from the annotations.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator, Sequence
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from functools import lru_cache, partial
+from typing import Any
+from uuid import UUID
+
+from flowctl.errors import InvalidArguments
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.values import JSON
+from flowctl.model.networks.flow import Argument, Socket
+from flowctl.portable.conversion import converter
+from flowctl.portable.record_types import check_names
+from flowctl.portable.scalar_types import Mismatch
+from flowctl.portable.signatures import arguments_of
+from flowctl.recipe.syntax.json_schema import Contract
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+
+_FORMATS = {
+    "date-time": datetime,
+    "date": date,
+    "time": time,
+    "duration": timedelta,
+    "uuid": UUID,
+    "decimal": Decimal,
+}
+
+
+def check(control: Control, socket: Socket, payloads: Sequence[Payload]) -> None:
+    """Raise `InvalidArguments` if payloads are not complete and valid calls of a typed socket."""
+    if not (problem := _problem(socket, payloads)):
+        return
+    # The known function may be that of earlier code: it is cached, and only running workers report a new one.
+    socket = control.store.flows.socket(socket.name, socket.network)
+    problem = _problem(socket, payloads)
+    if problem and not health.unserved_reason(control, socket.network, socket.processor):
+        remedy = f"nothing was sent; see its arguments: flowctl describe socket/{socket.name}"
+        raise InvalidArguments(f"{socket.name}: {problem}", remedy=remedy)
+
+
+def _problem(socket: Socket, payloads: Sequence[Payload]) -> str:
+    if not (socket.task and socket.task.result) or socket.spec.wait_all:
+        return ""
+    arguments = socket.task.arguments
+    named = {item.name: item for item in arguments if item.kind != "VAR_KEYWORD"}
+    other = next((item for item in arguments if item.kind == "VAR_KEYWORD"), None)
+    needed = [item.name for item in arguments if not item.has_default]
+    try:
+        for values in _calls(arguments, payloads):
+            check_names(values, values if other else named, needed, "argument")
+            for name, value in values.items():
+                contract = _contract((named.get(name) or other or arguments[0]).schema)
+                if value is not ... and (found := contract.violations(value, name)):
+                    return str(found[0]).removeprefix("/")
+    except Mismatch as error:
+        return str(error)
+    return ""
+
+
+def _calls(arguments: Sequence[Argument], payloads: Sequence[Payload]) -> Iterator[dict[str, Any]]:
+    """Yield the arguments of each call; `...` stands for a value that is not JSON."""
+    values = [json.loads(item.body) if _is_json(item) else ... for item in payloads]
+    if payloads and all(item.argument for item in payloads):
+        yield {item.argument: value for item, value in zip(payloads, values, strict=True)}
+        return
+    parameters = [(item.name, item.kind, item.has_default) for item in arguments]
+    for item, value in zip(payloads, values, strict=True):
+        is_named = item.content_type == ARGUMENTS and isinstance(value, dict)
+        found: Any = value if is_named else arguments_of(value, parameters)
+        yield {name: ... if value is ... else part for name, part in found.items()}
+
+
+def _is_json(payload: Payload) -> bool:
+    return payload.content_type in (JSON, ARGUMENTS)
+
+
+@lru_cache(maxsize=1000)
+def _contract(schema: str) -> Contract:
+    """Return a schema whose formats accept what the task does; those of libraries are left to the task."""
+    formats: dict[str, Callable[[str], bool]] = {
+        name: partial(_can_load, converter(_FORMATS.get(name, str)).load)
+        for name in re.findall(r'"format":"([^"]+)"', schema)
+    }
+    return Contract(schema, formats)
+
+
+def _can_load(load: Callable[[str], object], text: str) -> bool:
+    try:
+        load(text)
+    except Mismatch:
+        return False
+    return True
