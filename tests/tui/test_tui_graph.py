@@ -17,7 +17,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.networks import networks
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
-from flowctl.tui.graph.graph_rendering import DOUBLE, HEAVY
+from flowctl.tui.graph.graph_rendering import HEAVY
 from flowctl.tui.graph.graph_zoom import Zoom
 from flowctl.tui.graph.graphview import GraphView
 from tests import stores
@@ -25,7 +25,7 @@ from tests.drawings import R1
 from tests.picture import Reader
 from tests.screen import PLAIN, Home, Screen, shop
 
-LIGHT = {heavy: light for table in (HEAVY, DOUBLE) for light, heavy in table.items()}
+LIGHT = {heavy: light for light, heavy in HEAVY.items()}
 
 
 def reference() -> dict[str, Any]:
@@ -74,7 +74,7 @@ def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
         await screen.press("2")
         await screen.until_shows("1 network")
         await screen.press("3")
-        await screen.until_shows("shop  parse")
+        await screen.until_shows("─ parse  ")
         assert "network shop graph" in screen.lines()[0]
         await screen.press("right")
         await screen.until_shows("parse > store")
@@ -85,7 +85,7 @@ def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
         await screen.press("G")
         await screen.until_shows("shop  mail")
         await screen.press("g")
-        await screen.until_shows("shop  parse")
+        await screen.until_shows("─ parse  ")
 
     play(home, act)
 
@@ -97,7 +97,7 @@ def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
         name = screen.main_screen.view.target().name  # type: ignore[union-attr]
         await screen.press("j", "3")
         await screen.until(lambda: screen.main_screen.view.word == "graph", "the graph")
-        await screen.until_shows("shop  ")
+        await screen.until_shows("╭─ shop ")
         assert view(screen).target().name not in ("", name)  # type: ignore[union-attr]
 
     play(home, act)
@@ -107,9 +107,9 @@ def test_concurrency_is_staged_on_the_card_and_applied(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await open_graph(screen)
         await screen.press("+", "+")
-        assert any("2>4" in line for line in screen.lines()[2:6])
+        assert any("scale 2 → 4" in line.text for line in view(screen).graph_widget.lines)
         await screen.press("escape")
-        assert "2>4" not in screen.text
+        assert "2 → 4" not in screen.text
         await screen.press("+", "enter")
         await screen.until_shows("shop/parse scaled to concurrency 3")
         assert processors.find(home.control, "shop/parse").spec.concurrency == 3
@@ -182,7 +182,7 @@ def test_around_shows_neighbours_and_then_the_whole_graph(ref: Home) -> None:
         await screen.press("a")
         assert "within 2 plugs of score" in screen.text
         await screen.press("escape")
-        assert "within" not in screen.lines()[1]
+        assert "within" not in screen.heading
         assert len(shown.graph_widget.sketch.graph.vertices) == 11  # type: ignore[union-attr]
         assert shown.graph_widget.cursor == Item("score")
 
@@ -294,7 +294,7 @@ def read_back(screen: Screen, plain: bool) -> None:
     else:
         rows = [line.text.translate(LIGHT) for line in graph_widget.lines]
     margin = max(0, (graph_widget.size.width - drawing.layout.width) // 2)
-    rows = [row[margin:] for row in rows]
+    rows = [row[margin:] for row in rows[(graph_widget.size.height - drawing.layout.height) // 2 :]]
     lines = Reader(rows, drawing.picture, ASCII if plain else UNICODE).read()
     seen = Counter((line.source, line.target) for line in lines)
     assert seen == Counter((edge.source, edge.target) for edge in drawing.graph.edges)

@@ -28,10 +28,10 @@ def test_gauges_and_the_last_sentence_fit_into_80_columns(busy: Home) -> None:
         row = next(line for line in screen.lines() if line.startswith(" h1"))
         for expected in ("running", "71%", "75%", "40%", "5.2", "6 workers ready", "█"):
             assert expected in row, expected
-        assert "10 of 20 slots in use" in screen.lines()[1]
+        assert "10 of 20 slots in use" in screen.heading
         await screen.press("greater_than_sign")
         await screen.type("/cpu_percent>50")
-        assert "h2" not in "\n".join(screen.lines()[3:])
+        assert "h2" not in "\n".join(screen.content()[1:])
 
     busy.play(play, size=(80, 24))
 
@@ -42,7 +42,7 @@ def test_slots_of_a_gone_host_are_not_counted(busy: Home) -> None:
         beat(busy.control.store, "h4", slots=8, status=AgentStatus.STOPPED)
         await screen.read_again()
         await screen.until_shows("4 hosts")
-        assert "10 of 20 slots in use" in screen.lines()[1]
+        assert "10 of 20 slots in use" in screen.heading
 
     busy.play(play, size=(80, 24))
 
@@ -52,7 +52,7 @@ def test_enter_shows_the_workers_of_a_host(busy: Home) -> None:
         await at_hosts(screen)
         await screen.press("enter")
         await screen.until_shows("3 workers")
-        rows = "\n".join(screen.lines()[3:])
+        rows = "\n".join(screen.content()[1:])
         assert "h1.orders.enrich.worker.1" in rows
         assert "50%" in rows
         assert "MiB" in rows
@@ -98,15 +98,15 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
         await screen.press("s")
-        await screen.until_shows("CPU usage, % of all cores")
-        assert "last 1h" in screen.lines()[1]
-        assert "100 ┤" in screen.text
-        assert "1h ago" in screen.text
+        await screen.until_shows("CPU 43%")
+        assert "last 1h" in screen.heading
+        assert "100%┤" in screen.text
+        assert "11:00 " in screen.text
         assert any("⠀" < char <= "⣿" for char in screen.text)
         for span in ("6h", "24h", "15m"):
             await screen.press("apostrophe")
             await screen.until_shows(f"last {span}")
-        await screen.until_shows("15m ago")
+        await screen.until_shows("11:45:00")
         await screen.press("s")
         assert screen.main_screen.view.word == "stats"
 
@@ -116,7 +116,7 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
 def test_charts_without_unicode_and_without_data(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":stats agent/h1")
-        await screen.until_shows("CPU usage, % of all cores")
+        await screen.until_shows("CPU 43%")
         assert screen.text.isascii()
         screen.main_screen.command_line.run(":stats agent/h3")
         await screen.until_shows("No metrics yet")

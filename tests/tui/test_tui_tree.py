@@ -31,7 +31,7 @@ def test_a_tree_folds_and_unfolds(home: Home) -> None:
         await screen.type("/kind=worker worker.1 on h2")
         await screen.press("enter")
         await screen.until_shows("/kind=worker")
-        names = [line.split()[0] for line in screen.lines()[3:9] if line]
+        names = [line.split()[0] for line in screen.content()[1:7] if line]
         assert "mail" in screen.text
         assert "enrich.one" not in screen.text, names
         await screen.press("escape", "F")
@@ -113,11 +113,7 @@ def test_s_on_a_plug_shows_incoming_and_processed_messages(home: Home) -> None:
         await screen.press("G", "s")
         await screen.until_shows("stats")
         await screen.until(lambda: screen.main_screen.view.word == "stats", "the charts")
-        for expected in (
-            "messages received per second",
-            "messages processed per second",
-            "messages waiting",
-        ):
+        for expected in ("■ out 16/s", "━ in 24.1/s", "■ waiting", "p99", "■ inputs 4.7 KiB/s"):
             await screen.until_shows(expected)
 
     home.play(play, size=(130, 40))
