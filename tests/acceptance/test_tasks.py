@@ -74,7 +74,7 @@ def test_documented_examples_run(cluster: Cluster) -> None:
         if kind == "python":
             Path(first.removeprefix("# ")).write_text(text)
         elif kind == "console":
-            assert rest in cluster.flowctl(*shlex.split(first)[2:], cwd=Path.cwd())
+            assert rest in cluster.flowctl(*shlex.split(first)[2:])
         else:
             test = parser.get_doctest(text, names, first, str(PAGE), 0)
             runner.run(test, clear_globs=False)
