@@ -44,6 +44,15 @@ def picture(shown: screen.Screen, *, masked: bool = True) -> str:
     return svg.write([_mask_ids(row) if masked else row for row in rows], shown.app.ansi_theme)
 
 
+async def complete_picture(shown: screen.Screen, *, masked: bool = True) -> str:
+    """Return the picture once it stays the same: the header and the panels read their data separately."""
+    before = ""
+    while (found := picture(shown, masked=masked)) != before:
+        before = found
+        await shown.pilot.pause(1.0)
+    return found
+
+
 def _mask_ids(row: list[Segment]) -> list[Segment]:
     return [
         Segment(_ID.sub(lambda id_: ("x" * 32).ljust(len(id_[0])), text), style)
@@ -59,9 +68,7 @@ async def _take(file: Path, shot: Shot, shown: screen.Screen) -> None:
             await shown.press(step)
         await shown.ready()
     await shown.until_shows(shot.shows)
-    await shown.until(lambda: "problem" in shown.lines()[0], "the number of problems")
-    await shown.read_again()
-    file.write_text(picture(shown, masked=False))
+    file.write_text(await complete_picture(shown, masked=False))
 
 
 def write(folder: Path = FOLDER) -> None:

@@ -196,14 +196,18 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.top.styles.height = len(self._header)
         self.top.paint(header.lines(self._header, width))
         view.paint_frame()
-        unused = "quit" if self.history.can_go_back else "back"
-        actions = [action for action in self.active() if action.id != unused]
-        keys = bars.hints(
-            actions, self.cockpit.keymap, view.target(), readonly=self.cockpit.readonly
-        )
+        keys = self._hints()
         self.bottom.paint([bars.bottom(self.stage.spans() or view.staged_spans(), keys, width)])
         self._paint_message()
         self.split_view.follow()
+
+    def _hints(self) -> list[tuple[str, str]]:
+        view, target = self.view, self.view.target()
+        useless = {"quit" if self.history.can_go_back else "back", f"look.{view.word}"}
+        if "pick" not in view.scopes:
+            useless |= {"beside", "look.open", "look.describe"}
+        actions = [action for action in self.active() if action.id not in useless]
+        return bars.hints(actions, self.cockpit.keymap, target, readonly=self.cockpit.readonly)
 
     def _header_state(self) -> header.State:
         cockpit, view, trail = self.cockpit, self.view, self.history.trail

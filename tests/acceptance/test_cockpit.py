@@ -61,7 +61,7 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
 
     # Live scaling in the graph: staged, applied, and seen to happen.
     terminal.type_line(":graph cockpit")
-    terminal.until("cockpit from cockpit.yaml  first", "second")
+    terminal.until("cockpit from cockpit.yaml", "first", "second")
     terminal.type_line("/first")
     terminal.type("+", "+")
     terminal.until("1>3", "Enter applies")

@@ -1,12 +1,12 @@
 """The cockpit opens, goes from view to view, and changes what it is told to."""
 
+from pathlib import Path
+
 from textual import events
 
 from flowctl.render.basics.lines import line
 from flowctl.services.cluster import processors
 from flowctl.tui.app import CockpitOptions
-from pathlib import Path
-
 from tests.screen import Home, Screen
 
 

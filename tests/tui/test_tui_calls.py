@@ -46,6 +46,18 @@ def ran(home: Home) -> Home:
     return home
 
 
+def test_failure_traceback_and_input_are_on_the_first_page_of_a_call(ran: Home) -> None:
+    async def play(screen: Screen) -> None:
+        screen.main_screen.run_command(f"call call/{THIRD}")
+        await screen.until_shows("Input")
+        assert [row.strip() for row in screen.content()[2:9]] == [
+            "Failure", "ValueError: no address", "Traceback:", "in send", "", "Input", '{"to": ""}',
+        ]  # fmt: skip
+        assert screen.lines()[-1].startswith(" Q retry  ")
+
+    ran.play(play, size=(80, 24))
+
+
 def test_calls_are_listed_filtered_and_opened(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("9")

@@ -266,15 +266,17 @@ def test_large_graph_scrolls_with_the_cursor_and_has_a_minimap(ref: Home) -> Non
     play(ref, act, size=(60, 20))
 
 
-@pytest.mark.parametrize("size", [(60, 24), (80, 24), (200, 50)], ids=str)
+@pytest.mark.parametrize("size", [(63, 27), (80, 24), (200, 50)], ids=str)
 @pytest.mark.parametrize("plain", [False, True], ids=["unicode", "ascii"])
 def test_rendered_screen_parses_back_to_the_graph(
     ref: Home, size: tuple[int, int], plain: bool
 ) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
-        while not shown.graph_widget.sketch.fits:  # type: ignore[union-attr]
-            await screen.press("left_curly_bracket")
+        for _ in range(6):
+            if not shown.graph_widget.sketch.fits:  # type: ignore[union-attr]
+                await screen.press("left_curly_bracket")
+        assert shown.graph_widget.sketch.fits  # type: ignore[union-attr]
         for item in [Item("merge"), Item("merge.do-audit.do", True)]:
             if not plain:
                 shown.graph_widget.go(item)

@@ -18,7 +18,7 @@ from flowctl.tui.core.view_history import History, ViewPlace
 from flowctl.tui.views import VIEWS
 from tests import sample_cluster, screen
 from tests.screen import Home, Screen
-from tests.screens import picture
+from tests.screens import complete_picture, picture
 
 FOLDER = Path(__file__).parent / "pictures"
 SIZES = ((80, 24), (120, 40), (200, 50))
@@ -49,7 +49,7 @@ async def compare(name: str, shown: Screen) -> None:
     file = FOLDER / f"{name}.svg"
     if os.environ.get("FLOWCTL_PICTURES") == "write":
         FOLDER.mkdir(exist_ok=True)
-        file.write_text(picture(shown))
+        file.write_text(await complete_picture(shown))
     expected = file.read_text()
     with suppress(AssertionError):  # the comparison below shows the difference
         await shown.until(lambda: picture(shown) == expected, name)
@@ -94,7 +94,6 @@ async def open_view(shown: Screen, word: str) -> None:
     shown.main_screen.command_line.run(ABOUT.get(word, f":{word}"))
     await shown.until(lambda: shown.main_screen.view.word == word, word)
     await shown.ready()
-    await shown.until(lambda: "problems" in shown.lines()[0], "the number of problems")
     if word == "clusters":
         await shown.until_shows("default  error")
 

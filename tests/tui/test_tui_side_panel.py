@@ -14,10 +14,9 @@ def busy(home: Home) -> Home:
 
 
 def title(screen: Screen) -> str:
+    views = screen.main_screen.split_view.views
     return (
-        screen.main_screen.split_view.title.lines[0].text.strip()
-        if screen.main_screen.split_view.title.lines
-        else ""
+        "".join(span.text for span in views[0].headline()) if views and views[0].is_mounted else ""
     )
 
 
@@ -75,6 +74,19 @@ def test_side_panel_scrolls_and_opens(busy: Home) -> None:
         )
 
     busy.play(play, size=(80, 24))
+
+
+def test_lists_have_details_below_them_on_a_tall_screen(busy: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await at_processors(screen)
+        await screen.until_shows("deployed concurrency")
+        assert [view.word for view in screen.main_screen.split_view.views] == ["describe", "stats"]
+        assert len(screen.content()) == 7
+        await screen.press("\\")
+        await screen.until_gone("deployed concurrency")
+        assert len(screen.content()) == 46
+
+    busy.play(play, size=(200, 50))
 
 
 def test_calls_and_messages_have_their_own_side_panel_pages(busy: Home) -> None:

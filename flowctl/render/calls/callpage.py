@@ -1,11 +1,12 @@
-"""The page of one call: failure, timeline, input, result and output."""
+"""The page of one call: failure, input, result, output and times."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 
 from flowctl.model.calls.calls import Call, Result
+from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
@@ -17,6 +18,9 @@ from flowctl.render.calls.failures import traceback_lines
 from flowctl.text.formatting import clock_time, duration, printable
 from flowctl.text.terminal_text import final_text
 
+_ONE_LINE = 140
+"""The maximum number of bytes of JSON that is not indented."""
+
 
 def call_lines(page: CallRecords) -> list[Line]:
     """Return the page as lines, the failure first."""
@@ -25,24 +29,24 @@ def call_lines(page: CallRecords) -> list[Line]:
 
 def _lines(page: CallRecords) -> Iterator[Line]:
     call = page.call
-    yield from _head(call)
+    yield _head(call)
     if call.failure:
-        yield from _section("Failure")
-        yield line("  ", (printable(failure_text(call)), Tone.BAD))
-        yield from (line("  ", *row.spans) for row in traceback_lines(call.failure))
-    yield from _section("Times")
-    yield from _times(call)
-    yield from _section("Input")
+        yield from failure_section(failure_text(call), call.failure)
+    yield from section("Input")
     yield from _input_lines(page.given, call.status)
-    yield from _section("Result")
-    yield from _result(page.result, call.status)
+    if page.result or not call.failure:
+        yield from section("Result")
+        yield from _result(page.result, call.status)
     if call.output:
-        yield from _section("Output")
+        yield from section("Output")
         yield from (line("  ", printable(row)) for row in final_text(call.output).splitlines())
+    yield from section("Times")
+    yield from _times(call)
+    yield from _details(call)
     yield from _others("Next calls", page.sent)
     yield from _others("Replayed as", page.again)
     if page.events:
-        yield from _section("Events")
+        yield from section("Events")
         yield from (
             line(
                 "  ", (clock_time(event.at), Tone.DIM), f"  {event.action}  ", printable(event.note)
@@ -51,21 +55,51 @@ def _lines(page: CallRecords) -> Iterator[Line]:
         )
 
 
-def _section(title: str) -> Iterator[Line]:
+def section(title: str) -> Iterator[Line]:
+    """Yield the title of a part of a page."""
     yield from (EMPTY, line((title, Tone.HEAD)))
 
 
-def _head(call: Call) -> Iterator[Line]:
+def failure_section(reason: str, failure: Failure | None) -> Iterator[Line]:
+    """Yield the reason of a failure, and its traceback without repeating the reason."""
+    yield from section("Failure")
+    rows = [printable(row) for row in reason.splitlines()]
+    yield from (line("  ", (row, Tone.BAD)) for row in rows)
+    trace = traceback_lines(failure) if failure else []
+    if rows and [row.text for row in trace[-len(rows) :]] == rows:
+        del trace[-len(rows) :]
+    yield from (line("  ", *row.spans) for row in trace)
+
+
+def value_lines(value: Value) -> Iterator[Line]:
+    """Yield an input or a result; short JSON is in one line, so that it is visible below a traceback."""
+    rows = pretty(value).splitlines() or ["(empty)"]
+    if "json" in value.content_type and len(value.body) <= _ONE_LINE:
+        rows = ["".join(row.strip() + " " * row.endswith(",") for row in rows)]
+    yield from (line("  ", row) for row in rows)
+
+
+def detail_lines(pairs: Iterable[tuple[str, str]]) -> Iterator[Line]:
+    """Yield the properties that have a value."""
+    yield from section("Details")
+    for name, value in pairs:
+        if value:
+            yield line((f"  {printable(name):<9} ", Tone.DIM), printable(value))
+
+
+def _head(call: Call) -> Line:
     took = "" if call.duration is None else f"  in {duration(call.duration)}"
     attempt = f"  attempt {call.attempt}" if call.attempt > 1 else ""
     status = (call.status.value, tone_of("status", call.status.value))
-    yield line((call.socket, Tone.NAME), "  ", status, took, (attempt, Tone.WARN))
-    pairs = (
+    return line((call.socket, Tone.NAME), "  ", status, took, (attempt, Tone.WARN))
+
+
+def _details(call: Call) -> Iterator[Line]:
+    return detail_lines((
         ("id", call.id), ("run", call.run_id), ("network", call.network), ("worker", call.worker),
         ("plug", call.plug), ("parent", call.parent), ("argument", call.argument),
         ("replays", call.replays),
-    )  # fmt: skip
-    yield from (line((f"{name:<9} ", Tone.DIM), value) for name, value in pairs if value)
+    ))  # fmt: skip
 
 
 def _times(call: Call) -> Iterator[Line]:
@@ -92,7 +126,7 @@ def _input_lines(given: Value | None, status: CallStatus) -> Iterator[Line]:
             why = "not recorded: larger than 64 KiB, or tracking is off"
         yield line((f"  {why}", Tone.DIM))
         return
-    yield from _body(given)
+    yield from value_lines(given)
 
 
 def _result(result: Result | None, status: CallStatus) -> Iterator[Line]:
@@ -100,18 +134,13 @@ def _result(result: Result | None, status: CallStatus) -> Iterator[Line]:
         why = "not recorded" if status in TERMINAL else "recorded when the call ends"
         yield line((f"  {why}", Tone.DIM))
     else:
-        yield from _body(result)
-
-
-def _body(value: Value) -> Iterator[Line]:
-    shown = pretty(value)
-    yield from (line("  ", row) for row in shown.splitlines() or ["(empty)"])
+        yield from value_lines(result)
 
 
 def _others(title: str, calls: Sequence[Call]) -> Iterator[Line]:
     if not calls:
         return
-    yield from _section(title)
+    yield from section(title)
     for call in calls:
         status = (f"{call.status.value:<9}", tone_of("status", call.status.value))
         took = duration(call.duration) if call.duration is not None else ""

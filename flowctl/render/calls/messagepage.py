@@ -1,4 +1,4 @@
-"""The page of one queued message: its properties and its formatted body."""
+"""The page of one queued message: the failure of a dead letter, the body and the properties."""
 
 from __future__ import annotations
 
@@ -6,24 +6,30 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from flowctl.model.calls.messages import Failure, Message
-from flowctl.render.basics.lines import EMPTY, Line, line
-from flowctl.render.basics.message_bodies import pretty
-from flowctl.render.basics.tones import Tone
-from flowctl.render.calls.failures import traceback_lines
+from flowctl.render.basics.lines import Line
+from flowctl.render.calls.callpage import detail_lines, failure_section, section, value_lines
 from flowctl.text.formatting import age, clock_time, printable, size
 
 
 def message_lines(
     message: Message, queue: str, now: datetime, failure: Failure | None = None
 ) -> list[Line]:
-    """Return the page as lines; that of a dead letter begins with the traceback of its `failure`."""
-    trace = traceback_lines(failure) if failure else []
-    return [*trace, *([EMPTY] if trace else []), *_lines(message, queue, now)]
+    """Return the page as lines; that of a dead letter begins with its `failure`."""
+    reason = f"{failure.type}: {failure.message}" if failure else message.reason
+    return [
+        *(failure_section(reason, failure) if reason else ()),
+        *section(
+            f"{'Input' if reason else 'Body'}, {size(len(message.body))} of {printable(message.content_type)}"
+        ),
+        *value_lines(message),
+        *_details(message, queue, now, reason),
+    ][1:]
 
 
-def _lines(message: Message, queue: str, now: datetime) -> Iterator[Line]:
+def _details(message: Message, queue: str, now: datetime, reason: str) -> Iterator[Line]:
     sent = f"{clock_time(message.sent_at)}, {age(message.sent_at, now)} ago"
     pairs = (
+        ("reason", message.reason if message.reason != reason else ""),
         ("queue", queue),
         ("id", message.id),
         ("run", message.run_id),
@@ -37,13 +43,4 @@ def _lines(message: Message, queue: str, now: datetime) -> Iterator[Line]:
         ("origin", message.origin),
         *((key, value) for key, value in sorted(message.extra.items())),
     )
-    if message.reason:
-        yield line(("reason    ", Tone.DIM), (printable(message.reason), Tone.BAD))
-    for name, value in pairs:
-        if value:
-            yield line((f"{name:<9} ", Tone.DIM), printable(value))
-    yield EMPTY
-    head = f"Body, {size(len(message.body))} of {message.content_type}"
-    yield line((head, Tone.HEAD))
-    shown = pretty(message)
-    yield from (line("  ", row) for row in shown.splitlines() or ["(empty)"])
+    return detail_lines(pairs)

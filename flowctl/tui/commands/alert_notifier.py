@@ -25,7 +25,7 @@ class AlertNotifier:
         self._known: frozenset[str] | None = None
         self._next = 0.0
         self._problems: int | None = None
-        self._is_reading = False
+        self._network, self._is_reading = "", False
         self.count = 0
 
     def problems(self) -> int | None:
@@ -38,8 +38,9 @@ class AlertNotifier:
         """Read again if it is time, or `at_once`."""
         screen = self._screen
         now = screen.cockpit.clock.monotonic()
-        if (at_once or now >= self._next) and not self._is_reading:
-            self._next, self._is_reading = now + PERIOD, True
+        is_due = at_once or now >= self._next or screen.network != self._network
+        if is_due and not self._is_reading:
+            self._next, self._is_reading, self._network = now + PERIOD, True, screen.network
             network = None if screen.view.word == "overview" else screen.network
             screen.threads.submit(partial(self._look, network), self._fail)
 

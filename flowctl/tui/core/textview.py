@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import Any, ClassVar
 
 from flowctl.errors import FlowError
 from flowctl.render.basics.lines import Line, Span
@@ -75,10 +75,13 @@ class TextView(SearchableView):
     """Lines about one object. Readers return lines."""
 
     period = 2.0
+    wraps: ClassVar[bool] = False
+    """Whether long lines are wrapped at first."""
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
         self.body = self.pager = Pager()
+        self.pager.wrap = self.wraps
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the data as lines."""
@@ -108,7 +111,7 @@ class TextView(SearchableView):
 
     def recall(self, memory: Mapping[str, Any]) -> None:
         """Restore a state returned by `memory`."""
-        self.pager.top, self.pager.wrap = memory.get("top", 0), memory.get("wrap", False)
+        self.pager.top, self.pager.wrap = memory.get("top", 0), memory.get("wrap", self.wraps)
 
     def search(self, text: str) -> None:
         """Highlight matches and go to the next one."""

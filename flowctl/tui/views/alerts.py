@@ -14,7 +14,7 @@ class Alerts(ListView):
     word = "alerts"
     words = "Active alerts; `flowctl alerts rules` lists the rules"
     kind = "alert"
-    none = "no active alerts"
+    none = "no active alerts; `:alerts rules` lists what is watched"
     period = 2.0
 
     def row_target(self, row: Row) -> Target:

@@ -167,7 +167,7 @@ class CallsView(ListView, Repeating):
     """A row for each call, newest first."""
 
     word, also = "calls", ()
-    none = "no calls on record; `:send SOCKET JSON` starts one"
+    none = "no calls on record; press `J` on a processor in the graph, or enter `:send SOCKET JSON`"
     words = "Recent calls: status, duration and errors"
     key = "9"
     kind = "call"
@@ -279,7 +279,8 @@ class CallView(TextView, Repeating):
     """Everything about one call."""
 
     word = "call"
-    words = "One call: timeline, input and result"
+    words = "One call: failure, input, result and times"
+    wraps = True
     scopes = frozenset({"text", "object"})
     needs = True
 

@@ -92,6 +92,7 @@ class Events(EventList):
     words = "Events, newest first; Tab shows the change history"
     key = "8"
     kind = "event"
+    none = "no events; daemons record here what they start, stop and notice"
     takes = True
 
     @staticmethod
@@ -145,6 +146,7 @@ class History(EventList):
     word, also = "history", ("journal", "changes")
     words = "Changes made by users, with command; undo and redo"
     kind, shell = "change", "history"
+    none = "no changes; every change of a user is listed here with its command"
 
     @staticmethod
     def actions() -> tuple[Action, ...]:

@@ -7,18 +7,31 @@ from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.view import View
 
 
-def _listing(kind_word: str, sentence: str) -> type[View]:
+def _listing(kind_word: str, sentence: str, none: str = "") -> type[View]:
     class Listing(ListView):
         word, words, kind = plural_of(kind_word), sentence, kind_word
 
+    Listing.none = none
     Listing.__name__ = Listing.__qualname__ = plural_of(kind_word).capitalize()
     return Listing
 
 
 LISTED = (
-    _listing("deployment", "Deployments: concurrency assigned to each agent"),
+    _listing(
+        "deployment",
+        "Deployments: concurrency assigned to each agent",
+        "no deployments; the scheduler creates them for running processors",
+    ),
     _listing("socket", "Sockets of processors: task, schedule, queue"),
-    _listing("plug", "Plugs: connections between sockets"),
+    _listing(
+        "plug",
+        "Plugs: connections between sockets",
+        "no plugs; in the graph, `C` connects two processors",
+    ),
     _listing("task", "Tasks: the functions that sockets call"),
-    _listing("scheduler", "Schedulers; one of them is the leader"),
+    _listing(
+        "scheduler",
+        "Schedulers; one of them is the leader",
+        "no schedulers; `flowctl up -d` starts one",
+    ),
 )

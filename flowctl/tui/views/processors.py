@@ -12,7 +12,6 @@ class Processors(ListView):
 
     word, also = "processors", ()
     words = "Processors: desired and running concurrency, errors"
-    none = "no processors; `:apply RECIPE` creates a network"
     key = "5"
     kind = "processor"
 

@@ -18,6 +18,7 @@ class Workers(ListView):
     word = "workers"
     words = "Worker processes: host, state, memory, calls"
     kind = "worker"
+    none = "no workers; agents start them for running processors, and `1` shows what prevents it"
 
     def reader(self) -> Read:
         """Read the workers, and the state of a processor without any."""

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import replace
 
-from flowctl.render.basics.lines import Line, Span, cut_off, seam
+from flowctl.render.basics.lines import Line, Span, cut_off, wrap_words
 from flowctl.render.basics.text_width import split
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.widgets.canvas import Scrollable
@@ -152,10 +152,7 @@ def cut(spans: Sequence[Span], count: int) -> tuple[Span, ...]:
 
 
 def wrap_line(line: Line, width: int) -> list[Line]:
-    """Return a line in pieces that fit."""
-    cells, found = line.cells(), []
-    while len(cells) > width:
-        at = seam(cells, width)
-        found.append(replace(line, spans=_join_cells(cells[:at])))
-        cells = cells[at:]
-    return [*found, replace(line, spans=_join_cells(cells))]
+    """Return a line in pieces that fit, broken at spaces and indented like the first."""
+    indent = min(len(line.text) - len(line.text.lstrip(" ")), width // 2)
+    pieces = wrap_words(replace(line, spans=cut(line.spans, indent)), width - indent)
+    return [replace(piece, spans=(Span(" " * indent), *piece.spans)) for piece in pieces]
