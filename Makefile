@@ -98,7 +98,9 @@ faults: $(VENV)/.installed-dev  ## Try partitions, full disks, clock jumps and f
 	sh tests/faults/isolated $(PY) -m pytest -v -s tests/faults $(FAULTS)
 
 screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit
+	rm -f tests/tui/pictures/*.svg
 	FLOWCTL_PICTURES=write $(PY) -m pytest -q tests/tui/test_tui_pictures.py
+	$(PY) -m tests.screens
 
 versions:  ## Update the package versions in .ci; run the tests before you commit them
 	@VERSIONS=new sh .ci/venv $(VENV) '.[dev]'

@@ -1,5 +1,6 @@
 """A second view beside a list, with details of the object under the cursor.
 
+On a tall screen, lists have these details below them until the user chooses a split view or closes it.
 A dashboard has its panels instead, so there the same keys turn, hide and scroll these.
 """
 
@@ -13,6 +14,7 @@ from textual.widget import Widget
 
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.dashboard import Dashboard
+from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
@@ -20,6 +22,12 @@ from flowctl.tui.core.view_history import ViewPlace
 
 WIDE = 120
 """Minimum width to place the views side by side instead of one below the other."""
+_TALL, _TWO = 36, 170
+"""Minimum height of the screen for details below a list, and minimum width for charts or logs beside them."""
+_DETAILED = frozenset(
+    {"network", "processor", "queue", "agent", "worker", "call", "version", "schedule"}
+)
+"""The kinds of these lists."""
 PAUSE = 0.15
 """Seconds until the second view follows the cursor, so that scrolling a list reads nothing."""
 _TURNS = {"describe": "", "logs": "look.logs", "stats": "look.stats"}
@@ -31,22 +39,20 @@ class Panes(Widget, inherit_bindings=False):
 
     DEFAULT_CSS = "Panes { height: 1fr; width: 1fr; layout: vertical; }"
 
-    def on_resize(self) -> None:
-        """Choose the layout for the new width."""
-        self.styles.layout = "horizontal" if self.size.width >= WIDE else "vertical"
-
 
 class SplitView(Widget, inherit_bindings=False):
     """The second view."""
 
-    DEFAULT_CSS = "SplitView { height: 1fr; width: 1fr; layout: vertical; display: none; }"
+    DEFAULT_CSS = "SplitView { height: 1fr; width: 1fr; layout: horizontal; display: none; }"
 
     def __init__(self) -> None:
         super().__init__()
         self.word = ""
         """The name of the view; empty if none is open."""
-        self.view: View | None = None
-        self._pending: tuple[object, ViewPlace] | None = None
+        self.views: list[View] = []
+        self._closed = False
+        """Whether the user has closed it: lists then have no details below them either."""
+        self._pending: tuple[object, list[ViewPlace]] | None = None
         self._timer: Timer | None = None
 
     @property
@@ -81,55 +87,71 @@ class SplitView(Widget, inherit_bindings=False):
         """Close the second view."""
         if isinstance(view := self.main_screen.view, Dashboard):
             view.show_only(next(iter(view.places or view.tiles)))
+        else:
+            self._closed = True
         self.word = ""
         self.follow()
 
     def follow(self) -> None:
         """Show the object under the cursor; called whenever that may have changed."""
         screen = self.main_screen
-        has_room = "pick" in screen.view.scopes and not isinstance(screen.view, Dashboard)
-        target = screen.view.target() if self.word and has_room else None
-        pending = (screen.threads, self._place(target)) if target else None
+        view, (width, height) = screen.view, self.screen.size
+        rows = self._list_height(height)
+        has_room = "pick" in view.scopes and not isinstance(view, Dashboard)
+        target = view.target() if rows or (self.word and has_room) else None
+        words = [self.word or "describe", *(["stats", "logs"] if rows and width >= _TWO else [])]
+        places = [*dict.fromkeys(self._place(target, word) for word in words)][:2] if target else []
+        pending = (screen.threads, places) if places else None
+        view.styles.height = rows if rows and places else "1fr"
+        layout = "horizontal" if self.word and width >= WIDE else "vertical"
+        if (panes := self.parent) and getattr(panes.styles.layout, "name", "") != layout:
+            panes.styles.layout = layout
         if pending != self._pending:
             self._pending = pending
             self.styles.display = "block" if pending else "none"
             if self._timer is not None:
                 self._timer.stop()
             self._timer = self.set_timer(PAUSE, self._show)
-        if self.view is not None:
-            self.view.paint_frame()
+        for beside in self.views:
+            beside.paint_frame()
 
-    def _place(self, target: Target) -> ViewPlace:
+    def _list_height(self, height: int) -> int:
+        """Return the height of a list that has details below it; 0 if it has none."""
+        view = self.main_screen.view
+        if self.word or self._closed or height < _TALL or not isinstance(view, ListView):
+            return 0
+        return min(max(8, len(view.grid.board.rows) + 3), height // 2) * (view.kind in _DETAILED)
+
+    def _place(self, target: Target, word: str) -> ViewPlace:
         bare = Target(target.kind, target.name, target.network)
         if target.kind == "message":
             queue = str(target.document.get("queue", ""))
             return ViewPlace("message", Target("message", f"{queue} {target.name}", target.network))
-        action = self.main_screen.cockpit.registry.get(_TURNS[self.word])
+        action = self.main_screen.cockpit.registry.get(_TURNS[word])
         if action is not None and action.applies(target.kind):
-            return ViewPlace(self.word, bare)
+            return ViewPlace(word, bare)
         return ViewPlace("call" if target.kind == "call" else "describe", bare)
 
     def _show(self) -> None:
-        old, self.view = self.view, None
-        if old is not None:
-            old.remove()
-        if self._pending is not None:
-            place = self._pending[1]
-            self.view = self.main_screen.cockpit.views[place.view](place)
-            self.view.is_beside = True
-            self.mount(self.view)
+        self.remove_children()
+        classes = self.main_screen.cockpit.views
+        self.views = [classes[p.view](p) for p in self._pending[1]] if self._pending else []
+        for view in self.views:
+            view.is_beside = True
+        self.mount_all(self.views)
 
     def do_scroll_beside(self, part: float) -> None:
         """Scroll by a part of the page."""
         if isinstance(first := self.main_screen.view, Dashboard):
             body = first.side_tile.body
             body.move_lines(int(body.page * part))
-        elif (view := self.view) is None:
+        elif not self.views:
             self.main_screen.show_message("there is nothing beside to scroll", Tone.WARN)
         else:
-            view.do_page(part)
+            self.views[0].do_page(part)
 
     def on_click(self, event: events.Click) -> None:
         """Open the second view as the main one after a click on its title."""
-        if self._pending is not None and event.screen_y == self.region.y:
-            self.main_screen.navigation.go(self._pending[1], inside=True)
+        for view in self.views:
+            if event.screen_y == view.region.y and view.region.contains_point(event.screen_offset):
+                self.main_screen.navigation.go(view.place, inside=True)

@@ -178,6 +178,7 @@ class MessageView(TextView, AboutMessages):
 
     word = "message"
     words = "One message: its properties and its body"
+    wraps = True
     scopes = frozenset({"text", "object"})
     needs = True
     period = 0.0
