@@ -20,7 +20,8 @@ import schedulerd
 from flowctl import client
 
 FINDER = doctest.DocTestFinder()
-PAGE = (Path(__file__).parents[2] / "docs" / "guides" / "python.md").read_text()
+GUIDES = Path(__file__).parents[2] / "docs" / "guides"
+PAGE = (GUIDES / "python.md").read_text() + (GUIDES / "tasks.md").read_text()
 FOR_THE_CLIENT = {"keep"}
 """What `map` and `amap` tell a handle; nobody else does."""
 BLOCK = re.compile(r"^```pycon\n(.*?)^```$", re.MULTILINE | re.DOTALL)

@@ -180,6 +180,7 @@ def tasks_of(head: dict[str, Any], assignment: Assignment | None) -> tuple[Task,
                 for argument in task.get("arguments") or ()
             ),
             source=str(task.get("source") or ""),
+            result=str(task.get("result") or ""),
         )
         for task in head.get("tasks") or ()
     )

@@ -128,6 +128,11 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     inline: Inline | None = None
     """data: the object, if it is not in the module."""
 
+    @property
+    def has_newer_keys(self) -> bool:
+        """Whether it has keys that workers of earlier releases would ignore."""
+        return ":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None)
+
     def functions(self) -> tuple[str, ...]:
         """Return the functions of the module that this socket needs."""
         return tuple(name for name in (self.task, *self.routes.values()) if name)
@@ -280,7 +285,10 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     def uses_project_keys(self) -> bool:
         """Whether it has keys that agents of earlier releases would ignore; see `Resources`."""
         source = self.source
-        return bool(source.snapshot or source.dependencies or self.python or self.env_file)
+        is_newer = self.typed or any(socket.has_newer_keys for socket in self.sockets)
+        return bool(
+            is_newer or source.snapshot or source.dependencies or self.python or self.env_file
+        )
 
 
 class AgentSpec(Struct, frozen=True, kw_only=True):
@@ -402,6 +410,8 @@ class Task(Struct, frozen=True, kw_only=True):
     arguments: tuple[Argument, ...] = ()
     source: str = ""  # source code of the function
     code: str = ""  # code that overrides the function
+    result: str = ""
+    """The JSON Schema of its result, if it is typed."""
 
 
 class Socket(Record, frozen=True, kw_only=True):

@@ -209,6 +209,7 @@ class TaskRow(Table):
     arguments = JsonColumn(tuple[Argument, ...])
     source = TextColumn()
     code = TextColumn()
+    result = TextColumn()
 
     class Meta:
         primary_key = CompositeKey("network", "processor", "name")
