@@ -23,8 +23,8 @@ Values = Sequence[float | None]
 _BARS = " ▁▂▃▄▅▆▇█"
 _PLAIN_BARS = " .:-=+*#@"
 _EIGHTHS = " ▏▎▍▌▋▊▉█"
-_DOTS = ((0x40, 0x80), (0x04, 0x20), (0x02, 0x10), (0x01, 0x08))
-"""Bits of a braille cell: rows from below, left and right."""
+_DOTS_BELOW = ((0, 0x40, 0x44, 0x46, 0x47), (0, 0x80, 0xA0, 0xB0, 0xB8))
+"""Bits of the lowest 0 to 4 dots in the left and the right column of a braille cell."""
 LEAST_HEIGHT = 5
 """The lines that a chart with a legend and axes needs."""
 NO_DATA = "no data yet"
@@ -275,13 +275,15 @@ def _paint(grid: list[list[tuple[str, Tone]]], row: _Row, mark: str, *, is_first
         level = None if value is None else _level(value - row.low, row.top - row.low, dots - 1)
         if level is not None and (is_first or value):  # a line of zeros would hide the first series
             low, high = sorted((level, zero if is_filled else level if before is None else before))
-            for dot in range(low, high + 1):
-                masks[dot // up, x // across] |= _DOTS[dot % 4][x % 2]
+            below, first, last = _DOTS_BELOW[x % 2], low // up, high // up
+            for y in range(first, last + 1):
+                upper = below[high % 4 + 1 if y == last else 4]
+                masks[y, x // across] |= upper - below[low % 4] if y == first else upper
         before = level
     for (y, x), mask in masks.items():
         # A cell has one tone. A line keeps the edge of an area, and is a gap within it.
-        below = ord(grid[-1 - y][x][0]) - 0x2800
-        kept = below if 0 < below < 0xFF and not is_filled else 0
+        drawn = ord(grid[-1 - y][x][0]) - 0x2800
+        kept = drawn if 0 < drawn < 0xFF and not is_filled else 0
         grid[-1 - y][x] = mark or chr(0x2800 + (mask | kept)), row.tone
 
 

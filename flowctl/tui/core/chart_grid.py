@@ -23,7 +23,7 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.panels import Chooser
 
-MOST = 30
+_MOST = 30
 """The maximum number of visible charts."""
 _FIRST_PAGE = "main"
 
@@ -39,11 +39,22 @@ class ChartGrid(Dashboard):
         self.charts: Sequence[stats.Titled] = ()
         self.cursor = self.first = 0
         """The selected chart, and the first visible one."""
-        self.visible_count = MOST
+        self.visible_count = 1
         self._columns = 1
         self._set_minutes(minutes)
-        self._cells = [Tile(str(n), Sheet(partial(self._content, n))) for n in range(MOST)]
-        self.set_tiles(*self._cells, *others)
+        self._cells, self._others = list[Tile](), others
+        self._add_cells(1)
+
+    def _add_cells(self, total: int) -> None:
+        """Create tiles when they are needed: mounting them is most of the time that a view takes to open."""
+        if new := range(len(self._cells), total):
+            self._cells += [Tile(str(n), Sheet(partial(self._content, n))) for n in new]
+            self.set_tiles(*self._cells, *self._others)
+
+    def paint_frame(self) -> None:
+        """Bring the tiles, the layout and the frames up to date."""
+        super().paint_frame()
+        self._add_cells(min(len(self.charts), self.visible_count))
 
     def _set_minutes(self, minutes: float) -> None:
         self.minutes, self.period = minutes, 5.0 if minutes <= 60 else 30.0
@@ -67,11 +78,11 @@ class ChartGrid(Dashboard):
         number = max(1, len(self.charts))
         self._columns, height = stats.grid(number, area.width, area.height)
         width, before = self._columns, (self.first, self.visible_count)
-        height, row = max(1, min(height, MOST // width)), self.cursor // width
+        height, row = max(1, min(height, _MOST // width)), self.cursor // width
         top = min(
             max(self.first // width, row - height + 1), row, (number - 1) // width - height + 1
         )
-        self.first, self.visible_count = max(0, top) * width, min(MOST, width * height)
+        self.first, self.visible_count = max(0, top) * width, min(_MOST, width * height)
         self.focused_name = str(self.cursor - self.first)
         left = min(self.visible_count, number - self.first)
         places = [

@@ -29,6 +29,7 @@ from flowctl.tui.widgets.prompt import Question
 _ALL = "all charts"
 """The first page, which every network has; no other page can have this name."""
 _OF_PROCESSORS = CHARTS["processor"]
+_LEAST_READ = 9
 
 
 class _Reading(NamedTuple):
@@ -79,7 +80,8 @@ class Monitor(ChartGrid):
         named = about and (
             about.name if about.kind == "network" else about.address.rpartition("/")[0]
         )
-        visible = slice(self.first, self.first + self.visible_count)
+        # Before the first data, and on a new page, it is not known yet how many fit.
+        visible = slice(self.first, self.first + max(self.visible_count, _LEAST_READ))
         network = named or self.main_screen.network
         return partial(_read, network, self._page, self._metric, visible, self.minutes)
 
