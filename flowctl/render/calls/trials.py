@@ -8,7 +8,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords
-from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.lines import Line, line, wrap_words
 from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.calls.call_tables import body_text, failure_text
@@ -27,18 +27,27 @@ def failures(calls: Sequence[CallRecords]) -> list[CallRecords]:
     return [records for records in calls if records.call.status is CallStatus.FAILED]
 
 
-def call_tree(calls: Sequence[CallRecords]) -> list[Line]:
-    """Return the calls of a run, each below its sender, with their values."""
+def count_calls(calls: Sequence[CallRecords]) -> int:
+    """Return the number of calls, without the values that became part of a join's call."""
+    return sum(records.call.status is not CallStatus.JOINED for records in calls)
+
+
+def call_tree(calls: Sequence[CallRecords], width: int = 0) -> list[Line]:
+    """Return the calls of a run, each below its sender, with their values; these are wrapped to a `width`."""
     known = {records.call.id: records for records in calls}
     senders = {records.call.parent for records in calls}
     found = []
     for branch in branches([records.call for records in calls]):
         found.append(_head(branch.rails(), branch.item))
         before = branch.rails_below(has_children=branch.item.id in senders)
-        found += [
-            Line((*line((before, Tone.DIM)).spans, *row.spans))
-            for row in _values(known[branch.item.id])
-        ]
+        room = max(20, width - len(before) - _TITLE) if width else 0
+        sender = known.get(branch.item.parent) if branch.item.parent else None
+        for title, rows, tone in _values(known[branch.item.id], sender):
+            pieces = [piece for row in rows for piece in _wrap(line((row, tone)), room)]
+            found += [
+                line((before + ("" if number else title).ljust(_TITLE), Tone.DIM), *piece.spans)
+                for number, piece in enumerate(pieces)
+            ]
     return found
 
 
@@ -53,30 +62,30 @@ def _head(before: str, call: Call) -> Line:
     )  # fmt: skip
 
 
-def _values(records: CallRecords) -> Iterator[Line]:
-    """Yield the lines below a call."""
+def _wrap(row: Line, room: int) -> list[Line]:
+    return wrap_words(row, room) if room else [row]
+
+
+def _values(
+    records: CallRecords, sender: CallRecords | None
+) -> Iterator[tuple[str, list[str], Tone]]:
+    """Yield what is shown below a call: titles, each with its lines and their tone."""
     call, given, result = records.call, records.given, records.result
-    if given:
-        yield from _with_title("input", _text(given))
+    if given and sender and sender.call.failure and b'"traceback":' in given.body:
+        yield "input", [f"the failure of {sender.call.socket}"], Tone.PLAIN
+    elif given:
+        yield "input", _text(given), Tone.PLAIN
     if call.output:
-        yield from _with_title(
-            "output", [printable(row) for row in final_text(call.output).splitlines()]
-        )
+        yield "output", [printable(row) for row in final_text(call.output).splitlines()], Tone.PLAIN
     if call.failure:
         trace = call.failure.traceback.rstrip("\n").splitlines() or [failure_text(call)]
         tone = Tone.BAD if call.status is CallStatus.FAILED else Tone.DIM
-        yield from _with_title("failure", [printable(row) for row in trace], tone)
+        yield "failure", [printable(row) for row in trace], tone
     elif result and call.status is CallStatus.FINISHED:
-        yield from _with_title("result", _text(result))
+        yield "result", _text(result), Tone.PLAIN
 
 
 def _text(value: Value) -> list[str]:
     if len(value.body) > _WIDE or b"\n" in value.body:
         return pretty(value).splitlines()
     return [body_text(value, _WIDE)]
-
-
-def _with_title(title: str, rows: Sequence[str], tone: Tone = Tone.PLAIN) -> Iterator[Line]:
-    """Yield the lines of a value, the first one after its title."""
-    for number, row in enumerate(rows):
-        yield line((f"{'' if number else title:<{_TITLE}}", Tone.DIM), (row, tone))

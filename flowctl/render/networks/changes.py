@@ -11,13 +11,16 @@ from flowctl.model.summaries import AffectedWork
 from flowctl.model.synonyms import by_stored_name, current_of
 from flowctl.recipe.changes.change_text import SIGNS, replaces_executors, summary
 from flowctl.recipe.changes.diff import Change, Changes
+from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.table import Document, builtin, to_document
+from flowctl.render.basics.tones import Tone
 from flowctl.render.basics.yaml import to_yaml
 from flowctl.text.formatting import plain, plural, printable
 
 _DONE = {"remove": "removed", "restart": "restarted"}
 _DEEP = frozenset({"sockets"})
 """Fields whose parts are listed as separate changes."""
+_TONES = {"+": Tone.GOOD, "~": Tone.NOTE, "-": Tone.BAD, "!": Tone.WARN, "@": Tone.DIM}
 _SHORT = 60
 """Maximum length of values that are shown side by side."""
 _CONTEXT = 2
@@ -108,6 +111,11 @@ def changed_lines(old: str, new: str) -> list[str]:
     return found or ["only the line break at the end differs"]
 
 
+def with_tone(row: str, sign: str = "") -> Line:
+    """Return a line of a plan or diff in the tone of its sign, by default its first visible character."""
+    return line((printable(row), _TONES.get(sign or row.strip()[:1], Tone.PLAIN)))
+
+
 def _plainly(spec: object, name: str) -> Any:
     value = builtin(by_stored_name(spec)[name])
     if isinstance(value, dict):
@@ -128,7 +136,7 @@ def diff_text(changes: Changes, old: str = "current", new: str = "recipe") -> st
                 before, after, f"{old} {name}", f"{new} {name}", lineterm="", n=2
             )
             lines += [f"edited {name}: {path}" for path in change.edited]
-    return "".join(f"{line}\n" for line in lines)
+    return "".join(f"{row}\n" for row in lines)
 
 
 def _recipe_lines(kind: str, spec: Any) -> list[str]:

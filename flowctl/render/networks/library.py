@@ -10,10 +10,13 @@ from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.library import LibraryEntry, Outdated
 from flowctl.recipe.load.dump import dump
 from flowctl.recipe.load.tasks import text_of
-from flowctl.recipe.syntax.functions import functions
+from flowctl.recipe.syntax.functions import Function, functions
+from flowctl.render.basics.highlighting import numbered
+from flowctl.render.basics.lines import EMPTY, Line, line
 from flowctl.render.basics.table import Field, Sheet, Table, build, builtin, values_table
+from flowctl.render.basics.tones import Tone
 from flowctl.render.networks.functions import signature
-from flowctl.text.formatting import clock_time, one_line
+from flowctl.text.formatting import clock_time, one_line, printable
 
 
 def entries(found: Sequence[LibraryEntry], outdated: Sequence[Outdated], now: datetime) -> Table:
@@ -50,12 +53,55 @@ def entry_sheet(entry: LibraryEntry, versions: Sequence[int]) -> Sheet:
 
 
 def _sockets(spec: ProcessorSpec) -> Iterator[tuple[str, str, str]]:
+    for name, found in _functions(spec):
+        yield (name, signature(found), found.doc) if found else (name, "-", "-")
+
+
+def _functions(spec: ProcessorSpec) -> Iterator[tuple[str, Function | None]]:
+    """Yield each socket with its function, if its code is known."""
     text = text_of(spec.source, None)
     module = functions(text[0], spec.source.module.partition(":")[2]) if text else None
     for socket in spec.sockets:
-        found = module.find(socket.task) if module else None
-        parts = (signature(found), found.doc) if found else ("-", "-")
-        yield (f"{spec.name}.{socket.name}", *parts)
+        yield f"{spec.name}.{socket.name}", module.find(socket.task) if module else None
+
+
+def short_entries(found: Sequence[LibraryEntry], now: datetime) -> Table:
+    """Return the table of entries for a narrow panel."""
+    return build("library entries", (Field("name"), Field("description")), found, now)
+
+
+def about_lines(entry: LibraryEntry) -> list[Line]:
+    """Return the description of an entry, the parameters of its sockets, and what it needs."""
+    title = line(
+        (entry.name, Tone.STRONG),
+        (printable(f"  version {entry.version} by {entry.created_by}"), Tone.DIM),
+    )
+    found = [title, line(printable(entry.description) or "no description")]
+    for spec in entry.recipe.processors:
+        for name, function in _functions(spec):
+            parameters = f"({signature(function)})" if function else ""
+            found += [EMPTY, line((name, Tone.NAME), parameters)]
+            if function and function.doc not in ("", entry.description):
+                found.append(line(printable(function.doc)))
+        needs = ("variables", ", ".join(spec.env)), ("packages", ", ".join(spec.requirements))
+        found += [line((f"{what}: ", Tone.DIM), printable(text)) for what, text in needs if text]
+    return found
+
+
+def code_lines(entry: LibraryEntry) -> list[Line]:
+    """Return the code of the processors of an entry, under their names if there are several."""
+    found: list[Line] = []
+    for spec in entry.recipe.processors:
+        found += [line((spec.name, Tone.HEAD))] if entry.recipe.processors[1:] else []
+        code = spec.source.code
+        found += numbered(code) if code.strip() else [line(("no code: see its recipe", Tone.DIM))]
+        found.append(EMPTY)
+    return found[:-1]
+
+
+def recipe_lines(entry: LibraryEntry) -> list[Line]:
+    """Return the recipe of an entry."""
+    return [line(printable(row)) for row in dump(entry.recipe).splitlines()]
 
 
 def _format_list(value: Any, _now: datetime) -> str:

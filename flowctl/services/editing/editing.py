@@ -74,7 +74,7 @@ def draft(control: Control, kind: str, address: str) -> TextDraft:
         NotFound: there is no such object.
         InvalidInput: objects of this kind cannot be edited.
     """
-    network, processor = _place(control, kind, address)
+    network, processor = place_of(control, kind, address)
     from flowctl.recipe.load.dump import dump
 
     live = _live(control, network, processor)
@@ -84,7 +84,7 @@ def draft(control: Control, kind: str, address: str) -> TextDraft:
     return TextDraft(network, processor, live, dump(live))
 
 
-def _place(control: Control, kind: str, address: str) -> tuple[str, str]:
+def place_of(control: Control, kind: str, address: str) -> tuple[str, str]:
     """Return the network and the processor of an object; the processor is empty if there is none."""
     if kind == "network":
         return control.store.flows.spec(address).name, ""

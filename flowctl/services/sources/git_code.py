@@ -26,6 +26,7 @@ from flowctl.text import texts
 
 _TIMEOUT = 10.0
 _FETCH_TIMEOUT = 120.0
+ALL_REFS = ("+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*")
 _ELSEWHERE = frozenset({"120000", "160000"})
 """The modes of links and submodules."""
 _SSH = {"GIT_SSH_COMMAND": "ssh -o BatchMode=yes"}
@@ -58,6 +59,8 @@ def _git(url: str, folder: str, *words: str, timeout: float = _TIMEOUT) -> bytes
             command, cwd=folder, env=_environment(), stdin=subprocess.DEVNULL,
             capture_output=True, timeout=timeout, check=False,
         )  # fmt: skip
+    except subprocess.TimeoutExpired as error:
+        raise InvalidInput(f"cannot read {url}: no answer within {timeout:.0f}s") from error
     except (OSError, subprocess.SubprocessError) as error:
         raise InvalidInput(f"cannot read {url}: {error}") from error
     if done.returncode:
@@ -98,13 +101,17 @@ class Repository:
         self._folder = mkdtemp(prefix="flowctl-git-")
         finalize(self, rmtree, self._folder, ignore_errors=True)
         self._git("init", "--quiet", "--bare", "--template=", ".")
-        self._commit = "FETCH_HEAD"
+        self._commit = self._load(ref)
+
+    def _load(self, ref: str) -> str:
+        """Fetch a commit, and return its name here."""
         try:
-            self._fetch("--depth=1", "--", source.url, ref)
+            self._fetch("--depth=1", "--", self._source.url, ref)
         except InvalidInput:
             if not is_commit(ref):
                 raise
-            self._commit = self._find(ref)
+            return self._find(ref)
+        return "FETCH_HEAD"
 
     def _git(self, *words: str, timeout: float = _TIMEOUT) -> bytes:
         return _git(self._source.url, self._folder, *words, timeout=timeout)
@@ -114,9 +121,7 @@ class Repository:
 
     def _find(self, commit: str) -> str:
         """Return a commit that the remote does not serve alone, or that is abbreviated."""
-        self._fetch(
-            "--", self._source.url, "+refs/heads/*:refs/heads/*", "+refs/tags/*:refs/tags/*"
-        )
+        self._fetch("--", self._source.url, *ALL_REFS)
         try:
             return self._git("rev-parse", "--verify", f"{commit}^{{commit}}").decode().strip()
         except InvalidInput:

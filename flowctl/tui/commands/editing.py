@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 
 from textual.app import SuspendNotSupported
 
@@ -14,10 +16,9 @@ from flowctl.errors import FlowError, RecipeError
 from flowctl.recipe.changes.diff import Changes
 from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
-from flowctl.render.networks.changes import plan_text
+from flowctl.render.networks.changes import plan_text, with_tone
 from flowctl.services.control import Control
-from flowctl.services.editing import editing
-from flowctl.services.editing.editor import edit_text
+from flowctl.services.editing import editing, editor
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Plan
 from flowctl.text.formatting import printable
@@ -25,31 +26,45 @@ from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.suspend import lend
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.core.targets import Target
 from flowctl.tui.core.targets import line as command_line
+from flowctl.tui.widgets.code_panel import CodePanel, Page, Remark
 
-_SHOWN = 14
-"""Maximum number of lines with changes in the confirmation; the others are counted."""
-_TONES = {"+": Tone.GOOD, "~": Tone.NOTE, "-": Tone.BAD, "!": Tone.WARN}
+
+def open_editor(screen: PartScreen, page: Page) -> CodePanel:
+    """Open a text in the editor; a key there passes it on to the editor of the user."""
+
+    def edit_outside(panel: CodePanel) -> None:
+        try:
+            text = lend(screen.app, lambda: editor.edit_text(panel.text, page.suffix))
+        except SuspendNotSupported:
+            panel.show(Remark("no terminal is available for an editor", tone=Tone.WARN))
+        except FlowError as error:
+            panel.show(Remark(confirmation.sentence(error), tone=Tone.WARN))
+        else:
+            panel.save(text)
+        screen.refresh(layout=True)
+
+    if not screen.cockpit.is_remote:
+        program = Path((editor.editor_command().split() or ["vi"])[0]).name
+        page = replace(page, keys=(*page.keys, ("ctrl+o", f"open in {program}", edit_outside)))
+    screen.open_panel(panel := CodePanel(page))
+    return panel
 
 
 class ObjectEditor:
-    """Edits objects."""
+    """Edits the recipes of objects."""
 
     def __init__(self, screen: PartScreen, action_runner: ActionRunner) -> None:
         self._screen, self._action_runner = screen, action_runner
-        self.open: Callable[[str], str] = self._in_terminal
-        """Opens a text in an editor and returns the saved text."""
         self._command = self._warning = ""
+        self._unapplied: editing.TextDraft | None = None
+        """The last edited text, to continue with if it was not applied."""
 
-    def do_edit_object(self) -> None:
-        """Edit the object under the cursor."""
-        screen = self._screen
-        action, targets = screen.cockpit.registry["look.edit"], screen.view.targets()[:1]
-        if why := confirmation.refusal(action, screen.action_state(targets, ())):
-            screen.show_message(why, Tone.WARN)
-            return
-        (target,) = targets
+    def edit(self, target: Target) -> None:
+        """Edit the recipe of an object."""
         self._command = command_line("flowctl", "edit", f"{target.kind}/{target.address}")
+        action = self._screen.cockpit.registry["look.edit"]
         self._warning = confirmation.managed_warning(action, target)
 
         def read(control: Control) -> None:
@@ -58,38 +73,39 @@ class ObjectEditor:
 
         self._in_thread(read)
 
-    def _in_terminal(self, text: str) -> str:
-        return lend(self._screen.app, lambda: edit_text(text, ".yaml"))
+    def _edit(self, live: editing.TextDraft) -> None:
+        last, self._unapplied = self._unapplied, None
+        text, remark = live.text, None
+        if last and (last.name, last.live) == (live.name, live.live):
+            text, remark = (
+                last.text,
+                Remark("This is your last edit, which was not applied.", tone=Tone.WARN),
+            )
+            if last.problems:
+                words = "; ".join(str(replace(problem, line=0)) for problem in last.problems)
+                remark = Remark(words, last.problems[0].line)
+        page = Page(
+            f"Recipe of {live.name}", text, partial(self._plan, live), ".yaml", remark=remark
+        )
+        open_editor(self._screen, page)
 
-    def _edit(self, draft: editing.TextDraft) -> None:
-        screen = self._screen
-        try:
-            changed = draft.with_page(self.open(draft.page))
-        except SuspendNotSupported:
-            screen.show_message("no terminal is available for an editor", Tone.WARN, self._command)
+    def _plan(self, live: editing.TextDraft, text: str) -> None:
+        screen, changed = self._screen, replace(live, text=text)
+        if text == live.text:
+            screen.show_message("the text was not edited: nothing was changed")
             return
-        except FlowError as error:
-            screen.show_message(error.message, Tone.WARN)
-            return
-        finally:
-            screen.refresh(layout=True)
+        self._unapplied = changed
 
         def plan(control: Control) -> None:
             try:
                 found = recipes.with_affected(control, editing.plan_edit(control, changed))
             except RecipeError as error:
-                wrong = replace(changed, problems=error.problems)
-                screen.call_later(self._show_problems, wrong)
+                self._unapplied = replace(changed, problems=error.problems)
+                screen.call_later(self._edit, live)
             else:
                 screen.call_later(self._confirm, found)
 
         self._in_thread(plan)
-
-    def _show_problems(self, wrong: editing.TextDraft) -> None:
-        lines = [line((complaint, Tone.BAD)) for complaint in wrong.complaints]
-        question = [*lines, line(""), line("Edit it again?")]
-        title = f"{wrong.name} has errors"
-        self._screen.confirm(question, lambda: self._edit(wrong), title=title)
 
     def _confirm(self, found: Plan) -> None:
         screen = self._screen
@@ -102,6 +118,7 @@ class ObjectEditor:
         )  # fmt: skip
 
     def _apply(self, found: Plan) -> None:
+        self._unapplied = None
         self._action_runner.carry_out(lambda control: editing.apply(control, found), self._command)
 
     def _in_thread(self, job: Callable[[Control], None]) -> None:
@@ -114,30 +131,18 @@ class ObjectEditor:
         screen.threads.submit(job, on_error)
 
 
-def plan_lines(found: Plan, most: int | None = _SHOWN) -> list[Line]:
-    """Return the lines of a plan: its warnings, at most so many changes, and everything that they affect."""
+def plan_lines(found: Plan) -> list[Line]:
+    """Return the lines of a plan; warnings and what it affects come first, as the rest may need scrolling."""
     warnings = [line((printable(warning), Tone.WARN)) for warning in found.warnings]
-    return [*warnings, *_lines(plan_text(found.changes, found.waiting, found.affected), most)]
+    return [*warnings, *_lines(plan_text(found.changes, found.waiting, found.affected))]
 
 
 def changes_lines(changes: Changes) -> list[Line]:
     """Return the lines of changes whose effects are not known yet."""
-    return _lines(plan_text(changes, {}), None)
+    return _lines(plan_text(changes, {}))
 
 
-def _lines(text: str, most: int | None) -> list[Line]:
-    *body, total = [printable(row) for row in text.splitlines()]
-    effects = [row for row in body if row.startswith("  ! ")]
-    others = [row for row in body if row not in effects]
-    left_out = len(others[most:]) if most else 0
-    more = [line((f"  and {left_out} more", Tone.DIM))] if left_out else []
-    return [
-        *map(_colorize, others[:most]),
-        *more,
-        *map(_colorize, effects),
-        line((total, Tone.STRONG)),
-    ]
-
-
-def _colorize(row: str) -> Line:
-    return line((row, _TONES.get(row.strip()[:1], Tone.PLAIN)))
+def _lines(text: str) -> list[Line]:
+    network, *body = text.splitlines()
+    rows = [network, *sorted(body[:-1], key=lambda row: not row.startswith("  ! "))]
+    return [*map(with_tone, rows), *(line((total, Tone.STRONG)) for total in body[-1:])]

@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import chain, count
 
-from flowctl.errors import FlowError
+from flowctl.errors import FlowError, InvalidInput
 from flowctl.graph.cursor import Item
 from flowctl.model.networks.library import LibraryEntry
 from flowctl.model.networks.nodes import ProcessorType
@@ -17,14 +17,17 @@ from flowctl.services.control import Control
 from flowctl.services.editing import library
 from flowctl.services.networks import networks
 from flowctl.text.formatting import one_line
-from flowctl.tui.commands.helping import Option
+from flowctl.tui.commands.helping import Option, filter_options
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.editor.network_editor import NetworkEditor, check_name
 from flowctl.tui.editor.processor_editor import ProcessorEditor
 from flowctl.tui.editor.settings_editor import SettingsEditor
+from flowctl.tui.views.library import LibraryView
 from flowctl.tui.widgets.panels import Chooser
-from flowctl.tui.widgets.prompt import Question
+from flowctl.tui.widgets.prompt import InputText, Question
 
 _WITHOUT_CODE = {
     ProcessorType.GATE: "forward values until it is closed",
@@ -36,6 +39,7 @@ _WITHOUT_CODE = {
     ProcessorType.SEGMENT: "call a socket with the chunks of a list",
 }
 """The types that need no code, and what they do."""
+_FIRST_NETWORK = "main"
 _ROUTER = "send values by conditions, which are functions"
 
 
@@ -63,9 +67,10 @@ class AddMenu:
         """Open the list."""
         self._network_editor.attempt(self._open)
 
-    def _open(self) -> None:
+    def _open(self, typed: str = "") -> None:
         network = self._network_editor.network
         panel = Additions(f"Add to {network}" if network else "Add to a new network", self._options)
+        panel.typed = InputText(typed, len(typed))
         self._screen.open_panel(panel)
 
         def show(entries: list[LibraryEntry], others: list[str]) -> None:
@@ -86,29 +91,38 @@ class AddMenu:
         self._screen.threads.submit(read, on_error)
 
     def _options(self, text: str) -> list[Option]:
-        """Return a new processor first, then what matches the text, then the types without code."""
-        name = text.strip()
-        known = self._library_options(name.lower().split())
-        if not name:
-            hint = "type the name of a new processor"
-            hint += "" if self._network_editor.network else " as NETWORK/NAME"
-            return [(line((hint, Tone.DIM)), self.do_add_processor), *known]
-        if " " in name:  # words to search, which are no name
+        """Return what has exactly this name, a new processor, what matches the text, and the types without code."""
+        text = text.strip()
+        known = self._library_options(text.lower().split())
+        if not text:
+            return [(line(("type the name of a new processor", Tone.DIM)), self._open), *known]
+        if " " in text:  # words to search, which are no name
             return known
-        prompt_code = partial(self._processor_editor.prompt_code, name)
-        code = self._option(name, "", "new processor; enter its code next", prompt_code)
-        prompt_conditions = partial(self._processor_editor.prompt_code, name, ProcessorType.ROUTER)
-        router = self._option(name, "router", _ROUTER, prompt_conditions)
+        exact = [option for option in known if option[0].text.split()[0] == text]
+        known = [option for option in known if option not in exact]
+        network, _, name = text.rpartition("/")
+        network = network or self._network_editor.network
+        try:
+            self._processor_editor.check_new(network, name)
+        except InvalidInput as error:
+            return [*exact, (line((sentence(error), Tone.WARN)), partial(self._open, text)), *known]
+
+        def new(kind: str, words: str, act: Callable[..., None], type_: ProcessorType) -> Option:
+            add = partial(self._in_network, network, name, partial(act, name=name, type_=type_))
+            return self._option(text, kind, words, add)
+
+        prompt_code = self._processor_editor.prompt_code
+        code = new("", "new processor; enter its code next", prompt_code, ProcessorType.TASK)
+        router = new("router", _ROUTER, prompt_code, ProcessorType.ROUTER)
         others = [
-            self._option(name, str(type_), does, partial(self._begin, name, type_))
-            for type_, does in _WITHOUT_CODE.items()
+            new(str(type_), does, self._begin, type_) for type_, does in _WITHOUT_CODE.items()
         ]
-        return [code, *known, router, *others]
+        return [*exact, code, *known, router, *others]
 
     def _library_options(self, words: Sequence[str]) -> list[Option]:
         """Return the entries of the library and the other networks that contain all of these words."""
         entries = [
-            self._option(entry.name, "library", entry.description, partial(self._choose_network, entry))
+            self._option(entry.name, "library", entry.description, partial(self._add_entry, entry))
             for entry in self._entries
         ]  # fmt: skip
         others = [
@@ -127,9 +141,9 @@ class AddMenu:
         )  # fmt: skip
         return shown, partial(self._network_editor.attempt, act)
 
-    def _begin(self, text: str, type_: ProcessorType) -> None:
+    def _begin(self, network: str, name: str, type_: ProcessorType) -> None:
         """Add a processor without code, and open its settings."""
-        network, name = self._processor_editor.new_place(text)
+        self._processor_editor.check_new(network, name)
         path = path_of("processor", name)
         self._settings_editor.show(network, path, Setting(path, {"type": str(type_)}))
 
@@ -142,20 +156,58 @@ class AddMenu:
         path = path_of("processor", name)
         self._settings_editor.show(network, path, Setting(path, {"network": other}))
 
-    def _choose_network(self, entry: LibraryEntry) -> None:
-        """Insert an entry of the library; if there is no network yet, ask for its name."""
-        if network := self._network_editor.network:
-            self._insert(entry, network)
-            return
+    def _in_network(
+        self, network: str, what: str, add: Callable[[str], object], typed: str = ""
+    ) -> None:
+        """Add something to a network; if there is none yet, ask for its name until that is valid."""
 
         def on_answer(text: str) -> None:
-            self._network_editor.attempt(partial(self._insert, entry, text.strip()))
+            try:
+                check_name(name := text.strip() or _FIRST_NETWORK)
+            except InvalidInput as error:
+                self._screen.show_message(sentence(error), Tone.WARN)
+                self._in_network("", what, add, text)
+            else:
+                self._network_editor.attempt(partial(add, name))
 
-        self._screen.open_prompt(Question(sign=f"new network for {entry.name}: ", done=on_answer))
+        if network:
+            add(network)
+            return
+        sign = f"new network for {what}{' (letters, digits, - and _)' if typed else ''}: "
+        hint = f"its name; Enter for {_FIRST_NETWORK}"
+        self._screen.open_prompt(Question(sign=sign, done=on_answer, start=typed, hint=hint))
 
-    def _insert(self, entry: LibraryEntry, network: str) -> None:
-        """Put the processors of an entry into the draft; names that are in use get a number."""
-        check_name(network)
+    def do_insert(self) -> None:
+        """Add the selected entry of the library's view to a draft, and show that in the graph."""
+        screen, editor, view = self._screen, self._network_editor, self._screen.view
+        assert isinstance(view, LibraryView)
+        if (entry := view.entry) is None:
+            screen.show_message("nothing is selected", Tone.WARN)
+            return
+
+        def add(network: str, _name: str) -> None:
+            name = self._insert(entry, network)
+            screen.navigation.go(ViewPlace("graph", Target("network", network), name))
+
+        def into(network: str) -> None:
+            editor.read_network(lambda _control: (network, ""), add)
+
+        options: list[Option] = [
+            (line((name, Tone.NAME)), partial(into, name)) for name in view.networks
+        ]
+        if len(options) > 1:
+            title = f"Add {entry.name} to which network?"
+            editor.attempt(
+                lambda: screen.open_panel(Chooser(title, partial(filter_options, options)))
+            )
+        else:
+            editor.attempt(partial(self._in_network, "".join(view.networks), entry.name, into))
+
+    def _add_entry(self, entry: LibraryEntry) -> None:
+        self._in_network(self._network_editor.network, entry.name, partial(self._insert, entry))
+
+    def _insert(self, entry: LibraryEntry, network: str) -> str:
+        """Put the processors of an entry into the draft, and return the first; names that are in use get a number."""
         spec = self._network_editor.draft_of(network).spec
         grown = library.insertion_edit(entry)(spec)
         added = [processor for processor in grown.processors if processor not in spec.processors]
@@ -166,3 +218,4 @@ class AddMenu:
                 f"the code of {', '.join(names)} selects plugs by name: adapt it to the new names"
             )
             self._screen.show_message(message, Tone.WARN)
+        return added[0].name

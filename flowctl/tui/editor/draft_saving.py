@@ -9,18 +9,14 @@ from pathlib import Path
 from flowctl.config.paths import expand
 from flowctl.errors import FlowError, InvalidInput
 from flowctl.recipe.editing.draft import Draft
-from flowctl.render.basics.lines import line
 from flowctl.render.basics.tones import Tone
+from flowctl.render.networks.changes import with_tone
 from flowctl.services.networks import recipe_files, recipes
 from flowctl.services.networks.recipe_files import DIFFS, FileChange
 from flowctl.services.networks.recipes import Recipe
 from flowctl.tui.core import saving
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.widgets.prompt import Question
-
-_SHOWN = 30
-"""Maximum number of lines of a diff in the confirmation; the others are counted."""
-_TONES = {"+": Tone.GOOD, "-": Tone.BAD, "@": Tone.DIM}
 
 Attempt = Callable[[Callable[[], None]], None]
 """Runs a function and reports its errors."""
@@ -66,10 +62,7 @@ def _change(screen: PartScreen, change: FileChange) -> None:
     if change.after == change.before:
         screen.show_message(f"{change.file} contains these edits already", Tone.GOOD)
         return
-    rows = change.diff.splitlines()[2:]
-    lines = [line((row, _TONES.get(row[:1], Tone.PLAIN))) for row in rows[:_SHOWN]]
-    if len(rows) > _SHOWN:
-        lines.append(line((f"  and {len(rows) - _SHOWN} more lines", Tone.DIM)))
+    lines = [with_tone(row, row[:1]) for row in change.diff.splitlines()[2:]]
     screen.confirm(lines, partial(_write, screen, change), title=f"Change {change.file}?")
 
 

@@ -34,22 +34,27 @@ class LibrarySaving:
         source, chosen = selection(self._network_editor)
 
         def on_answer(text: str) -> None:
-            self._network_editor.attempt(partial(self._save, source, chosen, text.strip()))
+            self._network_editor.attempt(partial(self._describe, source, chosen, text.strip()))
 
         self._screen.open_prompt(
             Question(
                 sign=f"save {first_of(chosen)} to the library as: ", done=on_answer,
-                start=chosen[0] if len(chosen) == 1 else "",
+                start=chosen[0] if len(chosen) == 1 else "", is_proposal=True,
                 hint="the name of an entry; a present one gets a new version",
             )
         )  # fmt: skip
 
-    def _save(self, source: NetworkSpec, chosen: Sequence[str], name: str) -> None:
+    def _describe(self, source: NetworkSpec, chosen: Sequence[str], name: str) -> None:
         if not name:
             raise Refused("nothing was saved")
         check_name(name)
 
-        def act(control: Control) -> str:
-            return f"library entry {library.save(control, name, source, chosen).address} saved"
+        def save(description: str) -> None:
+            def act(control: Control) -> str:
+                saved = library.save(control, name, source, chosen, description.strip())
+                return f"library entry {saved.address} saved"
 
-        self._action_runner.carry_out(act, library.add_command(name, source.name, chosen))
+            self._action_runner.carry_out(act, library.add_command(name, source.name, chosen))
+
+        hint = "what it does; Enter for the descriptions of its processors"
+        self._screen.open_prompt(Question(sign=f"description of {name}: ", done=save, hint=hint))

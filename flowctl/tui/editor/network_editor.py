@@ -1,4 +1,4 @@
-"""Edit a network in its graph: the keys change a draft, and Enter applies it as one change."""
+"""Edit a network in its graph: the keys change a draft, which is applied as one change."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from flowctl.errors import FlowError, InvalidInput, RecipeError, Refused
+from flowctl.errors import FlowError, InvalidInput, NotFound, RecipeError, Refused
 from flowctl.graph.cursor import Item
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.editing import draft as drafted
@@ -17,6 +17,7 @@ from flowctl.recipe.editing.draft_edits import names_of, with_new_name
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.trials import failures
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.networks import network_edits, recipe_files, recipes
@@ -45,6 +46,8 @@ class NetworkEditor:
 
     def __init__(self, screen: PartScreen, action_runner: ActionRunner) -> None:
         self._screen, self._action_runner = screen, action_runner
+        self._read: Draft | None = None
+        """An empty draft of the network that was read last for an edit outside of its graph."""
 
     @property
     def view(self) -> Graph:
@@ -54,6 +57,11 @@ class NetworkEditor:
         return view
 
     @property
+    def is_in_graph(self) -> bool:
+        """Whether the graph is shown."""
+        return isinstance(self._screen.view, Graph)
+
+    @property
     def network(self) -> str:
         """The name of the network in the graph; empty if there is none yet."""
         seen = self.view.snapshot
@@ -61,14 +69,38 @@ class NetworkEditor:
 
     def draft_of(self, network: str) -> Draft:
         """Return the draft of a network, or a new one."""
-        seen = self.view.snapshot
+        seen = self.view.snapshot if self.is_in_graph else None
         if (draft := self._screen.drafts.of(network)) is not None:
             return draft
         if seen is not None and seen.spec.name == network:
             return drafted.begin(seen.spec, seen.revision)
+        if self._read is not None and self._read.network == network:
+            return self._read
         return drafted.begin(NetworkSpec(name=network))
 
-    def attempt(self, act: Callable[[], None]) -> None:
+    def read_network(
+        self, find: Callable[[Control], tuple[str, str]], then: Callable[[str, str], None]
+    ) -> None:
+        """Read a network for an edit outside of its graph; `find` returns its name and a name for `then`."""
+        screen, view = self._screen, self._screen.view
+
+        def go_on(spec: NetworkSpec, revision: int, name: str) -> None:
+            if screen.view is view:
+                self._read = drafted.begin(spec, revision)
+                drafts.follow(screen.drafts, spec, revision)
+                self.attempt(lambda: then(spec.name, name))
+
+        def read(control: Control) -> None:
+            network, name = find(control)
+            try:
+                spec, revision = recipes.present(control, network)
+            except NotFound:
+                spec, revision = NetworkSpec(name=network), 0
+            screen.call_later(go_on, spec, revision, name)
+
+        screen.threads.submit(read, lambda error: screen.report(_reason(error), Tone.WARN))
+
+    def attempt(self, act: Callable[[], object]) -> None:
         """Run an edit, unless changes are disabled; report its errors."""
         screen = self._screen
         try:
@@ -94,20 +126,19 @@ class NetworkEditor:
             RecipeError: the resulting network is invalid.
         """
         draft = drafts.edit(begun or self.draft_of(network), words, change)
-        if self.network in ("", network):
+        if not self.is_in_graph:
+            self._screen.drafts.keep(draft)
+        elif self.network in ("", network):
             self._keep(draft, item)
         else:
             self._screen.drafts.keep(draft)
             place = ViewPlace("graph", Target("network", network), item.name if item else "")
             self._screen.navigation.go(place)
 
-    def _warn_of_file(self) -> None:
-        """Report that the network is managed by a recipe file, which the draft does not change by itself."""
+    def _file_warning(self) -> str:
+        """Return that the network is managed by a recipe file, which the draft does not change by itself."""
         key = self._screen.cockpit.keymap.key_label(self._screen.cockpit.registry["draft.save"])
-        self._screen.show_message(
-            f"{self.network} is managed by {Path(self._manager()).name}: {key} saves the draft there",
-            Tone.WARN,
-        )
+        return f"{self.network} is managed by {Path(self._manager()).name}: {key} saves the draft there"
 
     def _keep(self, draft: Draft, item: Item | None = None) -> None:
         is_new = self._screen.drafts.of(draft.network) is None
@@ -116,7 +147,7 @@ class NetworkEditor:
         finally:
             self.view.draft_changed(item)
         if is_new and self._manager():
-            self._warn_of_file()
+            self._screen.show_message(self._file_warning(), Tone.WARN)
 
     # Actions
 
@@ -143,7 +174,7 @@ class NetworkEditor:
 
         def count(control: Control) -> None:
             planned = recipes.with_affected(control, drafts.plan(control, draft))
-            screen.call_later(show, plan_lines(planned, most=None))
+            screen.call_later(show, plan_lines(planned))
 
         def on_error(error: FlowError) -> None:
             screen.call_later(show, [line((_reason(error), Tone.BAD)), *rows])
@@ -241,14 +272,15 @@ class NetworkEditor:
     # Apply
 
     def do_apply_draft(self) -> None:
-        """Apply the draft as one change; ask first if it removes something, affects work or has warnings, and in production."""
-        self.attempt(self._plan)
+        """Show what the draft changes, and apply it as one change after a confirmation."""
+        self.attempt(lambda: self.offer(self.network))
 
-    def _plan(self) -> None:
-        screen, draft, store = self._screen, self.draft_of(self.network), self._screen.drafts
+    def offer(self, network: str, more: Sequence[Line] = ()) -> None:
+        """Plan the draft of a network, and ask whether to apply it; `more` is shown below the plan."""
+        screen, draft, store = self._screen, self.draft_of(network), self._screen.drafts
         if draft.is_empty:
             raise Refused("the draft has no changes")
-        if self.view.link() is Link.LOST:
+        if screen.view.link() is Link.LOST:
             raise Refused("disconnected: the draft is kept, apply it when the connection is back")
 
         def plan(control: Control) -> None:
@@ -259,7 +291,7 @@ class NetworkEditor:
             present = store.of(draft.network)
             # Another cluster has another store. Changes of other users leave the steps as they are.
             if screen.drafts is store and present is not None and present.steps == draft.steps:
-                self._decide(present, planned)
+                self._decide(present, planned, more)
             else:
                 words = "not applied: the draft was changed or discarded in the meantime"
                 screen.show_message(words, Tone.WARN)
@@ -279,9 +311,8 @@ class NetworkEditor:
             TextSheet("The draft was not applied", [*lines, *more], "Esc close")
         )
 
-    def _decide(self, draft: Draft, planned: Plan) -> None:
+    def _decide(self, draft: Draft, planned: Plan, more: Sequence[Line]) -> None:
         screen, guard = self._screen, self._screen.cockpit.guard
-        removes = any(change.action == "remove" for change in planned.changes.changes)
 
         def act(control: Control) -> str:
             done = drafts.apply(control.with_comment(drafts.comment(draft)), planned)
@@ -291,10 +322,15 @@ class NetworkEditor:
         def apply() -> None:
             self._action_runner.carry_out(act, _COMMAND)
 
-        if removes or guard or planned.warnings or planned.affected or planned.waiting:
-            screen.confirm(plan_lines(planned), apply, guard, "Apply this draft?")
-        else:
-            apply()
+        notes, trial = [], screen.trials.get(draft.network)
+        if trial and failures(trial.calls):
+            notes.append(line(("the last trial of this draft failed", Tone.BAD)))
+        if self.is_in_graph and self._manager():
+            notes.append(line((self._file_warning(), Tone.WARN)))
+        kept = line(("If you do not apply it, it stays in the graph as a draft.", Tone.DIM))
+        screen.confirm(
+            [*notes, *plan_lines(planned), *more, kept], apply, guard, "Apply this draft?"
+        )
 
     def _forget(self, applied: Draft) -> None:
         """Discard a draft that was applied, with its trial run, unless it was edited in the meantime."""
@@ -303,7 +339,7 @@ class NetworkEditor:
         if present is not None and present is not applied:
             return
         self._screen.drafts.discard(applied.network)
-        if isinstance(self._screen.view, Graph) and self.network == applied.network:
+        if self.is_in_graph and self.network == applied.network:
             self.view.end_trial()
         self._screen.trials.pop(applied.network, None)
 

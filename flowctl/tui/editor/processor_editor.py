@@ -6,39 +6,35 @@ import re
 import shlex
 from collections.abc import Callable, Sequence
 from functools import partial
+from keyword import iskeyword
 from typing import TypeVar
 
 from msgspec.structs import replace
-from textual.app import SuspendNotSupported
 
 from flowctl.config.paths import expand
-from flowctl.errors import Conflict, FlowError, InvalidInput, Refused
+from flowctl.errors import Conflict, FlowError, InvalidInput
 from flowctl.graph.cursor import Item
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Source, SourceKind
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.recipe.editing.draft_edits import callable_functions, with_functions, with_processor
 from flowctl.recipe.editing.form_text import parse_value
-from flowctl.recipe.load.nodes import is_without_code
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.functions import Function, SyntaxProblem
-from flowctl.render.basics.lines import line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
-from flowctl.services.editing import drafts, editor
+from flowctl.services.editing import drafts
 from flowctl.services.sources.git_code import Repository
 from flowctl.services.sources.image_code import read_module as read_from_image
-from flowctl.tui.commands.suspend import lend
+from flowctl.tui.commands.editing import open_editor
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.editor.network_editor import NetworkEditor, check_name
 from flowctl.tui.widgets.checklist import Checklist
-from flowctl.tui.widgets.code_panel import CodePanel
+from flowctl.tui.widgets.code_panel import CodePanel, Keys, Page, Remark
 from flowctl.tui.widgets.prompt import Question
 
 T = TypeVar("T")
-_HINT = "# Write the functions above this line, save and close.\n"
-"""The last line of an empty text, which does not become part of the code."""
 _ENDING = ".py"
 _GIT = re.compile(r"(?:https?|ssh|git|file)://|[\w.-]+@[\w.-]+:")
 """The beginning of the URL of a git repository."""
@@ -52,41 +48,22 @@ class ProcessorEditor:
 
     def __init__(self, screen: PartScreen, network_editor: NetworkEditor) -> None:
         self._screen, self._network_editor = screen, network_editor
-        self.open: Callable[[str], str | None] = self._in_terminal
-        """Opens a text in the user's editor and returns the saved text; None if there is no editor."""
         self._rejected: dict[tuple[str, str], str] = {}
         """Code with errors by network and processor, to continue with."""
 
-    def _in_terminal(self, text: str) -> str | None:
-        if self._screen.cockpit.is_remote or not editor.editor_command():
-            return None
-        try:
-            return lend(self._screen.app, lambda: editor.edit_text(text, _ENDING))
-        except SuspendNotSupported:
-            return None
-        finally:
-            self._screen.refresh(layout=True)
-
-    def new_place(self, text: str) -> tuple[str, str]:
-        """Return the network and the name for a new processor, given as `NAME` or `NETWORK/NAME`.
-
-        Raises:
-            InvalidInput: a name is invalid, the processor exists, or the network is missing.
-        """
-        network, _, name = text.rpartition("/")
-        network = network or self._network_editor.network
-        if not network:
-            raise InvalidInput(f"which network is {name} for?", remedy=f"enter NETWORK/{name}")
-        check_name(network)
+    def check_new(self, network: str, name: str) -> None:
+        """Raise `InvalidInput` if a name is invalid, or if the processor exists; the network may be unknown."""
         check_name(name)
-        present = self._network_editor.draft_of(network).spec.processors
-        if any(processor.name == name for processor in present):
-            raise InvalidInput(f"processor {name} exists", remedy="choose another name")
-        return network, name
+        if network:
+            check_name(network)
+            if self.present(network, name):
+                raise InvalidInput(f"processor {name} exists", remedy="choose another name")
 
-    def prompt_code(self, text: str, type_: ProcessorType = ProcessorType.TASK) -> None:
-        """Ask for the code of a new processor, which is added then; its name is as for `new_place`."""
-        network, name = self.new_place(text)
+    def prompt_code(
+        self, network: str, name: str, type_: ProcessorType = ProcessorType.TASK
+    ) -> None:
+        """Ask for the code of a new processor, which is added then."""
+        self.check_new(network, name)
         spec = ProcessorSpec(name=name, type=type_, source=drafts.typed_code(name, ""))
         question = Question(
             sign=f"code of {name}: ",
@@ -116,7 +93,7 @@ class ProcessorEditor:
             self._screen.cockpit.refuse_remote("files of this machine")
             self._offer_functions(network, replace(spec, source=drafts.file_code(place)))
         else:
-            self._type(network, spec)
+            self.edit_code(network, spec)
 
     def _prompt_git_module(self, network: str, spec: ProcessorSpec) -> None:
         """Let the user choose a module of a repository, which is fetched for that."""
@@ -177,7 +154,7 @@ class ProcessorEditor:
 
         def keep(text: str) -> None:
             names = text.split()
-            self._keep(network, _with_imports(spec, module, names) if module else spec, names)
+            self._put(network, _with_imports(spec, module, names) if module else spec, names)
 
         sign = f"functions of {module or spec.source.module}: "
         hint = "their names, separated by spaces"
@@ -204,47 +181,34 @@ class ProcessorEditor:
         screen.show_message(f"reading {what}")
         screen.threads.submit(job, on_error)
 
-    def do_edit_code(self) -> None:
-        """Edit the code of the selected processor, or choose other functions of a file."""
-        self._network_editor.attempt(self._edit_code)
-
-    def _edit_code(self) -> None:
-        target, network = self._network_editor.view.target(), self._network_editor.network
-        assert target is not None, "the action needs one"
-        name = target.name.partition(".")[0]
-        spec = self._present(network, name)
-        if spec is None:
-            raise Refused(f"the draft deletes {name}")
-        if is_without_code(spec):
-            raise Refused(f"{name} is a {spec.type} without code", remedy="S changes its settings")
-        if spec.source.kind is SourceKind.COMMAND:
-            raise Refused(f"{name} runs a program", remedy="S changes its command and sockets")
-        if spec.source.kind is SourceKind.CODE:
-            self._type(network, spec)
-            return
-        self._screen.cockpit.refuse_remote("files of this machine")
-        if spec.source.kind is SourceKind.GIT:
-
-            def offer(repository: Repository | None) -> None:
-                if repository:
-                    self._offer(network, spec, repository.read(spec.source.module))
-
-            self._read(spec.source.url, partial(Repository, spec.source), offer)
-        else:
+    def choose_functions(self, network: str, spec: ProcessorSpec) -> None:
+        """Let the user choose which functions of a file or repository are sockets."""
+        if spec.source.kind is not SourceKind.GIT:
             self._offer_functions(network, spec)
+            return
 
-    def _present(self, network: str, name: str) -> ProcessorSpec | None:
+        def offer(repository: Repository | None) -> None:
+            if repository:
+                self._offer(network, spec, repository.read(spec.source.module))
+
+        self._read(spec.source.url, partial(Repository, spec.source), offer)
+
+    def present(self, network: str, name: str) -> ProcessorSpec | None:
         """Return a processor as the draft has it now."""
         processors = self._network_editor.draft_of(network).spec.processors
         return next((processor for processor in processors if processor.name == name), None)
 
-    def _type(self, network: str, spec: ProcessorSpec) -> None:
-        """Let the user type the code of a processor."""
-        key, before = (network, spec.name), self._present(network, spec.name)
-        code = self._rejected.get(key, spec.source.code)
+    def edit_code(
+        self, network: str, spec: ProcessorSpec, keys: Keys = (), *, applies: bool = False
+    ) -> CodePanel:  # fmt: skip
+        """Let the user type the code of a processor; with `applies`, the draft is offered at once."""
+        key, before = (network, spec.name), self.present(network, spec.name)
+        template = "" if before else _template(spec)
+        code = self._rejected.get(key, spec.source.code or template)
 
-        def use(code: str) -> None:
-            present = self._present(network, spec.name)
+        def use(text: str) -> None:
+            code = text if text == spec.source.code else text.strip("\n") + "\n"
+            present = self.present(network, spec.name)
             if (present and present.source) != (before and before.source):
                 self._rejected[key] = code
                 what = f"changed the code of {spec.name}" if present else f"deleted {spec.name}"
@@ -253,67 +217,56 @@ class ProcessorEditor:
                     remedy=f"{'edit' if present else 'add'} it again to use your text",
                 )
             changed = replace(spec, source=replace(spec.source, code=code))
-            self._offer_functions(network, changed)
+            if applies and code == spec.source.code:
+                self._rejected.pop(key, None)
+                self._screen.show_message("the code was not edited: nothing was changed")
+            elif before and code != spec.source.code and _names(changed) == _names(spec):
+                self._put(network, changed, applies=applies)
+            else:
+                self._offer(network, changed, code, applies=applies)
 
-        def on_edited(page: str) -> None:
-            text = page.replace(_HINT, "").strip("\n")
-            is_same = text == spec.source.code.strip("\n")
-            if text:
-                self._network_editor.attempt(
-                    partial(use, spec.source.code if is_same else f"{text}\n")
-                )
-
-        self.write(f"Code of {spec.name}", code, on_edited, f"\n{_HINT}")
-
-    def write(self, title: str, text: str, done: Callable[[str], None], empty: str = "") -> None:
-        """Open a text in the user's editor, or in a panel if there is none.
-
-        `empty` is shown in the editor if there is no text.
-        """
-        page = self.open(text or empty)
-        if page is None:
-            self._screen.open_panel(CodePanel(title, text, done))
-        else:
-            done(page)
+        page = Page(
+            f"Code of {spec.name}", code, lambda text: self._network_editor.attempt(partial(use, text)),
+            check=partial(code_problem, spec), keys=keys,
+            selected=template.splitlines()[-1].strip() if template == code != "" else "",
+        )  # fmt: skip
+        return open_editor(self._screen, page)
 
     def _offer_functions(self, network: str, spec: ProcessorSpec) -> None:
         """Put a processor into the draft with the functions in its code as sockets."""
         self._offer(network, spec, drafts.code_of(spec.source))
 
-    def _offer(self, network: str, spec: ProcessorSpec, code: str) -> None:
+    def _offer(
+        self, network: str, spec: ProcessorSpec, code: str, *, applies: bool = False
+    ) -> None:
         """Put a processor into the draft with these functions as sockets, and offer to choose among them."""
-        try:
-            found = callable_functions(code, spec.source.module.partition(":")[2])
-        except SyntaxProblem as problem:
-            self._show_problem(network, spec, f"line {problem.line}: {problem.reason}")
-            return
+        if problem := code_problem(spec, code):
+            where = f"line {problem.line}: " if problem.line else ""
+            raise InvalidInput(f"the code of {spec.name} cannot be used: {where}{problem.text}")
         if spec.type is ProcessorType.DATA:
-            self._put(network, spec)
+            self._put(network, spec, applies=applies)
             return
-        if not found:
-            self._show_problem(network, spec, "it defines no function")
-            return
-        present = self._present(network, spec.name) or spec
+        found = _functions(spec, code)
+        present = self.present(network, spec.name) or spec
         used = [function.name for function in found if _is_used(function, present)]
         chosen = used or [function.name for function in found]
-        self._keep(network, spec, chosen)
+        self._put(network, spec, chosen, applies=applies and len(found) == 1)
         if len(found) > 1:
             items = [(function.name, _signature(function)) for function in found]
             what = "Routes" if spec.type is ProcessorType.ROUTER else "Sockets"
-            keep = partial(self._keep, network, spec)
+            keep = partial(self._put, network, spec, applies=applies)
             self._screen.open_panel(Checklist(f"{what} of {spec.name}", items, chosen, keep))
 
-    def _keep(self, network: str, spec: ProcessorSpec, names: Sequence[str]) -> None:
-        """Put a processor with sockets for these functions into the draft."""
-        self._put(network, spec, names)
-
-    def _put(self, network: str, spec: ProcessorSpec, names: Sequence[str] | None = None) -> None:
+    def _put(
+        self, network: str, spec: ProcessorSpec, names: Sequence[str] | None = None,
+        *, applies: bool = False,
+    ) -> None:  # fmt: skip
         """Put a new processor, or new code of a present one, into the draft, with sockets for functions.
 
         If it is invalid, its code is kept for the next attempt.
         """
         key = network, spec.name
-        known = self._present(network, spec.name)
+        known = self.present(network, spec.name)
         words = f"{'change' if known else 'add'} processor {spec.name}"
         # Other users may have changed its other settings since `spec` was read.
         found = replace(known, source=spec.source) if known else spec
@@ -326,17 +279,34 @@ class ProcessorEditor:
                 network, words, lambda present: with_processor(present, found), Item(spec.name)
             )
             del self._rejected[key]
+            if applies:
+                self._network_editor.offer(network)
 
         self._network_editor.attempt(act)
 
-    def _show_problem(self, network: str, spec: ProcessorSpec, what: str) -> None:
-        """Report a problem of the code, and offer to edit it again."""
-        if spec.source.kind is not SourceKind.CODE:
-            raise InvalidInput(f"the code of {spec.name} cannot be used: {what}")
-        self._rejected[network, spec.name] = spec.source.code
-        lines = [line((what, Tone.BAD)), line(""), line("Edit it again?")]
-        again = partial(self._network_editor.attempt, partial(self._type, network, spec))
-        self._screen.confirm(lines, again, title=f"The code of {spec.name} cannot be used")
+
+def code_problem(spec: ProcessorSpec, code: str) -> Remark | None:
+    """Return why a text cannot be the code of a processor."""
+    try:
+        is_usable = _functions(spec, code) or spec.type is ProcessorType.DATA
+    except SyntaxProblem as problem:
+        return Remark(problem.reason, problem.line)
+    return None if is_usable else Remark("it defines no function")
+
+
+def _functions(spec: ProcessorSpec, code: str) -> list[Function]:
+    return callable_functions(code, spec.source.module.partition(":")[2])
+
+
+def _names(spec: ProcessorSpec) -> set[str]:
+    return {function.name for function in _functions(spec, spec.source.code)}
+
+
+def _template(spec: ProcessorSpec) -> str:
+    """Return the code that a new processor starts with."""
+    name = spec.name.replace("-", "_")
+    result = "True" if spec.type is ProcessorType.ROUTER else "value"
+    return f"def {name}{'_' * iskeyword(name)}(value):\n    return {result}\n"
 
 
 def _with_imports(spec: ProcessorSpec, module: str, names: Sequence[str]) -> ProcessorSpec:

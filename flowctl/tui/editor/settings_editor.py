@@ -18,10 +18,11 @@ from flowctl.recipe.editing.form_document import Path
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import network_edits
 from flowctl.services.networks.network_edits import Edit
+from flowctl.tui.commands.editing import open_editor
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.editor.network_editor import NetworkEditor
-from flowctl.tui.editor.processor_editor import ProcessorEditor
+from flowctl.tui.widgets.code_panel import Page
 from flowctl.tui.widgets.form import Form
 
 _DELETE: dict[str, Callable[[str], Edit]] = {
@@ -35,11 +36,8 @@ _DELETE: dict[str, Callable[[str], Edit]] = {
 class SettingsEditor:
     """Opens forms with the settings of the draft in the graph."""
 
-    def __init__(
-        self, screen: PartScreen, network_editor: NetworkEditor, processor_editor: ProcessorEditor
-    ) -> None:
+    def __init__(self, screen: PartScreen, network_editor: NetworkEditor) -> None:
         self._screen, self._network_editor = screen, network_editor
-        self._processor_editor = processor_editor
 
     def do_settings(self) -> None:
         """Open the form of the selected object, or of the network if nothing is selected."""
@@ -57,7 +55,7 @@ class SettingsEditor:
         Raises:
             Refused: the draft does not contain the object.
         """
-        shown = DraftSettings(self._screen, self._network_editor, self._processor_editor, network)
+        shown = DraftSettings(self._screen, self._network_editor, network)
         if start is not None:
             shown.apply(start)
         if not shown.fields(path):
@@ -71,11 +69,9 @@ class DraftSettings:
     A setting that needs others, such as the URL of a repository without a module, waits here for them.
     """
 
-    def __init__(
-        self, screen: PartScreen, editor: NetworkEditor, writer: ProcessorEditor, network: str
-    ) -> None:
+    def __init__(self, screen: PartScreen, editor: NetworkEditor, network: str) -> None:
         self._cockpit, self._editor, self._network = screen.cockpit, editor, network
-        self.write, self.show = writer.write, screen.open_panel
+        self._screen, self.show = screen, screen.open_panel
         self._waiting: tuple[Setting, ...] = ()
         self.problem = ""
         self._read: tuple[NetworkSpec, object, Sequence[Field]] | None = None
@@ -96,6 +92,12 @@ class DraftSettings:
         if self._read is None or self._read[0] is not spec or self._read[1] != pending:
             self._read = spec, pending, form.fields(spec, path, self._waiting)
         return self._read[2]
+
+    def write(self, title: str, text: str, done: Callable[[str], None]) -> None:
+        """Open a text in the editor."""
+        open_editor(
+            self._screen, Page(title, text, done, ".py" if title.endswith("code") else ".txt")
+        )
 
     def reason(self, error: FlowError) -> str:
         """Return why a text is invalid; the field shows where."""

@@ -237,10 +237,21 @@ class TrialRunner:
         self._screen.open_panel(TextSheet(f"{start.socket} cannot run", [*rows, *more]))
 
     def _show_calls(self, trial: Trial) -> None:
-        rows: list[Line] = call_tree(trial.calls)
-        if trial.stopped:
-            rows.append(line((trial.stopped, Tone.WARN)))
-        self._screen.open_panel(TextSheet("Calls of the run on this machine", rows))
+        self._screen.open_panel(_Calls(trial))
+
+
+class _Calls(TextSheet):
+    """The calls of a trial run, wrapped within their tree."""
+
+    def __init__(self, trial: Trial) -> None:
+        super().__init__("Calls of the run on this machine", ())
+        self._trial = trial
+
+    def content(self, width: int) -> Sequence[Line]:
+        """Return the tree, and why the run was stopped."""
+        stopped = [line((self._trial.stopped, Tone.WARN))] if self._trial.stopped else []
+        self._lines = [*call_tree(self._trial.calls, width), *stopped]
+        return super().content(width)
 
 
 _NONE = KnownInput(id="", status="no input", payload=NULL)

@@ -187,6 +187,7 @@ class DraftedView(GraphView):
         if self.trial.ending is None:
             self.main_screen.run(self.main_screen.cockpit.registry["graph.try"])
         del self.main_screen.trials[self.seen.topology.network.name]
+        self._searched = ""  # the trial has replaced its matches
         self.trial_changed()
 
     def trial_changed(self) -> None:

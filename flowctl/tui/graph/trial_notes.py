@@ -17,10 +17,11 @@ from flowctl.model.summaries import CallRecords
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import body_text, failure_text
-from flowctl.render.calls.trials import failures
+from flowctl.render.calls.trials import count_calls, failures
 from flowctl.text.formatting import one_line, plural, printable
 
 Records = Sequence[CallRecords]
+_NO_RESULT = "no result"
 
 
 def summary(trial: Trial) -> Span:
@@ -28,7 +29,11 @@ def summary(trial: Trial) -> Span:
     if not trial.calls and trial.ending is None:
         return Span(" trial: loading the code ", Tone.CHIP)
     failed = len(failures(trial.calls))
-    parts = [plural(len(trial.calls), "call"), f"{failed} failed" if failed else "", trial.stopped]
+    parts = [
+        plural(count_calls(trial.calls), "call"),
+        f"{failed} failed" if failed else "",
+        trial.stopped,
+    ]
     state = "trial" if trial.ending else "trial running"
     return Span(f" {state}: {', '.join(filter(None, parts))} ", Tone.CHIP)
 
@@ -54,7 +59,7 @@ def prints(trial: Trial) -> dict[Item, Span]:
         printed = [records.call.output for records in calls if records.call.output.strip()]
         if printed and not item.is_edge:
             last = printed[-1].rstrip().splitlines()[-1]
-            found[item] = Span(f"| {printable(one_line(last))}", Tone.DIM)
+            found[item] = Span(f"printed {printable(one_line(last))}", Tone.DIM)
     return found
 
 
@@ -65,14 +70,13 @@ def describe_item(trial: Trial, item: Item) -> list[Span]:
         return [Span("not reached", Tone.DIM)]
     chosen = next(iter(failures(found)), found[-1])
     spans = [Span(f"{plural(len(found), 'call')}, such as ", Tone.DIM)] if len(found) > 1 else []
-    spans.append(Span(_input_text(chosen)))
+    call, given = chosen.call, Span(_input_text(chosen))
     if item.is_edge:
-        return spans
-    call = chosen.call
-    if call.failure:
-        spans += [Span(" failed: ", Tone.DIM), Span(printable(failure_text(call)), Tone.BAD)]
+        return [*spans, given]
+    if call.failure:  # first, as the end of the line may be cut
+        spans += [Span(printable(failure_text(call)), Tone.BAD), Span(" with ", Tone.DIM), given]
     else:
-        spans += [Span(" -> ", Tone.DIM), Span(_result_text(chosen), Tone.NOTE)]
+        spans += [given, Span(" -> ", Tone.DIM), Span(_result_text(chosen), Tone.NOTE)]
     if call.output:
         spans += [Span("  printed ", Tone.DIM), Span(printable(one_line(call.output)))]
     return spans
@@ -122,7 +126,8 @@ def _outcome(found: Records) -> Span:
     if failed:
         return Span(f"! {failure_text(last.call)}", Tone.BAD)
     if last.call.status is CallStatus.FINISHED:
-        return Span(f"= {_result_text(last)}", Tone.GOOD)
+        result = _result_text(last)
+        return Span(f"{'✓' if result == _NO_RESULT else '='} {result}", Tone.GOOD)
     return Span(f"? {last.call.status}", Tone.WARN)
 
 
@@ -145,4 +150,6 @@ def _input_text(records: CallRecords) -> str:
 def _result_text(records: CallRecords) -> str:
     """Return the result of a call, or its status if there is none."""
     result = records.result
-    return body_text(result) if result else records.call.status.value
+    if result is None:
+        return records.call.status.value
+    return _NO_RESULT if result.body == b"null" else body_text(result)

@@ -1,171 +1,177 @@
-"""A panel to type or paste code in, where no editor can be opened."""
+"""The editor of the cockpit: a text area in a frame that fills the screen."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Sequence
-from functools import lru_cache
-from itertools import groupby
-from operator import itemgetter
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
 
-from flowctl.render.basics.lines import Line, Span, line
+from textual import events
+from textual.geometry import Size
+from textual.widgets.text_area import Selection
+
+from flowctl.render.basics.boxes import box
+from flowctl.render.basics.lines import Line, Span, line, wrap_words
 from flowctl.render.basics.tones import Tone
+from flowctl.text.formatting import printable
+from flowctl.tui.widgets.code_area import CodeArea
 from flowctl.tui.widgets.panels import Panel
-from flowctl.tui.widgets.prompt import InputText
 
-_INDENT = "    "
-_LAST_OF_BLOCK = re.compile(r"\s*(return|raise|pass|break|continue)\b")
-_TONES = {
-    "Token.Keyword": Tone.STRONG,
-    "Token.Operator.Word": Tone.STRONG,
-    "Token.Literal.String": Tone.GOOD,
-    "Token.Comment": Tone.DIM,
-    "Token.Name.Function": Tone.NAME,
-    "Token.Name.Class": Tone.NAME,
-    "Token.Name.Decorator": Tone.NOTE,
-    "Token.Error": Tone.BAD,
-}
-"""The tone of each type of token, with its subtypes."""
-_BEGINNINGS = ("def ", "async def ", "class ", "@")
-_LEAST = 8
-"""Minimum number of lines that are shown."""
+_NOTE_LINES = 3
+"""Maximum height of the note above the text."""
+
+
+Keys = Sequence[tuple[str, str, Callable[["CodePanel"], None]]]
+"""More keys of an editor, each with its label and function."""
+
+
+class Remark(NamedTuple):
+    """A note above the text, about one of its lines or, with 0, about all."""
+
+    text: str
+    line: int = 0
+    tone: Tone = Tone.BAD
+
+
+@dataclass(frozen=True)
+class Page:
+    """A text to edit."""
+
+    title: str
+    text: str
+    done: Callable[[str], None]
+    """Called with the saved text, also if it is unchanged."""
+    suffix: str = ".py"
+    check: Callable[[str], Remark | None] = lambda _text: None
+    """Returns why a text cannot be saved; the editor stays open then."""
+    remark: Remark | None = None
+    selected: str = ""
+    """A part of the text that the first key replaces."""
+    keys: Keys = ()
 
 
 class CodePanel(Panel):
-    """Lines of code with a cursor."""
+    """Edits a page."""
 
-    foot = "Tab indent   Esc done"
+    DEFAULT_CSS = "CodePanel > CodeArea { position: absolute; }"
 
-    def __init__(self, title: str, text: str, done: Callable[[str], None]) -> None:
+    def __init__(self, page: Page) -> None:
         super().__init__()
-        self.title, self._done = title, done
-        self._rows, self._y, self._x = text.split("\n"), 0, 0
+        self.page, self.title, self._remark = page, page.title, page.remark
+        self.area = CodeArea(page.text, is_python=page.suffix == ".py")
+        self._start, self._is_used = self.area.text, False
+        self._keys: dict[str, tuple[str, Callable[[CodePanel], None]]] = {
+            "escape": ("save", CodePanel.save),
+            "ctrl+g": ("discard", CodePanel.close),
+            "ctrl+z": ("undo", lambda panel: panel.area.undo()),
+            **{key: (words, act) for key, words, act in page.keys},
+        }
+        if page.remark:
+            self._go(page.remark.line)
+        elif page.selected:
+            start = page.text.index(page.selected)
+            ends = start, start + len(page.selected)
+            self.area.selection = Selection(*map(self._location, ends))
+
+    def _location(self, index: int) -> tuple[int, int]:
+        *above, own = self.page.text[:index].split("\n")
+        return len(above), len(own)
 
     @property
     def text(self) -> str:
-        """The typed text."""
-        return "\n".join(self._rows)
+        """The edited text; exactly that of the page unless it was changed."""
+        return self.area.text if self.is_changed else self.page.text
 
-    def content(self, width: int) -> Sequence[Line]:
-        """Return the lines around the cursor."""
-        room = max(1, self.app.size.height - 4)
-        first = max(0, min(self._y - room // 2, len(self._rows) - room))
-        left = max(0, self._x - width + 2)
-        rows = highlight(self._rows)
-        found = [
-            _render_row(rows[number], left, self._x if number == self._y else None)
-            for number in range(first, min(first + room, len(rows)))
-        ]
-        return [*found, *[line("")] * (min(room, _LEAST) - len(found)), line(" " * width)][:room]
+    @property
+    def is_changed(self) -> bool:
+        """Whether the text differs from that of the page."""
+        return self.area.text != self._start
 
-    def key(self, key: str, character: str | None) -> None:
-        """Handle a key: Esc accepts the text, all others edit it."""
-        if key == "escape":
-            self.close()
-            self._done(self.text)
-            return
-        if key == "enter":
-            self._break()
-        elif key == "tab":
-            self._insert(_INDENT)
-        elif key in _STEPS:
-            self._y = max(0, min(self._y + _STEPS[key], len(self._rows) - 1))
-            self._x = min(self._x, len(self._rows[self._y]))
-        elif key == "backspace" and not self._x:
-            self._join()
-        elif key == "backspace" and not self._rows[self._y][: self._x].strip(" "):
-            self._unindent()
-        else:
-            typed = InputText(self._rows[self._y], self._x).key(key, character)
-            self._rows[self._y], self._x = typed.text, typed.at
+    def compose(self) -> Iterator[CodeArea]:
+        """Create the text area."""
+        yield self.area
+
+    def capture_mouse(self, capture: bool = True) -> None:
+        """Leave the mouse to the text area; nothing else is visible."""
+
+    def on_mount(self) -> None:
+        """Scroll to the cursor when the text has its size."""
+        self.call_after_refresh(self.area.scroll_cursor_visible, center=True)
+
+    def place(self, screen: Size) -> None:
+        """Fill the screen with the frame, the note and the keys."""
+        width, height = screen
+        remark, note = self._remark, list[Line]()
+        if remark:
+            where = f"line {remark.line}: " if remark.line else ""
+            words = line((printable(f"{where}{remark.text}"), remark.tone))
+            note = [line(" ", *row.spans) for row in wrap_words(words, width - 2)[:_NOTE_LINES]]
+        room = max(3, height - 1 - len(note))
+        self.styles.width, self.styles.height, self.styles.offset = width, height, (0, 0)
+        self.area.styles.width, self.area.styles.height = max(1, width - 4), room - 2
+        self.area.styles.offset = 2, 1 + len(note)
+        state = [Span("changed", Tone.WARN)] if self.is_changed else []
+        frame = box((), width, room, [Span(printable(self.title))], state, focused=True)
+        self.paint([*note, *frame, line(" ", *self._hints(), over="bar")])
+
+    def _hints(self) -> Iterator[Span]:
+        for key, (words, _) in self._keys.items():
+            yield Span("Esc" if key == "escape" else key.title().replace("+", "-"), Tone.HEAD)
+            yield Span(f" {words}  ")
+
+    def on_click(self, event: events.Click) -> None:
+        """Press the key whose hint was clicked."""
+        event.stop()
+        event.prevent_default()
+        hints, x = [*self._hints()], event.x - 1
+        for key, name, words in zip(self._keys, hints[::2], hints[1::2], strict=True):
+            if event.y == self.size.height - 1 and 0 <= x < len(name.text + words.text):
+                self.key(key, None)
+            x -= len(name.text + words.text)
+
+    def show(self, remark: Remark) -> None:
+        """Show a note, and put the cursor on its line."""
+        self._remark = remark
+        self._go(remark.line)
         self.draw()
 
-    def _break(self) -> None:
-        """Begin a new line, indented like this one: further after a colon, less after `return` and the like."""
-        row = self._rows[self._y]
-        before, after = row[: self._x], row[self._x :]
-        indent = before[: len(before) - len(before.lstrip())]
-        if before.rstrip().endswith(":"):
-            indent += _INDENT
-        elif _ends_block(before) and not after.strip():
-            indent = indent.removesuffix(_INDENT)
-        # A recipe can show code as a block only if no line ends with a space.
-        self._rows[self._y : self._y + 1] = [before.rstrip(), indent + after.lstrip()]
-        self._y, self._x = self._y + 1, len(indent)
+    def suggest(self, remark: Remark) -> None:
+        """Show a note that was read after the editor opened; a cursor that is in use stays."""
+        if self.open and self._is_used:
+            self._remark = remark
+            self.draw()
+        elif self.open:
+            self.show(remark)
 
-    def _unindent(self) -> None:
-        """Remove one level of indentation before the cursor."""
-        row, stop = self._rows[self._y], (self._x - 1) // len(_INDENT) * len(_INDENT)
-        self._rows[self._y], self._x = row[:stop] + row[self._x :], stop
+    def _go(self, number: int) -> None:
+        if 0 < number <= self.area.document.line_count:
+            row = self.area.document[number - 1]
+            self.area.selection = Selection.cursor((number - 1, len(row) - len(row.lstrip())))
+            if self.area.is_mounted:
+                self.call_after_refresh(self.area.scroll_cursor_visible, center=True)
 
-    def _join(self) -> None:
-        """Append this line to the one above."""
-        if self._y:
-            row = self._rows.pop(self._y)
-            self._y -= 1
-            self._x = len(self._rows[self._y])
-            self._rows[self._y] += row
-
-    def _insert(self, text: str) -> None:
-        row = self._rows[self._y]
-        rows = f"{row[: self._x]}{text}{row[self._x :]}".split("\n")
-        after = len(row) - self._x
-        self._rows[self._y : self._y + 1] = rows
-        self._y += len(rows) - 1
-        self._x = len(self._rows[self._y]) - after
+    def key(self, key: str, character: str | None) -> None:
+        """Handle a key of the editor, or pass it to the text."""
+        self._is_used = True
+        if own := self._keys.get("escape" if key == "ctrl+s" else key):
+            own[1](self)
+        else:
+            self.area.press(key, character)
+        if self.open:
+            self.draw()
 
     def paste(self, text: str) -> None:
         """Insert a pasted text with its lines."""
-        self._insert(text.replace("\r\n", "\n").replace("\r", "\n"))
+        self._is_used = True
+        self.area.type(text.replace("\r\n", "\n").replace("\r", "\n"))
         self.draw()
 
-
-def _ends_block(row: str) -> bool:
-    """Return whether a line is a complete statement that leaves its block."""
-    is_open = sum(map(row.count, "([{")) > sum(map(row.count, ")]}")) or row.count('"""') % 2
-    return bool(_LAST_OF_BLOCK.match(row)) and not is_open and not row.endswith("\\")
-
-
-def _render_row(row: Line, left: int, cursor: int | None) -> Line:
-    """Return a line from a column on, with the cursor if it is there."""
-    cells = [(character, tone) for text, tone in row.spans for character in text]
-    if cursor is not None:
-        under = cells[cursor][0] if cursor < len(cells) else " "
-        cells[cursor : cursor + 1] = [(under, Tone.MATCH)]
-    pieces = groupby(cells[left:], key=itemgetter(1))
-    return line(*(("".join(character for character, _ in run), tone) for tone, run in pieces))
-
-
-_STEPS = {"up": -1, "down": 1, "pageup": -10, "pagedown": 10}
-
-
-def highlight(rows: list[str]) -> list[Line]:
-    """Return the lines of Python code with tones.
-
-    Each function or class is analysed separately and only if it changed, so that typing in long code stays fast.
-    """
-    starts = [
-        number
-        for number, row in enumerate(rows)
-        if number and row.startswith(_BEGINNINGS) and not rows[number - 1].startswith("@")
-    ]
-    ends = zip([0, *starts], [*starts, len(rows)], strict=True)
-    return [found for first, last in ends for found in _lines("\n".join(rows[first:last]))]
-
-
-@lru_cache(maxsize=1024)
-def _lines(code: str) -> tuple[Line, ...]:
-    from pygments.lexers.python import PythonLexer  # type: ignore[import-untyped]  # loads slowly
-
-    rows: list[list[Span]] = [[]]
-    for _, token, text in PythonLexer().get_tokens_unprocessed(code):
-        tone = _tone(str(token))
-        first, *others = text.split("\n")
-        rows[-1].append(Span(first, tone))
-        rows += [[Span(other, tone)] for other in others]
-    return tuple(Line(tuple(span for span in row if span.text)) for row in rows)
-
-
-@lru_cache
-def _tone(token: str) -> Tone:
-    return next((tone for name, tone in _TONES.items() if token.startswith(name)), Tone.PLAIN)
+    def save(self, text: str | None = None) -> None:
+        """Close the editor and pass on its text, or another one, unless that has a problem."""
+        if text is not None:
+            self.area.replace(text, (0, 0), self.area.document.end)
+        if problem := self.page.check(self.text):
+            self.show(problem._replace(text=f"{problem.text}. Correct it, or discard with Ctrl-G."))
+        else:
+            self.close()
+            self.page.done(self.text)

@@ -43,7 +43,7 @@ class Settings(Protocol):
         """Return an error for people."""
 
     def write(self, title: str, text: str, done: Callable[[str], None]) -> None:
-        """Let the user edit a text in an editor, which may close the form."""
+        """Let the user edit a text in the editor, which closes the form."""
 
     def show(self, form: Form) -> None:
         """Open a form again."""
@@ -186,7 +186,7 @@ class Form(Panel):
             self._typed = InputText(field.text, len(field.text))
 
     def _write(self, field: Field) -> None:
-        """Edit a field in an editor. It may take the place of this form, which is opened again then."""
+        """Edit a field in the editor. It takes the place of this form, which is opened again then."""
 
         # In lists and JSON, quotes belong to the items.
         before = unquote(field.text) if field.is_text else field.text
@@ -195,15 +195,11 @@ class Form(Panel):
             if not before.endswith("\n"):  # editors add it
                 text = text.removesuffix("\n")
             self._accept(field, quote(text) if field.is_text else " ".join(text.split("\n")))
-            if not self.open:
-                again = Form(self._settings, self._path)
-                again._start, again._at, again._error = self._start, self._at, self._error
-                self._settings.show(again)
+            again = Form(self._settings, self._path)
+            again._start, again._at, again._error = self._start, self._at, self._error
+            self._settings.show(again)
 
-        try:
-            self._settings.write(f"{self.title}: {field.name}", before, on_edited)
-        except FlowError as error:
-            self._error = self._settings.reason(error)
+        self._settings.write(f"{self.title}: {field.name}", before, on_edited)
 
     def _edit(self, key: str, character: str | None) -> None:
         field = self._selected_field()

@@ -87,6 +87,8 @@ class Question:
     past: Sequence[str] = ()
     """Previous inputs, oldest first."""
     start: str = ""
+    is_proposal: bool = False
+    """Whether `start` is selected, so that typing replaces it."""
     hint: str = ""
     """Shown while the text is empty."""
 
@@ -104,12 +106,13 @@ class Prompt(Canvas):
         """Completions of the line."""
         self._chosen = -1
         self._back = 0
+        self._is_selected = False
 
     def open(self, question: Question) -> None:
         """Request input."""
         self.question = question
         self.typed = InputText(question.start, len(question.start))
-        self._chosen, self._back = -1, 0
+        self._chosen, self._back, self._is_selected = -1, 0, question.is_proposal
         self._offer()
         self.styles.display = "block"
 
@@ -123,6 +126,7 @@ class Prompt(Canvas):
         question = self.question
         if question is None:
             return
+        self._replace_selection(is_text=bool(character and character.isprintable()))
         if key == "enter":
             self.close()
             question.done(self.typed.text)
@@ -138,7 +142,13 @@ class Prompt(Canvas):
 
     def paste(self, text: str) -> None:
         """Insert a pasted text as one line."""
+        self._replace_selection(is_text=True)
         self._edit(self.typed.insert(" ".join(text.split("\n")).strip()))
+
+    def _replace_selection(self, *, is_text: bool) -> None:
+        if self._is_selected and is_text:
+            self.typed = InputText()
+        self._is_selected = False
 
     def _edit(self, typed: InputText) -> None:
         self.typed, self._chosen = typed, -1
@@ -172,9 +182,9 @@ class Prompt(Canvas):
             return
         text, at = self.typed.text, self.typed.at
         hint = (f" {self.question.hint}", Tone.DIM) if not text else ""
-        after = text[at + 1 :]
+        before, after = (text[:at], Tone.HERE if self._is_selected else Tone.PLAIN), text[at + 1 :]
         cursor = (text[at : at + 1] or " ", Tone.MATCH)
-        self.paint([line((self.question.sign, Tone.HEAD), text[:at], cursor, after, hint)])
+        self.paint([line((self.question.sign, Tone.HEAD), before, cursor, after, hint)])
 
     def offer_lines(self, limit: int) -> list[Line]:
         """Return the completions, with the chosen one marked."""

@@ -1,0 +1,69 @@
+"""The commits of a git source, and which of them run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import datetime
+
+from flowctl.model.cluster.fleet import Worker
+from flowctl.model.networks.commit import Commit
+from flowctl.model.networks.source import Source, is_commit
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.table import Field, Table, build
+from flowctl.render.basics.tones import Tone
+from flowctl.text.formatting import age, printable
+
+Running = Mapping[str, Sequence[str]]
+"""The agents that run each commit."""
+
+
+def running_commits(workers: Iterable[Worker]) -> dict[str, list[str]]:
+    """Return the agents that run each commit."""
+    found: dict[str, set[str]] = {}
+    for worker in workers:
+        if is_commit(commit := worker.commit.partition(" ")[0]):
+            found.setdefault(commit, set()).add(worker.agent)
+    return {commit: sorted(agents) for commit, agents in found.items()}
+
+
+def commit_table(
+    commits: Sequence[Commit], source: Source, running: Running, now: datetime
+) -> Table:
+    """Return the table of commits; one that the source names but no worker runs is `desired`."""
+
+    def status(commit: Commit) -> str:
+        return "running" if commit.id in running else "desired" * (commit.id == source.commit)
+
+    fields = (
+        Field("name", lambda commit: commit.id[:8], title="COMMIT"),
+        Field("status", status, lambda value, _now: str(value)),
+        Field("refs", lambda commit: " ".join((*commit.tags, *commit.branches)), lambda value, _now: str(value), title="TAG, BRANCH"),
+        Field("subject"),
+        Field("at", show=age, title="AGE"),
+    )  # fmt: skip
+    return build("commits", fields, commits, now, name=lambda commit: commit.id)
+
+
+def running_lines(source: Source, running: Running) -> list[Line]:
+    """Return what a source names, and which commit runs on which agents."""
+    follows = (
+        printable(source.ref[:8] if is_commit(source.ref) else source.ref) or "the default branch"
+    )
+    found = [
+        line(("desired  ", Tone.DIM), (source.commit[:8] or "latest", Tone.NAME), f" of {follows}")
+    ]
+    for commit, agents in running.items():
+        tone = Tone.GOOD if source.commit in ("", commit) else Tone.WARN
+        found.append(line(("running  ", Tone.DIM), (commit[:8], tone), f" on {', '.join(agents)}"))
+    if len(running) > 1:
+        found.append(line(("The hosts run different commits.", Tone.WARN)))
+    return found if running else [*found, line(("running  ", Tone.DIM), "on no host")]
+
+
+def commit_lines(commit: Commit) -> list[Line]:
+    """Return the message, the author and the names of a commit."""
+    pairs = (
+        ("commit", commit.id[:8]), ("message", commit.subject), ("tags", ", ".join(commit.tags)),
+        ("branches", ", ".join(commit.branches)), ("author", f"{commit.author}, {commit.at:%Y-%m-%d}"),
+    )  # fmt: skip
+    return [line((f"{name:<9}", Tone.DIM), printable(value)) for name, value in pairs if value]

@@ -1,0 +1,39 @@
+"""Find the line of a processor's code in which a call failed."""
+
+from __future__ import annotations
+
+import re
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.services.calls import replays
+from flowctl.services.control import Control
+
+INLINE = "<processor code>"
+"""The file name of code in a recipe."""
+_FRAME = re.compile(r'^[ |]*File "(.+)", line (\d+).*\n[ |]*(.*)', re.MULTILINE)
+
+
+def latest_failure(
+    control: Control, network: str, processor: str, socket: str = "", exception: str = ""
+) -> Call | None:
+    """Return the latest failed call of a processor, or of one of its sockets, that was not retried."""
+    call_filter = CallFilter(network=network, limit=1)
+    which = replays.Choice(processor=processor, socket=socket, type=exception, filter=call_filter)
+    return next(iter(replays.failures(control, which)), None)
+
+
+def failing_line(traceback: str, code: str, file: str = INLINE) -> int:
+    r"""Return the number of the last line of a file in a traceback; 0 if the code no longer has it.
+
+    The line may have moved since the call failed.
+
+    >>> failing_line('  File "<processor code>", line 1, in f\n    1 / 0\n', "# new\n  1 / 0\n")
+    2
+    """
+    frames = [frame for frame in _FRAME.findall(traceback) if frame[0].endswith(file)]
+    if not frames:
+        return 0
+    _, number, quoted = frames[-1]
+    same = [n for n, row in enumerate(code.split("\n"), 1) if row.strip() == quoted.strip() != ""]
+    return min(same, key=lambda found: abs(found - int(number)), default=0)

@@ -1,0 +1,38 @@
+"""Edit the file of a processor whose code is in a folder."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from flowctl.model.cluster.access import Right
+from flowctl.model.networks.flow import Source
+from flowctl.recipe.load.tasks import text_of
+from flowctl.services.control import Control
+from flowctl.services.networks import applying, recipes
+from flowctl.services.networks.recipe_files import FileChange
+
+
+def read(source: Source) -> FileChange | None:
+    """Return the file of a module without changes; None if it is not on this machine."""
+    found = text_of(source, recipes.source_text)
+    return FileChange(Path(found[1]), found[0], found[0]) if found else None
+
+
+def save(control: Control, network: str, change: FileChange) -> str:
+    """Write a file, replace the executors of the network that loaded it, and return a summary.
+
+    Raises:
+        Conflict: the file was edited in the meantime.
+        Denied: the user may not change code.
+    """
+    control.may_write(Right.DEVELOP, network)
+    change.write()
+    saved = f"saved {change.file.name}"
+    if not any(item.name == network for item in control.store.flows.networks()):
+        return saved
+    spec = recipes.present(control, network)[0]
+    (planned,) = applying.plan(control, [recipes.Recipe(spec=spec, source="")])
+    edited = tuple(item for item in planned.changes.changes if item.edited)
+    if not edited or edited != planned.changes.changes:
+        return f"{saved}; workers load it when they start, if their host has this file"
+    return "; ".join((saved, applying.apply(control, planned, "edit").summary, *planned.warnings))

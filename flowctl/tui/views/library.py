@@ -1,0 +1,99 @@
+"""The library: its entries, each with description, parameters and code."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from flowctl.model.networks.library import LibraryEntry
+from flowctl.render.basics.lines import Line, Span, wrap_words
+from flowctl.render.basics.listing import board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.networks import library as shown
+from flowctl.services.control import Control
+from flowctl.services.editing import library
+from flowctl.services.networks import networks
+from flowctl.text.formatting import plural
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.browser import Browser
+from flowctl.tui.core.dashboard import Sheet, Tile
+from flowctl.tui.core.targets import Target, line
+from flowctl.tui.core.view_history import ViewPlace
+
+
+class LibraryView(Browser):
+    """The newest version of each entry."""
+
+    word = "library"
+    words = "Ready-made processors: read them, and add them to a network"
+    one_network = True
+    period = 5.0
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self._entries: dict[str, LibraryEntry] = {}
+        self.networks: Sequence[str] = ()
+        """The networks that an entry may be added to."""
+        self.grid.empty_reason = lambda: "no entry matches: Esc clears the filter"
+        self.set_tiles(
+            Tile("library", self.grid),
+            Tile("parameters", self._sheet(shown.about_lines, wraps=True)),
+            Tile("code", self._sheet(shown.code_lines)),
+            Tile("recipe", self._sheet(shown.recipe_lines)),
+        )
+
+    @property
+    def entry(self) -> LibraryEntry | None:
+        """The selected entry."""
+        return self._entries.get(self.grid.row.name) if self.grid.row else None
+
+    def _sheet(self, lines: Callable[[LibraryEntry], list[Line]], *, wraps: bool = False) -> Sheet:
+        last: tuple[object, list[Line]] = None, []
+
+        def content(width: int, _height: int) -> list[Line]:
+            nonlocal last
+            if last[0] != (self.entry, width):
+                rows = lines(self.entry) if self.entry else []
+                wrapped = (
+                    [piece for row in rows for piece in wrap_words(row, width)] if wraps else rows
+                )
+                last = (self.entry, width), wrapped
+            return last[1]
+
+        return Sheet(content)
+
+    def reader(self) -> Read:
+        """Read the entries and the names of the networks."""
+
+        def read(control: Control) -> tuple[list[LibraryEntry], list[str]]:
+            names = [network.name for network in networks.list_networks(control)]
+            return library.list_entries(control), names
+
+        return read
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the entries."""
+        entries, names = value
+        about, screen = self.place.about, self.main_screen
+        chosen = (about.network or about.name) if about else screen.network
+        self.networks = [chosen] if chosen else sorted({*names, *screen.drafts.all()})
+        self._entries = {entry.name: entry for entry in entries}
+        self.grid.set_board(board(shown.short_entries(entries, screen.now())), stale=stale)
+
+    def target(self) -> Target | None:
+        """Return nothing: entries are no objects of a network."""
+        return None
+
+    def heading(self) -> list[Span]:
+        """Show the number of entries, and the filter."""
+        found = [Span(plural(len(self._entries), "entry"), Tone.STRONG)]
+        text = self.grid.filter.text
+        return [*found, Span("  /"), Span(text, Tone.MATCH)] if text else found
+
+    def do_enter(self) -> None:
+        """Add the selected entry to a draft."""
+        self.main_screen.run(self.main_screen.cockpit.registry["library.insert"])
+
+    def command(self) -> str:
+        """Return the selected entry as a command."""
+        return line("flowctl", "library", *(["show", self.entry.name] if self.entry else ["ls"]))

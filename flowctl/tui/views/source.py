@@ -1,0 +1,227 @@
+"""The git source of a processor: its commits and tags, the code at each, and which one runs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from msgspec.structs import replace
+
+from flowctl.config.settings import redact
+from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
+from flowctl.model.networks.commit import Commit
+from flowctl.model.networks.source import Source, SourceKind
+from flowctl.render.basics.highlighting import numbered
+from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
+from flowctl.render.basics.listing import board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.networks import commits
+from flowctl.render.networks.changes import with_tone
+from flowctl.services.cluster import fleet, processors
+from flowctl.services.control import Control
+from flowctl.services.sources.git_history import GitHistory
+from flowctl.text.formatting import plural, printable
+from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.browser import Browser
+from flowctl.tui.core.confirmation import sentence
+from flowctl.tui.core.dashboard import Sheet, Tile
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
+
+_MOST_LINES = 3000
+_HEADERS = ("diff --git ", "index ")
+"""The beginnings of the lines of a diff that are left out."""
+
+
+@dataclass(frozen=True)
+class SourceReading:
+    """A source at one moment, with the texts of the selected commit."""
+
+    processor: Target
+    source: Source
+    running: commits.Running
+    commit: str = ""
+    code: Sequence[Line] = ()
+    changes: Sequence[Line] = ()
+
+    @property
+    def current(self) -> str:
+        """The commit that others are compared with."""
+        return self.source.commit or next(iter(self.running), "")
+
+
+class SourceView(Browser):
+    """The repository is fetched once, in a separate thread, so that a slow one delays nothing else."""
+
+    word, also = "source", ("commits",)
+    words = "Commits and tags of a git source, their code, and which one runs"
+    needs = True
+    period = 2.0
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self._history: GitHistory | None = None
+        self._commits: dict[str, Commit] = {}
+        self._fetched: object = None
+        """What the last fetch was begun for."""
+        self._notice = line(("reading the repository…", Tone.DIM))
+        """Why there is no code."""
+        self.set_tiles(
+            Tile("commits", self.grid),
+            Tile("what runs", Sheet(self._summary)),
+            Tile("code", Sheet(lambda width, _: self._text(width, "code"))),
+            Tile("changes", Sheet(lambda width, _: self._text(width, "changes"))),
+        )
+
+    @property
+    def _seen(self) -> SourceReading | None:
+        return self.reading.value if self.reading.at else None
+
+    @property
+    def _commit(self) -> Commit | None:
+        return self._commits.get(self.grid.row.name) if self.grid.row else None
+
+    def reader(self) -> Read:
+        """Read the source, its workers, and the code of the selected commit."""
+        about, history, last = self.place.about, self._history, self._seen
+        commit = self._commit.id if self._commit else ""
+        assert about is not None
+
+        def read(control: Control) -> SourceReading:
+            nonlocal last
+            found = processors.find(control, about.address.partition(".")[0])
+            source = found.spec.source
+            if source.kind is not SourceKind.GIT:
+                raise InvalidInput(f"the code of {found.name} is not in a git repository")
+            running = commits.running_commits(fleet.workers(control, found.network, found.name))
+            new = SourceReading(Target("processor", found.name, found.network), source, running)
+            if history and commit:
+                known = (
+                    last if last and (last.commit, last.current) == (commit, new.current) else None
+                )
+                texts = (
+                    (known.code, known.changes) if known else _texts(history, new.current, commit)
+                )
+                new = SourceReading(new.processor, source, running, commit, *texts)
+            last = new
+            return new
+
+        return read
+
+    def show(self, value: Any, *, stale: bool) -> None:
+        """Show the commits; fetch them if the source is new, or names an unknown one."""
+        source, now = value.source, self.main_screen.now()
+        needed = source.url, source.module, source.path, source.commit
+        if self._fetched != needed:
+            self._fetched = needed
+            self._fetch(source, {source.commit, *value.running})
+        table = commits.commit_table([*self._commits.values()], source, value.running, now)
+        self.grid.set_board(board(table), stale=stale)
+        self.tiles[0].note = [Span(str(len(self._commits) or ""), Tone.DIM)]
+        self.draw_frames()
+
+    def _fetch(self, source: Source, running: set[str]) -> None:
+        begun = self._fetched
+
+        def use(history: GitHistory | None, found: Sequence[Commit], notice: Line) -> None:
+            if self._fetched is not begun:
+                return
+            seen, is_first = self._seen, not self._commits
+            self._history, self._notice = history, notice
+            self._commits = {commit.id: commit for commit in found}
+            if is_first and seen and seen.current in self._commits:
+                self.grid.remembered = self.grid.remembered or seen.current
+            self.display_reading()
+            self.read_again()
+
+        def fetch(control: Control) -> None:
+            history = GitHistory(control, source, running)
+            found = history.commits()
+            self.call_later(
+                use, history, found, line("" if found else "The repository has no commits.")
+            )
+
+        def on_error(error: FlowError) -> None:
+            words = sentence(error).replace(source.url, redact(source.url))
+            self.call_later(use, None, (), line((printable(words), Tone.BAD), "  r tries again."))
+
+        self.main_screen.threads.submit(fetch, on_error)
+
+    def do_refresh(self) -> None:
+        """Fetch the repository again, too."""
+        self._fetched, self._notice = None, line(("reading the repository…", Tone.DIM))
+        super().do_refresh()
+
+    def selection_changed(self) -> None:
+        """Read the code of the selected commit."""
+        self.read_again()
+
+    def _summary(self, width: int, _height: int) -> list[Line]:
+        if (seen := self._seen) is None:
+            return []
+        about = [EMPTY, *commits.commit_lines(self._commit)] if self._commit else []
+        found = [*commits.running_lines(seen.source, seen.running), *about]
+        return [piece for row in found for piece in wrap_words(row, width)]
+
+    def _text(self, width: int, which: str) -> Sequence[Line]:
+        seen = self._seen
+        if seen is None or self._commit is None:
+            return wrap_words(self._notice, width) if seen else ()
+        if seen.commit != self._commit.id:
+            return ()
+        return (
+            seen.code
+            if which == "code"
+            else seen.changes or [line(("The same code as runs now.", Tone.DIM))]
+        )
+
+    def heading(self) -> list[Span]:
+        """Show the processor and its repository."""
+        seen = self._seen
+        assert seen is not None
+        place = f"  {seen.source.module} in {redact(seen.source.url)}  "
+        count = plural(len(self._commits), "commit") if self._commits else ""
+        return [
+            Span(seen.processor.address, Tone.STRONG),
+            Span(printable(place)),
+            Span(count, Tone.DIM),
+        ]
+
+    def do_enter(self) -> None:
+        """Offer to run the selected commit."""
+        self.main_screen.run(self.main_screen.cockpit.registry["source.run"])
+
+    def choice(self) -> tuple[Target, Source, Sequence[Line]]:
+        """Return the processor, its source at the selected commit, and the lines that this changes.
+
+        Only the tip of its branch keeps the branch: a restart would leave any other commit.
+
+        Raises:
+            Refused: no commit is selected, or its code was not read yet.
+        """
+        seen, commit = self._seen, self._commit
+        if seen is None or commit is None or seen.commit != commit.id:
+            raise Refused("no commit was read yet")
+        names = (*commit.tags, *commit.branches)
+        ref = seen.source.ref if seen.source.ref in names else next(iter(names), commit.id)
+        return seen.processor, replace(seen.source, ref=ref, commit=commit.id), seen.changes
+
+
+def _texts(history: GitHistory, current: str, commit: str) -> tuple[list[Line], list[Line]]:
+    """Return the code at a commit, and what it changes in that of the current one."""
+    try:
+        code = numbered(history.code(commit), _MOST_LINES)
+    except (NotFound, InvalidInput) as error:
+        code = [line((printable(f"At this commit: {error.message}"), Tone.WARN))]
+    rows = [
+        row
+        for row in history.changes(current, commit).split("\n")[:-1]
+        if not row.startswith(_HEADERS)
+    ]
+    more = (
+        [line((f"and {len(rows) - _MOST_LINES:,} more lines", Tone.DIM))]
+        if rows[_MOST_LINES:]
+        else []
+    )
+    return code, [*(with_tone(row, row[:1]) for row in rows[:_MOST_LINES]), *more]
