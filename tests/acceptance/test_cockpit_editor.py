@@ -31,7 +31,7 @@ EDITOR = "sh -c 'echo editing; cat > \"$0\"'"
 """The smallest editor: it writes the lines that are typed, until Ctrl-D."""
 MOST_KEYS = 40
 """Maximum number of keys for the whole flow, without its code."""
-MOST_CLICKS = 9
+MOST_CLICKS = 10
 """Maximum number of clicks for the whole flow; names and code are typed."""
 CALL = """call price.total '{"item": "tea", "count": 2}'"""
 RESULT = '{"item":"tea","count":2,"amount":8}'
@@ -77,6 +77,8 @@ def write_processor(terminal: Tmux, processor: ProcessorSpec, name: str) -> None
     terminal.type_line(name)
     terminal.until(f"code of {processor.name}: ")
     terminal.type("Enter")
+    terminal.until(f"def {processor.name}(value):")
+    terminal.type("C-o")
     terminal.until("editing")
     terminal.write(processor.source.code)
     terminal.type("C-d")
@@ -106,6 +108,8 @@ def test_the_first_flow_is_built_applied_and_called(cluster: Cluster, tmp_path: 
         terminal.type("Enter")
         terminal.until("draft: 2 processors, 1 plug added")
         terminal.type("Enter")
+        terminal.until("Apply this draft?")
+        terminal.type("y")
         terminal.until("network shop applied: 5 added")
         assert actions(terminal, flow, begun) <= MOST_KEYS
         terminal.type_line(f":{CALL}")
@@ -130,6 +134,7 @@ def test_the_first_flow_is_built_with_the_mouse(cluster: Cluster, tmp_path: Path
         terminal.click("price.total -> till.receipt")
         terminal.until("draft: 2 processors, 1 plug added")
         terminal.click("Enter apply")
+        terminal.click("y: yes")
         terminal.until("network shop applied: 5 added")
         actions(terminal, flow, begun)
         assert terminal.clicks <= MOST_CLICKS

@@ -15,6 +15,7 @@ from flowctl.services.networks import recipes
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
 from tests import screen
+from tests.editors import confirm_draft
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 from tests.tui.test_tui_settings import fill, spec
@@ -41,6 +42,7 @@ def test_an_entry_of_the_library_goes_into_the_draft(home: Home) -> None:
         await shown.until_shows("draft: 2 processors, 1 plug added")
         assert [item.name for item in spec(home).processors] == ["mail", "parse", "store"]
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 5 added")
 
     home.play(play, size=(100, 30))
@@ -58,12 +60,13 @@ def test_the_first_network_can_begin_with_the_library(empty: Home) -> None:
         await shown.press("A")
         await shown.until_shows("http-request")
         await shown.type("http-request")
-        await shown.press("down", "enter")
+        await shown.press("enter")
         await shown.until_shows("new network for http-request:")
         await shown.type("web")
         await shown.press("enter")
         await shown.until_shows("added")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network web applied")
 
     empty.play(play, size=(80, 24))
@@ -82,6 +85,7 @@ def test_a_processor_without_code_begins_with_its_settings(home: Home) -> None:
         await fill(shown, steps="parse.do, store.do", final="mail.do")
         await shown.until_gone("not in the draft yet")
         await shown.press("escape", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied")
 
     home.play(play, size=(80, 24))
@@ -102,6 +106,7 @@ def test_a_program_is_added_with_its_sockets(home: Home) -> None:
         await shown.press("enter")
         await shown.until_shows("draft: 1 processor added")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 3 added")
 
     home.play(play)
@@ -129,8 +134,23 @@ def test_another_network_is_used_as_a_processor(home: Home) -> None:
         await shown.until_shows("Settings of processor billing")
         assert "requirements" not in shown.text
         await shown.press("escape", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied")
 
     home.play(play)
     (found,) = (item for item in spec(home).processors if item.name == "billing")
     assert found.network == "billing"
+
+
+def test_the_first_name_is_kept_while_the_network_gets_one(empty: Home) -> None:
+    async def play(shown: Screen) -> None:
+        await open_graph(shown)
+        await shown.press("A", *"1a", "enter")
+        await shown.until_shows('invalid name "1a"')
+        await shown.press("home", "delete", "enter")
+        await shown.until_shows("new network for a:")
+        await shown.press("enter", "enter", "escape")
+        await shown.until_shows("draft: 1 processor added")
+        assert list(shown.main_screen.drafts.all()) == ["main"]
+
+    empty.play(play)

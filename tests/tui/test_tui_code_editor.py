@@ -1,4 +1,4 @@
-"""Where code is typed: in the editor of the user, or in a panel."""
+"""Where code is typed: in the editor of the cockpit, or from there in that of the user."""
 
 from __future__ import annotations
 
@@ -29,13 +29,18 @@ def terminal(monkeypatch: pytest.MonkeyPatch) -> pytest.MonkeyPatch:
 
 
 @pytest.mark.usefixtures("terminal")
-def test_code_is_typed_in_a_panel_if_no_editor_is_set(home: Home) -> None:
+def test_new_code_starts_from_a_template(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await add_tax(shown)
-        await shown.until_shows("Code of tax")
-        await shown.type("def total(order): return order")
+        await shown.until_shows("def tax(value):")
+        await shown.type("return (")
         await shown.press("escape")
+        await shown.until_shows("line 2: ")
+        await shown.press("end", "1", ")", "escape")
         await shown.until_shows("draft: 1 processor added")
+        draft = shown.main_screen.drafts.of("shop")
+        assert draft is not None
+        assert draft.spec.processors[-1].source.code == "def tax(value):\n    return (1)\n"
 
     home.play(play)
 
@@ -65,6 +70,7 @@ def test_code_is_typed_in_the_editor_of_the_user(
 
     async def play(shown: Screen) -> None:
         await add_tax(shown)
+        await shown.press("ctrl+o")
         await shown.until_shows("draft: 1 processor added")
 
     home.play(play)

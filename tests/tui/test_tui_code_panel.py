@@ -1,8 +1,9 @@
 """The panel for code: what is typed and pasted is what it returns."""
 
+from flowctl.render.basics import highlighting
+from flowctl.render.basics.highlighting import highlight
 from flowctl.render.basics.tones import Tone
-from flowctl.tui.widgets import code_panel
-from flowctl.tui.widgets.code_panel import CodePanel, highlight
+from flowctl.tui.widgets.code_panel import CodePanel, Page
 from tests.screen import Home, Screen
 
 
@@ -10,13 +11,13 @@ def test_typed_lines_are_indented_and_joined(home: Home) -> None:
     texts: list[str] = []
 
     async def play(shown: Screen) -> None:
-        shown.main_screen.open_panel(CodePanel("Code", "", texts.append))
+        shown.main_screen.open_panel(CodePanel(Page("Code", "", texts.append)))
         await shown.type("def f(x):")
         await shown.press("enter")
         await shown.type("return x + 1")
         await shown.press("enter")
         await shown.type("Y = 2")
-        await shown.press("up", "home", *["right"] * 4)
+        await shown.press("up", "home")
         await shown.type("if x: ")
         await shown.press("down", "home", "backspace")
         await shown.press("enter", "escape")
@@ -30,7 +31,7 @@ def test_a_second_function_begins_at_the_margin(home: Home) -> None:
     rows = ("def f(x):", "if x:", "raise Stop", "", "return (", "1)")
 
     async def play(shown: Screen) -> None:
-        shown.main_screen.open_panel(CodePanel("Code", "", texts.append))
+        shown.main_screen.open_panel(CodePanel(Page("Code", "", texts.append)))
         for row in rows:
             await shown.type(row)
             await shown.press("enter")
@@ -48,7 +49,7 @@ def test_pasted_code_keeps_its_lines(home: Home) -> None:
     texts: list[str] = []
 
     async def play(shown: Screen) -> None:
-        panel = CodePanel("Code", "A = 1\nB = 2", texts.append)
+        panel = CodePanel(Page("Code", "A = 1\nB = 2", texts.append))
         shown.main_screen.open_panel(panel)
         await shown.press("end")
         panel.paste("\r\nif A:\r\n    C = 3")
@@ -59,32 +60,35 @@ def test_pasted_code_keeps_its_lines(home: Home) -> None:
     assert texts == ["A = 1\nif A:\n    C = 34\nB = 2    "]
 
 
-def test_code_is_highlighted_as_it_is_typed(home: Home) -> None:
+def test_code_is_highlighted() -> None:
     code = '@cached\ndef total(order):\n    """Add\n    up."""\n    return 2  # twice\n\ndef late(): pass'
-    panel = CodePanel("Code", code, lambda _text: None)
+    rows = highlight(code.split("\n"))
+    found = {span.text.strip(): span.tone for row in rows for span in row.spans}
+    assert (found["def"], found["return"]) == (Tone.STRONG, Tone.STRONG)
+    assert (found["total"], found["late"]) == (Tone.NAME, Tone.NAME)
+    assert (found['"""Add'], found['up."""']) == (Tone.GOOD, Tone.GOOD)
+    assert found["# twice"] is Tone.DIM
+    assert "\n".join(row.text for row in rows) == code
 
-    def tones() -> dict[str, Tone]:
-        return {span.text.strip(): span.tone for row in panel.content(60) for span in row.spans}
+
+def test_edits_are_undone_and_control_characters_are_not_sent(home: Home) -> None:
+    texts, code = list[str](), "A = '\x1b[2J'\r\nB = 2\r\n"
 
     async def play(shown: Screen) -> None:
-        shown.main_screen.open_panel(panel)
-        await shown.press("pagedown", "end")
-        found = tones()
-        assert (found["def"], found["return"]) == (Tone.STRONG, Tone.STRONG)
-        assert (found["total"], found["late"]) == (Tone.NAME, Tone.NAME)
-        assert (found['"""Add'], found['up."""']) == (Tone.GOOD, Tone.GOOD)
-        assert found["# twice"] is Tone.DIM
-        await shown.type(" # end")
-        assert tones()["# end"] is Tone.DIM
-        assert "\n".join(row.text for row in highlight(code.split("\n"))) == code
+        shown.main_screen.open_panel(CodePanel(Page("Code", code, texts.append)))
+        await shown.until_shows("A = '·[2J'")
+        await shown.press("shift+down", "x", "ctrl+z", "ctrl+s")
+        shown.main_screen.open_panel(CodePanel(Page("Code", code, texts.append)))
+        await shown.press("x", "ctrl+g")
 
     home.play(play)
+    assert texts == [code]
 
 
 def test_typing_in_long_code_analyses_only_the_function_that_changes() -> None:
     rows = [f"def f{n // 2}(x):" if n % 2 == 0 else "    return x" for n in range(2000)]
     highlight(rows)
-    known = code_panel._lines.cache_info().misses
+    known = highlighting._lines.cache_info().misses
     rows[1001] += " + 1"
     assert highlight(rows)[1001].text == "    return x + 1"
-    assert code_panel._lines.cache_info().misses == known + 1
+    assert highlighting._lines.cache_info().misses == known + 1

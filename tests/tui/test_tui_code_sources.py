@@ -11,6 +11,7 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.cluster import processors
 from flowctl.services.sources.git_code import Repository
+from tests.editors import confirm_draft
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
@@ -89,6 +90,7 @@ def test_functions_of_a_repository_are_chosen(home: Home, repository: str) -> No
         await shown.press("j", "space", "enter")
         await shown.until_shows("draft: 1 processor added")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 2 added")
 
     home.play(play)

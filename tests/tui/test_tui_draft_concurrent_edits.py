@@ -14,6 +14,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.editing.draft_store import DraftStore, folder_of
 from flowctl.services.networks import recipes, renaming
 from flowctl.tui.app import CockpitOptions
+from tests.editors import confirm_draft
 from tests.screen import TIMEOUT, Home, Screen, shop
 from tests.tui.test_tui_network_editor import TOTAL, add, editor, open_graph, view
 
@@ -126,6 +127,7 @@ def test_a_choice_of_sockets_keeps_what_another_user_changed(home: Home) -> None
         await shown.press("down", "space", "enter")
         await shown.until_shows("draft: 1 socket added, 1 changed")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 1 added, 1 changed")
 
     home.play(play)
@@ -148,6 +150,7 @@ def test_code_that_another_user_changed_is_replaced_only_on_purpose(home: Home) 
         await shown.press("e")
         await shown.until_shows("async def do(x): return x")
         await shown.press("escape", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play, wishes=CockpitOptions(is_remote=True))

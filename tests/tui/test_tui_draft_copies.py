@@ -6,6 +6,7 @@ from flowctl.graph.cursor import Item
 from flowctl.services.networks import recipes
 from flowctl.tui.views.graph import Graph
 from tests import screen
+from tests.editors import confirm_draft
 from tests.screen import Home, Screen
 
 
@@ -65,6 +66,7 @@ def test_marked_processors_are_copied_with_the_plugs_between_them(home: Home) ->
         assert "* marked" not in shown.text
         assert "parse-2.do" in {plug.source for plug in draft_of(shown).spec.plugs}
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 5 added")
         found = {(p.source, p.target) for p in recipes.present(home.control, "shop")[0].plugs}
         assert found == {

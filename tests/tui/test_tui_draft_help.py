@@ -15,6 +15,7 @@ from flowctl.services.queues import queues
 from flowctl.tui.views.graph import Graph
 from tests import screen as screens
 from tests import stores
+from tests.editors import confirm_draft
 from tests.screen import Home, Screen
 
 ORDER = """\
@@ -71,6 +72,7 @@ def test_a_join_is_by_run_and_names_what_it_still_needs(home: Home) -> None:
         await choose(shown, "order.weight", ["C"], "label weight")
         await shown.until_gone("! needs")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied")
 
     home.play(play, size=(120, 40))

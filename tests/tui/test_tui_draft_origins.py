@@ -9,6 +9,7 @@ import pytest
 from flowctl.graph.cursor import Item
 from flowctl.services.cluster import processors
 from flowctl.services.networks import recipes, versions
+from tests.editors import confirm_draft, save_in_editor
 from tests.screen import Home, Screen, shop
 from tests.tui.test_tui_network_editor import open_graph, view
 
@@ -58,7 +59,7 @@ def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
 def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened_sales(shown)
-        shown.main_screen.object_editor.open = lambda page: page.replace("return order", "return 1")
+        save_in_editor(shown, lambda page: page.replace("return order", "return 1"))
         await shown.press("e")
         await shown.until_shows("Apply this plan?")
         assert "managed by sales.yaml: change it there, too" in shown.text
@@ -80,6 +81,7 @@ def test_a_change_of_another_user_is_shown_when_it_is_merged(home: Home) -> None
         await shown.read_again()
         assert len(shown.main_screen.notices) == notice_count
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
         await shown.until_gone("draft:")
         assert not [

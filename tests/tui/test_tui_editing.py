@@ -1,41 +1,38 @@
 """`e`: the text of an object in an editor, its plan, a yes, and z."""
 
-from collections.abc import Callable
-
 from flowctl.tui.app import CockpitOptions
+from flowctl.tui.widgets.code_panel import CodePanel
 from tests.screen import Home, Screen
 
 
-def editor(screen: Screen, *changes: tuple[str, str]) -> list[str]:
-    """Have an editor make these changes, one a time it is opened; return what it was shown."""
-    pages: list[str] = []
+async def open_recipe(screen: Screen) -> None:
+    await screen.press("e")
+    await screen.until_shows("Code of")
+    await screen.press("ctrl+r")
+    await screen.until_shows("Recipe of processor")
 
-    def edit(text: str) -> str:
-        before, after = changes[len(pages)]
-        pages.append(text)
-        assert before in text
-        return text.replace(before, after)
 
-    opener: Callable[[str], str] = edit
-    screen.main_screen.object_editor.open = opener
-    return pages
+def replace_text(screen: Screen, before: str, after: str) -> None:
+    panel = screen.main_screen.panel
+    assert isinstance(panel, CodePanel)
+    assert before in panel.text
+    panel.save(panel.text.replace(before, after))
 
 
 def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        pages = editor(
-            screen, ("concurrency: 2", "concurrency: 6"), ("concurrency: 2", "concurrency: 6")
-        )
         await screen.press("5")
         await screen.until_shows("3 processors")
-        await screen.press("e")
+        await open_recipe(screen)
+        replace_text(screen, "concurrency: 2", "concurrency: 6")
         await screen.until_shows("Apply this plan?")
         assert "concurrency: 2 -> 6" in screen.text
         assert "$ flowctl edit processor/shop/" in screen.text
-        assert "def do(x)" in pages[0]
         await screen.press("enter")  # Enter alone is a no
         await screen.until_gone("Apply this plan?")
-        await screen.press("e")
+        await open_recipe(screen)
+        await screen.until_shows("your last edit")
+        await screen.press("escape")
         await screen.until_shows("Apply this plan?")
         await screen.press("y")
         await screen.until_shows("network shop edited: 0 added, 1 changed")
@@ -49,19 +46,15 @@ def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
 
 def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        pages = editor(
-            screen, ("concurrency: 2", "concurency: 2"), ("concurency: 2", "concurrency: 3")
-        )
         await screen.press("5")
         await screen.until_shows("3 processors")
-        await screen.press("e")
-        await screen.until_shows("has errors")
-        assert 'unknown key "concurency" (did you mean "concurrency"?)' in screen.text
-        await screen.press("y")
-        await screen.until_shows("Apply this plan?")
-        assert 'unknown key "concurency"' in pages[1]
+        await open_recipe(screen)
+        replace_text(screen, "concurrency: 2", "concurency: 2")
+        await screen.until_shows('unknown key "concurency" (did you mean "concurrency"?)')
+        await screen.press("shift+end")
+        await screen.type("concurrency: 3")
         await screen.press("escape")
-        await screen.until_gone("Apply this plan?")
+        await screen.until_shows("concurrency: 2 -> 3")
 
     home.play(play)
 
@@ -71,6 +64,8 @@ def test_editing_without_a_terminal_is_reported(home: Home) -> None:
         await screen.press("5")
         await screen.until_shows("3 processors")
         await screen.press("e")
+        await screen.until_shows("Code of")
+        await screen.press("ctrl+o")
         await screen.until_shows("no terminal is available for an editor")
 
     home.play(play)

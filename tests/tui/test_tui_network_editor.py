@@ -16,6 +16,7 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands.helping import filter_options
 from flowctl.tui.views.graph import Graph
 from tests import screen
+from tests.editors import confirm_draft, save_in_editor
 from tests.screen import Home, Screen
 from tests.stores import NOON
 
@@ -44,7 +45,7 @@ def editor(shown: Screen, *texts: str) -> list[str]:
         pages.append(text)
         return texts[len(pages) - 1]
 
-    shown.main_screen.processor_editor.open = edit
+    save_in_editor(shown, edit)
     return pages
 
 
@@ -83,6 +84,7 @@ def test_a_flow_is_built_from_nothing_and_applied(empty: Home) -> None:
         await shown.until_shows("draft: 2 processors, 1 plug added")
         assert not empty.control.store.flows.networks()
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 5 added")
         await shown.until_gone("draft:")
         assert [plug.target for plug in spec(empty.control).plugs] == ["till.receipt"]
@@ -131,6 +133,7 @@ def test_concurrency_is_changed_in_the_draft(home: Home) -> None:
         await shown.until_shows("~ changed  concurrency 4")
         assert processors.find(home.control, "shop/parse").spec.concurrency == 2
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play)
@@ -152,6 +155,7 @@ def test_a_conflict_is_explained_and_can_be_stepped_back(home: Home) -> None:
         await shown.until_shows("draft: no changes")
         await add(shown, "tax", TOTAL)
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 2 added, 0 changed")
 
     home.play(play, size=(80, 24))
@@ -230,6 +234,7 @@ def test_draft_is_restored_in_the_next_cockpit_session(home: Home) -> None:
         assert "+ added" in shown.text
         processors.scale(home.control, "shop/store", "9")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 2 added")
 
     home.play(play)
@@ -240,16 +245,16 @@ def test_draft_is_restored_in_the_next_cockpit_session(home: Home) -> None:
 def test_code_with_errors_is_edited_again(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
-        pages = editor(shown, "def total(:\n", "PRICE = 1\n", TOTAL)
+        editor(shown, "def total(:\n")
         await shown.press("A")
         await shown.type("tax")
         await shown.press("enter", "enter")
         await shown.until_shows("line 1: invalid syntax")
-        await shown.press("y")
+        assert "def total(:" in shown.text
+        await shown.press("#", "escape")
         await shown.until_shows("it defines no function")
-        await shown.press("y")
-        await shown.until_shows("draft: 1 processor added")
-        assert pages[1:] == ["def total(:\n", "PRICE = 1\n"]
+        await shown.press("ctrl+g")
+        assert not shown.main_screen.drafts.all()
 
     home.play(play)
 
@@ -273,6 +278,7 @@ def test_data_keeps_its_sockets_and_a_gate_has_no_code(home: Home) -> None:
         await shown.until_shows("draft: 1 changed")
         assert pages == ["EURO = 1.1", "def f(): pass\n"]
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play, size=(140, 30))
@@ -297,6 +303,7 @@ def test_functions_of_a_file_are_chosen_as_sockets(home: Home, tmp_path: Path) -
         await shown.press("down", "space", "enter")
         await shown.until_shows("draft: 1 processor added")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied")
 
     home.play(play)
@@ -331,12 +338,14 @@ def test_another_person_in_a_browser_types_code_but_uses_no_files(home: Home) ->
         await shown.type("tax")
         await shown.press("enter", "enter")
         await shown.until_shows("Code of tax")
+        await shown.press("f7")
         await shown.type("def total(order):")
         await shown.press("enter")
         await shown.type("return order")
         await shown.press("escape")
         await shown.until_shows("draft: 1 processor added")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 2 added")
 
     home.play(play, wishes=CockpitOptions(is_remote=True))
@@ -389,6 +398,7 @@ def test_every_setting_is_changed_in_a_form(home: Home) -> None:
         await shown.until_shows("draft: 1 changed")
         assert "45s" in shown.text
         await shown.press("escape", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play, size=(80, 24))
@@ -427,6 +437,7 @@ def test_the_mouse_edits_a_draft_too(home: Home) -> None:
         await click(shown, "store.do !> mail.do")
         await shown.until_shows("draft: 1 plug added")
         await click(shown, "Enter apply")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 1 added")
 
     home.play(play)
@@ -442,6 +453,7 @@ def test_a_login_needs_the_right_to_develop(home: Home) -> None:
         await open_graph(shown)
         await add(shown, "tax", TOTAL)
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("no right to develop")
         assert "draft: 1 processor added" in shown.text
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flowctl.graph.cursor import Item
 from flowctl.services.networks import recipes
+from tests.editors import confirm_draft
 from tests.screen import Home, Screen, shop
 from tests.tui.test_tui_network_editor import view
 
@@ -31,6 +32,7 @@ def test_a_network_is_connected_like_a_processor(home: Home) -> None:
         await connect(shown, "pay", "pay.price-do -> store.do")
         await shown.until_shows("draft: 2 plugs added, 1 changed")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied")
 
     home.play(act, size=(140, 30))

@@ -9,6 +9,7 @@ from flowctl.services.control import Control
 from flowctl.services.editing import drafts
 from flowctl.services.networks.recipes import Plan
 from tests.cluster import until
+from tests.editors import confirm_draft
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import editor, open_graph, spec, view
 
@@ -33,6 +34,7 @@ def test_a_condition_is_added_and_connected(home: Home) -> None:
         view(shown).trial_changed()
         await shown.until_shows("trial, live queues unchanged")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 3 added")
         await shown.until_gone("trial")  # its notes would hide the numbers of the network
 
@@ -64,6 +66,7 @@ def test_a_trial_ends_with_its_draft_if_the_graph_shows_the_new_network_first(
         view(shown).trial_changed()
         await shown.until_shows("trial, live queues unchanged")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
         await shown.until_gone("trial, live queues unchanged")
 
@@ -92,6 +95,7 @@ def test_a_gather_is_offered_behind_a_generator(home: Home) -> None:
         )
         await shown.type("gathered")
         await shown.press("enter", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 1 added")
 
     home.play(play)

@@ -12,6 +12,7 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.views.graph import Graph
+from tests.editors import confirm_draft
 from tests.screen import Home, Screen, shop
 from tests.stores import outgoing
 from tests.tui.test_tui_network_editor import editor, open_graph
@@ -77,6 +78,7 @@ def test_the_network_has_a_form_with_agents_and_deployments(home: Home) -> None:
         await fill(shown, processor="mail", agent="h1")
         await shown.until_gone("not in the draft yet")
         await shown.press("escape", "escape", "escape", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied")
 
     home.play(play, size=(80, 24))
@@ -235,6 +237,7 @@ def test_code_is_edited_in_an_editor_from_its_field(home: Home) -> None:
         await shown.until_shows("draft: 1 changed")
         assert pages == ["def do(x): return x"]
         await shown.press("escape", "escape", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play)
@@ -320,6 +323,7 @@ def test_an_emptied_entry_is_not_deleted(home: Home) -> None:
         await shown.press("enter")
         await fill(shown, MODE='""')
         await shown.press("escape", "escape", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("network shop applied: 0 added, 1 changed")
 
     home.play(play)

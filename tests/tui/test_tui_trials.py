@@ -10,6 +10,7 @@ from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
 from flowctl.tui.app import CockpitOptions
 from tests.cluster import until
+from tests.editors import save_in_editor
 from tests.screen import Home, Screen, shop
 
 pytestmark = pytest.mark.process
@@ -22,7 +23,7 @@ async def open_graph(shown: Screen) -> None:
 
 
 def edit(shown: Screen, code: str) -> None:
-    shown.main_screen.processor_editor.open = lambda _text: code
+    save_in_editor(shown, lambda _text: code)
 
 
 def test_a_failure_is_repaired_in_the_draft_and_tried_with_the_same_input(home: Home) -> None:

@@ -8,12 +8,14 @@ from typing import Any
 from textual.geometry import Region
 
 from flowctl.render.basics.filters import parse
+from flowctl.render.basics.lines import Span
+from flowctl.render.basics.tones import Tone
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns, rows
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.grid import Grid
 
 _NARROW = 110
-"""Below this width, the summary is under the list, and the texts are under both."""
+"""Below this width, the summary is beside the list, and the texts are under both."""
 
 
 class Browser(Dashboard):
@@ -28,10 +30,10 @@ class Browser(Dashboard):
         """Put the texts to the right of list and summary, or below them."""
         if area.width < _NARROW:
             top, rest = rows(area, 1.0, 1.2)
-            first, second = columns(top, 1.3, 1.0)
+            first, second = columns(top, 1.2, 1.0)
         else:
-            left, rest = columns(area, 1.0, 1.3)
-            first, second = rows(left, 1.6, 1.0)
+            left, rest = columns(area, 1.0, 1.1)
+            first, second = rows(left, 1.2, 1.0)
         listed, summary, *texts = self.tiles
         return {listed: first, summary: second, **dict.fromkeys(texts, rest)}
 
@@ -45,6 +47,9 @@ class Browser(Dashboard):
             if isinstance(tile.body, Sheet):
                 tile.body.top = 0 if is_other else tile.body.top
                 tile.body.draw()
+        text, count = self.grid.filter.text, Span(str(len(self.grid.rows) or ""), Tone.DIM)
+        self.tiles[0].note = [Span(f"/{text}", Tone.MATCH), Span(" "), count] if text else [count]
+        self.paint_frame()
         if is_other:
             self.selection_changed()
 

@@ -196,10 +196,11 @@ class AddMenu:
             (line((name, Tone.NAME)), partial(into, name)) for name in view.networks
         ]
         if len(options) > 1:
-            title = f"Add {entry.name} to which network?"
-            editor.attempt(
-                lambda: screen.open_panel(Chooser(title, partial(filter_options, options)))
+            chooser = Chooser(
+                f"Add {entry.name} to which network?", partial(filter_options, options)
             )
+            chooser.most = min(len(options), chooser.most)
+            editor.attempt(partial(screen.open_panel, chooser))
         else:
             editor.attempt(partial(self._in_network, "".join(view.networks), entry.name, into))
 

@@ -20,7 +20,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import failure_text
 from flowctl.render.calls.trials import failures
 from flowctl.render.networks.changes import changed_lines, with_tone
-from flowctl.services.calls import calls, failing_lines
+from flowctl.services.calls import failing_lines
 from flowctl.services.control import Control
 from flowctl.services.editing import code_files, editing
 from flowctl.services.networks.recipe_files import FileChange
@@ -38,10 +38,8 @@ from flowctl.tui.views.source import SourceView
 from flowctl.tui.widgets.code_panel import CodePanel, Page, Remark
 from flowctl.tui.widgets.panels import Chooser
 
-_OF_SOCKETS = frozenset({"call", "failure"})
-"""Kinds that are in no recipe, but lead to the code of their socket."""
 _WITHOUT_CODE = frozenset({"network", "plug", "schedule", "deployment"})
-KINDS = frozenset(editing.KINDS) | _OF_SOCKETS
+KINDS = frozenset({*editing.KINDS, "failure"})
 """The kinds of objects that `e` opens."""
 
 
@@ -109,6 +107,8 @@ class CodeEditor:
             commits = ViewPlace(SourceView.word, replace(processor, document={}))
             show = partial(screen.navigation.go, commits, inside=True)
             choices.append(("show commits and tags, and choose the one that runs", show))
+        elif source.kind is SourceKind.PROJECT:
+            place = f"uploaded from {source.project}. Edit it there, and apply the project again."
         elif file:
             place = f"in {file.file}."
             choices.append(
@@ -248,18 +248,13 @@ def _no_code(name: str, spec: ProcessorSpec | None) -> Refused:
 
 def _processor_of(target: Target, control: Control) -> tuple[str, str]:
     """Return the network and the name of the processor that an object belongs to."""
-    if target.kind == "call":
-        call = calls.find(control, target.name)
-        return call.network, owner(call.socket)
     if target.kind == "failure":
         return target.network, target.name.partition(".")[0]
     return editing.place_of(control, target.kind, target.address)
 
 
 def _failure_of(control: Control, target: Target, processor: Target) -> Call | None:
-    """Return the call that is selected, or else the latest failure of the selection."""
-    if target.kind == "call":
-        return calls.find(control, target.name)
+    """Return the latest failed call of the selection."""
     socket, _, exception = (target.name if target.kind in ("socket", "failure") else "").partition(
         " "
     )

@@ -6,14 +6,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from flowctl.model.networks.library import LibraryEntry
-from flowctl.render.basics.lines import Line, Span, wrap_words
+from flowctl.render.basics.lines import Line, wrap_words
 from flowctl.render.basics.listing import board
-from flowctl.render.basics.tones import Tone
 from flowctl.render.networks import library as shown
 from flowctl.services.control import Control
 from flowctl.services.editing import library
 from flowctl.services.networks import networks
-from flowctl.text.formatting import plural
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.browser import Browser
 from flowctl.tui.core.dashboard import Sheet, Tile
@@ -83,12 +81,6 @@ class LibraryView(Browser):
     def target(self) -> Target | None:
         """Return nothing: entries are no objects of a network."""
         return None
-
-    def heading(self) -> list[Span]:
-        """Show the number of entries, and the filter."""
-        found = [Span(plural(len(self._entries), "entry"), Tone.STRONG)]
-        text = self.grid.filter.text
-        return [*found, Span("  /"), Span(text, Tone.MATCH)] if text else found
 
     def do_enter(self) -> None:
         """Add the selected entry to a draft."""

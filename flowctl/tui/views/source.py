@@ -21,7 +21,7 @@ from flowctl.render.networks.changes import with_tone
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.sources.git_history import GitHistory
-from flowctl.text.formatting import plural, printable
+from flowctl.text.formatting import printable
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.browser import Browser
 from flowctl.tui.core.confirmation import sentence
@@ -69,7 +69,7 @@ class SourceView(Browser):
         """Why there is no code."""
         self.set_tiles(
             Tile("commits", self.grid),
-            Tile("what runs", Sheet(self._summary)),
+            Tile("source", Sheet(self._summary)),
             Tile("code", Sheet(lambda width, _: self._text(width, "code"))),
             Tile("changes", Sheet(lambda width, _: self._text(width, "changes"))),
         )
@@ -118,8 +118,9 @@ class SourceView(Browser):
             self._fetch(source, {source.commit, *value.running})
         table = commits.commit_table([*self._commits.values()], source, value.running, now)
         self.grid.set_board(board(table), stale=stale)
-        self.tiles[0].note = [Span(str(len(self._commits) or ""), Tone.DIM)]
-        self.draw_frames()
+        self.tiles[0].title = [Span(f"commits of {value.processor.address}")]
+        self.tiles[2].note = [Span(printable(source.module), Tone.DIM)]
+        self.draw()
 
     def _fetch(self, source: Source, running: set[str]) -> None:
         begun = self._fetched
@@ -161,7 +162,8 @@ class SourceView(Browser):
         if (seen := self._seen) is None:
             return []
         about = [EMPTY, *commits.commit_lines(self._commit)] if self._commit else []
-        found = [*commits.running_lines(seen.source, seen.running), *about]
+        url = line(("source   ", Tone.DIM), printable(redact(seen.source.url)))
+        found = [url, *commits.running_lines(seen.source, seen.running), *about]
         return [piece for row in found for piece in wrap_words(row, width)]
 
     def _text(self, width: int, which: str) -> Sequence[Line]:
@@ -175,18 +177,6 @@ class SourceView(Browser):
             if which == "code"
             else seen.changes or [line(("The same code as runs now.", Tone.DIM))]
         )
-
-    def heading(self) -> list[Span]:
-        """Show the processor and its repository."""
-        seen = self._seen
-        assert seen is not None
-        place = f"  {seen.source.module} in {redact(seen.source.url)}  "
-        count = plural(len(self._commits), "commit") if self._commits else ""
-        return [
-            Span(seen.processor.address, Tone.STRONG),
-            Span(printable(place)),
-            Span(count, Tone.DIM),
-        ]
 
     def do_enter(self) -> None:
         """Offer to run the selected commit."""

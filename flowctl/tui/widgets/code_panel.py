@@ -116,8 +116,8 @@ class CodePanel(Panel):
 
     def _hints(self) -> Iterator[Span]:
         for key, (words, _) in self._keys.items():
-            yield Span("Esc" if key == "escape" else key.title().replace("+", "-"), Tone.HEAD)
-            yield Span(f" {words}  ")
+            yield Span("Esc" if key == "escape" else key.title().replace("+", "-"), Tone.KEY)
+            yield Span(f" {words}  ", Tone.DIM)
 
     def on_click(self, event: events.Click) -> None:
         """Press the key whose hint was clicked."""
