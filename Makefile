@@ -8,7 +8,7 @@ PROCESSES := 4
 # Where PYTHONDONTWRITEBYTECODE is set, each process would compile edited files again.
 COMPILE = @$(PY) -m compileall -q flowctl agentd schedulerd
 
-.PHONY: help demo test test-fast test-lowest test-newest test-servers check format bench figures chaos faults install screens servers versions clean
+.PHONY: help demo test test-fast test-lowest test-newest test-servers check format bench figures reference chaos faults install screens servers versions clean
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
@@ -87,6 +87,9 @@ bench: $(VENV)/.installed-dev servers  ## Measure flowctl and other systems (BEN
 figures: $(VENV)/.installed-dev  ## Write the tables of docs/speed.md and README.md from docs/speed.json
 	$(PY) -m tests.bench report $(or $(JSON),docs/speed.json)
 
+reference: $(VENV)/.installed-dev  ## Write the commands, recipe keys and settings into docs/reference
+	$(PY) -m tests.reference
+
 chaos: $(VENV)/.installed-dev servers  ## Run the crash tests (SECONDS=60 SEED=N)
 	$(PY) -m tests.chaos --seconds $(SECONDS_) $(if $(SEED),--seed $(SEED),) $(CHAOS)
 
@@ -95,7 +98,9 @@ faults: $(VENV)/.installed-dev  ## Try partitions, full disks, clock jumps and f
 	sh tests/faults/isolated $(PY) -m pytest -v -s tests/faults $(FAULTS)
 
 screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit
+	rm -f tests/tui/pictures/*.svg
 	FLOWCTL_PICTURES=write $(PY) -m pytest -q tests/tui/test_tui_pictures.py
+	$(PY) -m tests.screens
 
 versions:  ## Update the package versions in .ci; run the tests before you commit them
 	@VERSIONS=new sh .ci/venv $(VENV) '.[dev]'
