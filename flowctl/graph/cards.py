@@ -14,6 +14,8 @@ from flowctl.text.formatting import duration
 _BARS = " ▁▂▃▄▅▆▇█"
 _HEADROOM = 1.4
 """The top of a chart in relation to its greatest value, so that steady traffic is not a solid block."""
+_CALLS_IN_WORDS = 19
+"""Columns from which a rate has its noun."""
 _CHART_IN_LINE = 16
 """Columns from which a chart fits beside the numbers."""
 _NUMBERS = 13
@@ -137,9 +139,7 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     took = duration(numbers.seconds) if numbers.seconds is not None else ""
     role = Role.RATE if numbers.rate else Role.DIM
     if height > 1:
-        words = first_fit(width - len(took) - 1, pace.replace("/s", " calls/s"), pace) or cut(
-            pace, width
-        )
+        words = cut(pace.replace("/s", " calls/s") if width >= _CALLS_IN_WORDS else pace, width)
         figures = (words, role), (_right(took, width - len(words)), Role.TIME)
         return [*_chart(numbers.history, width, height - 1), figures]
     if width < _CHART_IN_LINE:

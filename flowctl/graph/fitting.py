@@ -142,6 +142,7 @@ def _metrics(graph: Graph, options: PictureOptions, choice: Choice) -> LayoutMet
         cards=cards,
         label=label_width(graph, choice.level, live=options.live, flat=choice.orient is _LR),
         dense=choice.line,
+        centred=options.live and not choice.line,
         width=options.width,
     )
 

@@ -65,6 +65,8 @@ class LayoutMetrics(Struct, frozen=True, kw_only=True):
     """Whether cards and layers are placed as close as possible."""
     width: int = 0
     """Maximum columns, if possible; 0 for no limit."""
+    centred: bool = False
+    """Whether the middles of connected cards are aligned; large cards look scattered otherwise."""
     stretch: int = 0
     """Additional cells between layers."""
     apart: int = 0
@@ -258,7 +260,7 @@ class _Part:
         gap = 0 if self.metrics.dense and not self.flat else 1
         gap += self.metrics.apart
         limit = 0 if self.flat else (self.metrics.width + 1) // 2
-        return place_mesh(mesh, sizes, extent, gap, limit, centred=self.flat and max(sizes) > 3)
+        return place_mesh(mesh, sizes, extent, gap, limit, centred=self.metrics.centred)
 
     def _depth(self, layer: list[int]) -> int:
         side = 0 if self.flat else 1

@@ -13,7 +13,7 @@ from flowctl.graph.glyphs import Glyphs, Stroke
 from flowctl.graph.layout import Box, Layout, Orient, Point, Wire
 
 NOTE = "*"
-"""The sign of a description, in the border of a card."""
+"""The sign of a description, in the border of a card without measurements."""
 _CAPTION = len("169 waiting")
 """Columns to which a narrower caption is extended, where there is room."""
 _LEAST_WORDS, _MOST_WORDS = 9, 19
@@ -62,7 +62,10 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, live: bool = False) -
         _paint_box(canvas, box, glyphs)
     for _, wire in wires:
         _paint_ends(canvas, wire, layout, glyphs)
-    _paint_notes(canvas, [layout.boxes[vertex.name] for vertex in graph.vertices if vertex.note])
+    if not live:
+        _paint_notes(
+            canvas, [layout.boxes[vertex.name] for vertex in graph.vertices if vertex.note]
+        )
     for frame in layout.frames:
         _paint_frame(canvas, frame, glyphs.frame)
     labels = _label_slots(wires, layout, glyphs)

@@ -13,7 +13,6 @@ from flowctl.render.calls.call_tables import failure_text
 from flowctl.render.calls.traces import send_times, wait
 from flowctl.text.formatting import duration, one_line, plural, printable
 
-
 _OUTCOMES = {
     CallStatus.FAILED: ("✗ failed", Tone.BAD),
     CallStatus.RETRYING: ("↻ retrying", Tone.WARN),

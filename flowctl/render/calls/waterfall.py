@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import cached_property
 from itertools import groupby
 from typing import Any
@@ -113,6 +113,8 @@ class Scale:
         cells = [_TICK if cell in self.ticks else " " for cell in range(self.cells)]
         start = call.started_at
         end = call.finished_at or (start if call.status in TERMINAL else self.end) or first
+        if start is not None and call.finished_at and call.duration is not None:
+            end = start + timedelta(seconds=call.duration)  # without the time to record it
         self._draw(cells, first, start or end, WAITS)
         if start is not None and call.status is not CallStatus.WAITING:
             self._draw(cells, start, end, WORKS)

@@ -82,12 +82,14 @@ def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str
     end = int(now.timestamp() / STEP) - 1
     since = now - timedelta(seconds=STEP * (_STEPS + 2))
     found: dict[str, list[float]] = {}
-    for sample in control.store.scheduling.samples("queue", "", "out", since):
-        index = int(sample.at.timestamp() / STEP) - end + _STEPS
-        if sample.object in queues and 0 <= index < _STEPS:
-            found.setdefault(sample.object, [0.0] * _STEPS)[index:] = [sample.value] * (
-                _STEPS - index
-            )
+    for sample in control.store.scheduling.samples_of("queue", queues, ["traffic"], since):
+        if sample.traffic and sample.traffic.seconds:
+            values = found.setdefault(sample.object, [0.0] * _STEPS)
+            last, seconds = sample.at.timestamp(), sample.traffic.seconds
+            for step in range(int((last - seconds) / STEP), int(last / STEP) + 1):
+                if 0 <= (index := step - end + _STEPS) < _STEPS:
+                    shared = min(last, (step + 1) * STEP) - max(last - seconds, step * STEP)
+                    values[index] += sample.value * shared / seconds / STEP
     return found
 
 

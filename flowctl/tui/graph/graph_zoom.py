@@ -22,7 +22,7 @@ from flowctl.services.monitoring.flow_graphs import GraphSelection, graph
 MOST_ROWS = 6
 """Lines of measurements on the largest cards."""
 _NOTED = 28
-"""Columns of cards with notes."""
+"""Columns of wide cards with notes."""
 FEW = 60
 """Maximum number of vertices for which all options are tried."""
 
@@ -117,14 +117,9 @@ def _best_drawing(
         width=request.width, height=request.height, orient=request.orient, ascii=request.ascii, live=True,
         level=request.level, line=_LINE.get(request.zoom), rows=3 if request.noted else MOST_ROWS, spread=spread,
     )  # fmt: skip
-    wide = (
-        [structs.replace(whole, columns=_NOTED, line=False)]
-        if request.noted and not whole.line
-        else []
-    )
-    for options in (*wide, whole) if few else ():
+    for options in _attempts(whole, noted=request.noted) if few else ():
         drawing = draw(shape, options, seed)
-        if _fits(drawing, request):
+        if _fits(drawing, request) and (options is whole or drawing.level is not Level.NONE):
             return drawing
         # The order is computed once; all other attempts keep it.
         seed = seed or drawing.layout.order
@@ -133,6 +128,14 @@ def _best_drawing(
     return min(
         large, key=lambda found: (_screens(found, request), found.layout.width > request.width)
     )
+
+
+def _attempts(whole: PictureOptions, *, noted: bool) -> Iterator[PictureOptions]:
+    """Yield the options to try. Notes need labels, and wide cards if the picture has to turn for them."""
+    if noted and not whole.line:
+        yield structs.replace(whole, orient=whole.orient or Orient.LR, line=False)
+        yield structs.replace(whole, columns=_NOTED, line=False)
+    yield whole
 
 
 def _large(request: GraphRequest, *, few: bool) -> Iterator[PictureOptions]:
