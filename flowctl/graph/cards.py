@@ -136,7 +136,7 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     if not height or numbers.rate is None:
         return [()] * height
     pace = f"{rate(numbers.rate)}/s" if numbers.rate else "idle"
-    took = duration(numbers.seconds) if numbers.seconds is not None else ""
+    took = _mean(numbers.seconds)
     role = Role.RATE if numbers.rate else Role.DIM
     if height > 1:
         words = cut(pace.replace("/s", " calls/s") if width >= _CALLS_IN_WORDS else pace, width)
@@ -146,6 +146,15 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
         return [((cut(pace, width), role), (_right(took, width - len(pace)), Role.TIME))]
     (chart,) = _chart(numbers.history, width - _NUMBERS, 1)
     return [(*chart, (pace.rjust(7), role), (_right(took, 6), Role.TIME))]
+
+
+def _mean(seconds: float | None) -> str:
+    """Return a duration with few digits, since a mean changes all the time.
+
+    >>> _mean(0.0262), _mean(0.0021), _mean(None)
+    ('26ms', '2.1ms', '')
+    """
+    return "" if seconds is None else duration(round(seconds, 3) if seconds >= 0.01 else seconds)
 
 
 def _right(text: str, width: int) -> str:

@@ -20,7 +20,7 @@ class Level(StrEnum):
     NONE = "none"
 
 
-_ON_LINE = {Level.FULL: 17, Level.SHORT: 9, Level.RATE: 6, Level.NONE: 0}
+_ON_LINE = {Level.FULL: 19, Level.SHORT: 9, Level.RATE: 6, Level.NONE: 0}
 """Columns of live labels on horizontal lines, which have more room above them."""
 _BESIDE_LINE = {Level.FULL: 38, Level.SHORT: 20, Level.RATE: 6, Level.NONE: 0}
 _STILL = {Level.FULL: 28, Level.SHORT: 12, Level.RATE: 0, Level.NONE: 0}

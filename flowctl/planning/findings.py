@@ -241,7 +241,8 @@ def incomplete_joins(joins: IncompleteJoins, now: datetime, *, has_failed: bool)
         else f"no value for {duration(LONG_JOIN.total_seconds())} or more"
     )
     return Finding(
-        "joins", Severity.NOTICE, f"{plural(joins.count, 'incomplete join')} at {network}/{socket}: {cause}",
+        "joins", Severity.WARNING if has_failed else Severity.NOTICE,
+        f"{plural(joins.count, 'incomplete join')} at {network}/{socket}: {cause}",
         "flowctl ls joins shows what is missing", f"; the oldest has waited {age(joins.oldest_at, now)}",
         kind="socket", name=socket, network=network, processor=socket.partition(".")[0],
     )  # fmt: skip

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import defaultdict, deque
+from datetime import timedelta
 from typing import Any
 
 import pytest
@@ -17,7 +18,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
-from tests.stores import apply, call, empty, finished_commit, message, outgoing, shop
+from tests.stores import NOON, apply, call, empty, finished_commit, message, outgoing, shop
 
 SOCKET = "shop.store.save"
 
@@ -156,6 +157,21 @@ def test_a_batch_may_complete_itself(store: Store) -> None:
     answers = store.traffic.joins.arrive(batch)
     assert answers["l1"] is None
     assert [slot.message.body for slot in answers["r1"] or ()] == [b"l1", b"r1"]
+
+
+def test_incomplete_joins_are_counted_by_socket(store: Store) -> None:
+    arrive(store, "a1", "a", "a", "b", "c", key="r1")
+    arrive(store, "b1", "b", "a", "b", "c", key="r1")
+    arrive(store, "a2", "a", "a", "b", "c", key="r2")
+    for name in ("x1", "x2", "x3"):
+        arrive(store, name, "a", "a", "b", socket="shop.parse.rows")
+    for name in ("a", "b"):  # complete, although its values stay
+        arrive(store, f"last-{name}", name, "a", "b", mode="latest", socket="shop.parse.last")
+    incomplete, later = store.traffic.joins.incomplete, NOON + timedelta(days=3650)
+    counts = {found.socket: found.count for found in incomplete("shop", later)}
+    assert counts == {SOCKET: 2, "shop.parse.rows": 3}
+    assert incomplete("shop", NOON - timedelta(days=1)) == incomplete("other", later) == []
+    assert incomplete("", later, in_failed_runs=True) == []
 
 
 def test_deleting_a_socket_deletes_its_join_values(store: Store) -> None:

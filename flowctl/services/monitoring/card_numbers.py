@@ -20,8 +20,8 @@ from flowctl.services.monitoring.folded_graphs import totals
 STEP = 5.0
 """Seconds per value of a history."""
 _STEPS = 28
-_REST = 100
-"""How many times as long as their reading took the stored numbers are kept, so that large tables cost little."""
+_REST, _LONGEST_REST = 100, 30.0
+"""Stored numbers are kept for a multiple of the time to read them, up to some seconds, so that large tables cost little."""
 
 
 @dataclass(frozen=True)
@@ -31,6 +31,8 @@ class _Stored:
     network: tuple[str, int]
     """Its name and revision."""
     expires_at: datetime
+    depths: Mapping[str, tuple[datetime, float]]
+    """Earlier depths of queues."""
     history: Mapping[str, Sequence[float]]
     """Messages per second, by queue."""
     timers: Mapping[tuple[str, bool], int]
@@ -47,15 +49,11 @@ class CardMeter:
 
     def measure(self, control: Control, topology: Topology) -> Reading:
         """Return the current numbers of plugs, processors and sockets."""
-        dead = [dead_queue(socket.queue) for socket in topology.sockets]
-        meter = flow_graphs.read_meter(control, topology, dead)
-        stored, network = self._stored, topology.network
-        if (
-            not stored
-            or stored.network != (network.name, network.revision)
-            or meter.now >= stored.expires_at
-        ):
+        stored, network = self._stored, (topology.network.name, topology.network.revision)
+        if not stored or stored.network != network or control.clock.now() >= stored.expires_at:
             stored = self._stored = _read_stored(control, topology)
+        dead = [dead_queue(socket.queue) for socket in topology.sockets]
+        meter = flow_graphs.read_meter(control, topology, stored.depths, dead)
         reading = meter.read()
         return replace(reading, overlay=_overlay(meter, reading, stored))
 
@@ -63,17 +61,20 @@ class CardMeter:
 def _read_stored(control: Control, topology: Topology) -> _Stored:
     network, now, began = topology.network, control.clock.now(), control.clock.monotonic()
     queues = [end.queue for end in (*topology.sockets, *with_queue(topology.plugs))]
-    history = _history(control, queues, now)
+    depths, history = (
+        flow_graphs.earlier_depths(control, network.name),
+        _history(control, queues, now),
+    )
     timers = control.store.timers.counts_by_cause(queues)
     joins = control.store.traffic.joins.incomplete(network.name, now - JOIN_PATIENCE)
-    keep = timedelta(seconds=max(STEP, _REST * (control.clock.monotonic() - began)))
-    counts = {found.socket: found.count for found in joins}
+    keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
     return _Stored(
-        (network.name, network.revision),
-        now + min(keep, timedelta(minutes=1)),
-        history,
-        timers,
-        counts,
+        network=(network.name, network.revision),
+        expires_at=now + timedelta(seconds=keep),
+        depths=depths,
+        history=history,
+        timers=timers,
+        incomplete={found.socket: found.count for found in joins},
     )
 
 

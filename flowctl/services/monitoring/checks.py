@@ -135,9 +135,10 @@ def _joins(seen: Observation) -> Iterator[Finding]:
     now, incomplete = seen.control.clock.now(), seen.control.store.traffic.joins.incomplete
     failed = incomplete(seen.network, now - findings.JOIN_PATIENCE, in_failed_runs=True)
     yield from (findings.incomplete_joins(joins, now, has_failed=True) for joins in failed)
-    explained = {joins.socket: joins.count for joins in failed}
+    explained = {joins.socket: joins for joins in failed}
     for joins in incomplete(seen.network, now - findings.LONG_JOIN):
-        if joins.count > explained.get(joins.socket, 0):
+        known = explained.get(joins.socket)
+        if known is None or joins.count > known.count or joins.oldest_at < known.oldest_at:
             yield findings.incomplete_joins(joins, now, has_failed=False)
 
 

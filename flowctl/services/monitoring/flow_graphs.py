@@ -100,10 +100,21 @@ class Reading:
 
 def measure(control: Control, topology: Topology) -> Reading:
     """Return the current numbers."""
-    return read_meter(control, topology).read()
+    return read_meter(control, topology, earlier_depths(control, topology.network.name)).read()
 
 
-def read_meter(control: Control, topology: Topology, queues: Sequence[str] = ()) -> FlowMeter:
+def earlier_depths(control: Control, network: str) -> dict[str, tuple[datetime, float]]:
+    """Return the depths from which the growth of queues is measured, with their times."""
+    since = control.clock.now() - timedelta(seconds=SPAN)
+    return depths_at(queue_samples(control, network, since), since)
+
+
+def read_meter(
+    control: Control,
+    topology: Topology,
+    before: Mapping[str, tuple[datetime, float]],
+    queues: Sequence[str] = (),
+) -> FlowMeter:
     """Read the data for the current numbers, with the depths of further `queues`."""
     name, now = topology.network.name, control.clock.now()
     since = now - timedelta(seconds=SPAN)
@@ -111,7 +122,7 @@ def read_meter(control: Control, topology: Topology, queues: Sequence[str] = ())
         topology=topology,
         paces=control.store.traffic.calls.pace(name, since),
         depths=_depths(control, topology, queues),
-        before=depths_at(queue_samples(control, name, since), since),
+        before=before,
         workers=control.store.fleet.workers(network=name),
         now=now,
     )

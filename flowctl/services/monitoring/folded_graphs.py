@@ -81,7 +81,11 @@ def totals(topology: Topology, found: Mapping[str, ProcessorLive]) -> dict[str, 
     """Return the measurements of the processors that stand for networks: those of all their copies together."""
     made = {}
     for user in with_totals(topology.processors):
-        parts = [found[copy.name] for copy in copies_of(topology.processors, user)]
+        parts = (
+            [found[copy.name] for copy in copies_of(topology.processors, user)]
+            if user.spec.network
+            else []
+        )
         if not parts:
             continue
         busy = [part.utilisation for part in parts if part.utilisation is not None]

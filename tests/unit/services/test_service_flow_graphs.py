@@ -11,14 +11,17 @@ import pytest
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.graph.build import VertexKind
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import Trend
 from flowctl.services.control import Control, open_control
-from flowctl.services.monitoring import flow_graphs, queue_rates
+from flowctl.services.monitoring import checks, flow_graphs, queue_rates
+from flowctl.services.monitoring.card_numbers import CardMeter
 from flowctl.services.monitoring.flow_graphs import GraphSelection
 from flowctl.services.queues import queues
-from tests.stores import NOON, apply, finished_commit, migrate, outgoing, shop
+from tests.stores import NOON, apply, call, finished_commit, message, migrate, outgoing, shop
 
 PLUG = "parse.rows-store.save"
 QUEUE = f"shop.{PLUG}"
@@ -146,3 +149,59 @@ def test_an_empty_queue_does_not_drain(control: Control) -> None:
         queue_rate for queue_rate in queue_rates.list_rates(control) if queue_rate.name == QUEUE
     ]
     assert (level.ready, level.trend) == (0, Trend.STEADY)
+
+
+def wait_in_join(control: Control, run: str, seconds: float) -> None:
+    at = NOON - timedelta(seconds=seconds)
+    slot = Slot(socket="shop.store.save", key=run, argument="a", message=message(run))
+    record = call(
+        run,
+        socket="store.save",
+        run_id=run,
+        sent_at=at,
+        received_at=at,
+        started_at=None,
+        finished_at=None,
+    )
+    control.store.traffic.joins.arrive(
+        [Arrival(slot=slot, call=record, mode="zip", needs=("a", "b"))]
+    )
+
+
+def test_cards_have_all_held_work_and_recent_traffic(control: Control) -> None:
+    hold(control, 7)
+    control.broker.publish([outgoing(f"d{n}", "shop.store.save.dead") for n in range(3)])
+    control.store.timers.add(
+        [outgoing("t", QUEUE, 60.0), *(outgoing(id_, QUEUE, 60.0, attempt=2) for id_ in "uv")]
+    )
+    wait_in_join(control, "old", 10)
+    wait_in_join(control, "new", 1)
+    control.store.scheduling.sample([
+        Sample(at=NOON - timedelta(seconds=5), kind="queue", object=QUEUE, metric="traffic", value=40, traffic=Traffic(10.0, 40))
+    ])  # fmt: skip
+    overlay = CardMeter().measure(control, control.store.flows.topology("shop")).overlay
+    for card in (overlay.processors["store"], overlay.sockets["store.save"]):
+        assert (card.waiting, card.dead_letters, card.delayed, card.retrying, card.incomplete) == (
+            7,
+            3,
+            1,
+            2,
+            1,
+        )
+        assert card.history[-3:] == pytest.approx((0.0, 4.0, 4.0), abs=0.2)
+    assert overlay.processors["parse"].dead_letters == 0
+
+
+def test_joins_are_reported_after_a_failure_or_a_long_wait(control: Control) -> None:
+    def reported() -> list[str]:
+        return [
+            found.text for found in checks.run(checks.observe(control)) if found.check == "joins"
+        ]
+
+    wait_in_join(control, "slow", 60)
+    assert reported() == []
+    wait_in_join(control, "broken", 8)
+    work(control, 1, run_id="broken", status=CallStatus.FAILED)
+    assert reported() == ["1 incomplete join at shop/store.save: a call of the same run failed"]
+    wait_in_join(control, "forgotten", 400)
+    assert reported()[1:] == ["1 incomplete join at shop/store.save: no value for 5m or more"]
