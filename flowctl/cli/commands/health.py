@@ -63,7 +63,8 @@ def _page(session: Session, found: Status, now: datetime) -> str:
     parts.append(grid(fleet_views.agents(found.agents, now), session.flags))
     parts.append(grid(flow_views.processors(found.processors, now), session.flags))
     parts.append("".join(f"- {harmless(note)}\n" for note in found.notes))
-    healthy = "! the cluster works, but calls have failed\n" if found.dead else "no problems\n"
+    has_failed = found.dead or found.has_stuck_joins
+    healthy = "! the cluster works, but calls have failed\n" if has_failed else "no problems\n"
     parts.append("".join(f"! {harmless(problem)}\n" for problem in found.problems) or healthy)
     return "\n".join(part for part in parts if part)
 

@@ -32,6 +32,8 @@ class Status(Struct, frozen=True, kw_only=True):
     """The findings that make the cluster unhealthy, each with its remedy."""
     notes: tuple[str, ...] = ()
     """The other findings."""
+    has_stuck_joins: bool = False
+    """Whether values wait in joins although a call of their run has failed."""
 
 
 def read(control: Control, network: str = "") -> Status:
@@ -52,4 +54,5 @@ def read(control: Control, network: str = "") -> Status:
         # They may contain errors of users' code.
         problems=tuple(harmless(finding.sentence) for finding in found if finding.is_problem),
         notes=tuple(harmless(finding.sentence) for finding in found if not finding.is_problem),
+        has_stuck_joins=any(finding.check == "joins" and finding.is_failure for finding in found),
     )
