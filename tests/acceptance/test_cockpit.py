@@ -64,7 +64,7 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
     terminal.until("cockpit from cockpit.yaml", "first", "second")
     terminal.type_line("/first")
     terminal.type("+", "+")
-    terminal.until("1>3", "Enter applies")
+    terminal.until("1→3", "Enter applies")
     assert net.control.store.flows.processor("first", "cockpit").spec.concurrency == 1
     terminal.type("Enter")
     terminal.until("cockpit/first scaled to concurrency 3")

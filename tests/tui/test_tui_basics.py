@@ -99,7 +99,7 @@ def test_concurrency_is_staged_applied_on_enter_and_undone(home: Home) -> None:
         await screen.press("5")
         await screen.until_shows("3 processors")
         await screen.press("+", "+")
-        assert "2>4" in screen.text
+        assert "2→4" in screen.text
         assert processors.find(home.control, "shop/mail").spec.concurrency == 2
         await screen.press("enter")
         await screen.until_shows("shop/mail scaled to concurrency 4")

@@ -125,9 +125,9 @@ def test_scaling_to_zero_prompts_and_escape_discards(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
         await screen.press("minus", "escape")
-        assert "2>1" not in screen.text
+        assert "2→1" not in screen.text
         await screen.press("minus", "minus", "minus")
-        assert "2>0" in screen.text
+        assert "2→0" in screen.text
         await screen.press("enter")
         await screen.until_shows("scale 1 processor")
         await screen.press("y")
@@ -279,7 +279,7 @@ def test_staged_changes_are_not_discarded_without_confirmation(
         await screen.type(ends)
         await screen.press("enter")
         if not leaves:
-            await screen.until_shows(f"will be lost: {here(screen)} 2>3")
+            await screen.until_shows(f"will be lost: {here(screen)} 2→3")
             assert not screen.app._exit
             await screen.press("y")
         await screen.until(lambda: screen.app._exit, "the end")

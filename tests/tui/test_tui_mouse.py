@@ -51,9 +51,9 @@ def test_clicking_a_bar_item_runs_its_action(busy: Home) -> None:
         await screen.until(lambda: screen.main_screen.view.word == "processors", "the way out")
         await screen.until_shows("6 processors")
         await click(screen, "+ -", line=29)
-        await screen.until_shows("4>5")
+        await screen.until_shows("4→5")
         await click(screen, "discards", line=29)
-        await screen.until_gone("4>5")
+        await screen.until_gone("4→5")
         await click(screen, "all networks", line=0)
         await screen.until_shows("Choose a cluster or a network")
 

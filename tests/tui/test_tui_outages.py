@@ -67,7 +67,7 @@ def test_lost_database_is_reported_and_stale_data_is_not_acted_on(home: Home) ->
             screen.main_screen.notices.clear()
             await screen.press(key)
             await screen.until_shows("changes are disabled")
-            assert [staged.text for staged in screen.main_screen.stage.all()] == ["2>3"]
+            assert [staged.text for staged in screen.main_screen.stage.all()] == ["2→3"]
         await screen.press("2")
         await screen.until(lambda: screen.main_screen.view.word == "networks", "another view")
         line.store.lost = False

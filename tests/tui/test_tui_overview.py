@@ -159,7 +159,7 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
         assert "/mail" in screen.heading
         assert "h3" not in screen.text
         await screen.press("plus", "plus")
-        await screen.until_shows("1>3")
+        await screen.until_shows("1→3")
         await screen.press("escape", "escape")
         await screen.until_shows("agent h3")
         await screen.press("Y")

@@ -68,7 +68,7 @@ def test_processors_are_scaled_and_queues_purged_in_the_tree(home: Home) -> None
         await screen.press("enter", "x")
         await screen.until_shows("tree of processor orders/parse")
         await screen.press("+")
-        await screen.until_shows("2>3")
+        await screen.until_shows("2→3")
         await screen.press("enter")
         await screen.until_shows("orders/parse scaled to concurrency 3")
         await screen.press("j", "j", "X")

@@ -22,8 +22,8 @@ class Staged:
 
     @property
     def text(self) -> str:
-        """The change as text: `4>6`."""
-        return f"{self.has}>{self.desired}"
+        """The change as text: `4→6`."""
+        return f"{self.has}→{self.desired}"
 
 
 class ScaleStaging:

@@ -47,7 +47,6 @@ class Graph(DraftedView):
         ("◌ ↻ ◇", "incomplete joins; retries; waiting or delayed messages"),
         ("169 waiting ▲", "messages in the queue of a plug, which grows (▼ shrinks)"),
         ("dotted, dashed", "error plug; plug that leads back"),
-        ("* in the border", "the processor has a description"),
         ("+ ~ -", "added, changed, removed by the draft"),
         ("= ! > |", "trial: result, failure, running, printed"),
     )
