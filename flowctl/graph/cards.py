@@ -14,6 +14,8 @@ from flowctl.text.formatting import duration
 _BARS = " ▁▂▃▄▅▆▇█"
 _HEADROOM = 1.4
 """The top of a chart in relation to its greatest value, so that steady traffic is not a solid block."""
+_CALLS_IN_WORDS = 19
+"""Columns from which a rate has its noun."""
 _CHART_IN_LINE = 16
 """Columns from which a chart fits beside the numbers."""
 _NUMBERS = 13
@@ -134,18 +136,25 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     if not height or numbers.rate is None:
         return [()] * height
     pace = f"{rate(numbers.rate)}/s" if numbers.rate else "idle"
-    took = duration(numbers.seconds) if numbers.seconds is not None else ""
+    took = _mean(numbers.seconds)
     role = Role.RATE if numbers.rate else Role.DIM
     if height > 1:
-        words = first_fit(width - len(took) - 1, pace.replace("/s", " calls/s"), pace) or cut(
-            pace, width
-        )
+        words = cut(pace.replace("/s", " calls/s") if width >= _CALLS_IN_WORDS else pace, width)
         figures = (words, role), (_right(took, width - len(words)), Role.TIME)
         return [*_chart(numbers.history, width, height - 1), figures]
     if width < _CHART_IN_LINE:
         return [((cut(pace, width), role), (_right(took, width - len(pace)), Role.TIME))]
     (chart,) = _chart(numbers.history, width - _NUMBERS, 1)
     return [(*chart, (pace.rjust(7), role), (_right(took, 6), Role.TIME))]
+
+
+def _mean(seconds: float | None) -> str:
+    """Return a duration with few digits, since a mean changes all the time.
+
+    >>> _mean(0.0262), _mean(0.0021), _mean(None)
+    ('26ms', '2.1ms', '')
+    """
+    return "" if seconds is None else duration(round(seconds, 3) if seconds >= 0.01 else seconds)
 
 
 def _right(text: str, width: int) -> str:
