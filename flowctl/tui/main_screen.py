@@ -21,7 +21,6 @@ from flowctl.tui.commands import switch_context
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.alert_notifier import AlertNotifier
 from flowctl.tui.commands.command_line import CommandLine
-from flowctl.tui.commands.editing import ObjectEditor
 from flowctl.tui.commands.helping import no_use, tabs
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.commands.plugin_runner import PluginRunner
@@ -39,6 +38,7 @@ from flowctl.tui.core.typeahead import TypeAhead
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import History, ViewPlace
 from flowctl.tui.editor.add_menu import AddMenu
+from flowctl.tui.editor.code_editor import CodeEditor
 from flowctl.tui.editor.draft_copies import DraftCopies
 from flowctl.tui.editor.library_saving import LibrarySaving
 from flowctl.tui.editor.message_sender import MessageSender
@@ -75,19 +75,19 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.navigation = Navigation(self, self.action_runner)
         self.command_line = CommandLine(self, self.navigation, self.action_runner)
         self.plugin_runner = PluginRunner(self)
-        self.object_editor = ObjectEditor(self, self.action_runner)
         self.network_editor = NetworkEditor(self, self.action_runner)
         self.processor_editor = ProcessorEditor(self, self.network_editor)
-        self.settings_editor = SettingsEditor(self, self.network_editor, self.processor_editor)
+        self.settings_editor = SettingsEditor(self, self.network_editor)
         editors = self.network_editor, self.processor_editor, self.settings_editor
         self.add_menu = AddMenu(self, *editors)
         self.trial_runner = TrialRunner(self, self.network_editor)
         self.message_sender = MessageSender(self, self.network_editor, self.action_runner)
         self.parts = (
             self.navigation, self.action_runner, self.command_line, self.split_view,
-            self.object_editor, self.settings_editor, self.add_menu, self.network_editor,
-            self.processor_editor, self.plugin_runner, self.trial_runner, self.message_sender,
+            self.settings_editor, self.add_menu, self.network_editor,
+            self.plugin_runner, self.trial_runner, self.message_sender,
             DraftCopies(self, self.network_editor), PlugMenu(self, self.network_editor),
+            CodeEditor(self, self.network_editor, self.processor_editor, self.action_runner),
             LibrarySaving(self, self.network_editor, self.action_runner),
         )  # fmt: skip
         """The receivers of handlers, beside the view and the screen."""

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from flowctl.services.editing.editing import KINDS
 from flowctl.tui.commands.command_line import CommandLine
-from flowctl.tui.commands.editing import ObjectEditor
 from flowctl.tui.commands.navigation import LIMITED, Navigation
 from flowctl.tui.commands.operations import CHANGES
 from flowctl.tui.commands.split_view import SplitView
@@ -15,12 +13,12 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.textview import SearchableView
 from flowctl.tui.core.view import View, moves, opens, switch
 from flowctl.tui.editor.add_menu import AddMenu
+from flowctl.tui.editor.code_editor import KINDS, CodeEditor
 from flowctl.tui.editor.draft_copies import DraftCopies
 from flowctl.tui.editor.library_saving import LibrarySaving
 from flowctl.tui.editor.message_sender import MessageSender
 from flowctl.tui.editor.network_editor import NetworkEditor
 from flowctl.tui.editor.plug_menu import PlugMenu
-from flowctl.tui.editor.processor_editor import ProcessorEditor
 from flowctl.tui.editor.settings_editor import SettingsEditor
 from flowctl.tui.editor.trial_runner import TrialRunner
 from flowctl.tui.graph.drafted_view import DraftedView
@@ -85,7 +83,8 @@ OBJECTS = (
     Action("look.yaml", ("y",), "show as YAML", Group.LOOK, "object", handler=opens("yaml")),
     Action("look.logs", ("l",), "logs", Group.LOOK, "object", _LOGGED, handler=opens("logs")),
     Action("look.failures", ("m",), "messages that failed: failed calls and dead letters", Group.LOOK, "object", frozenset({"network", "processor"}), handler=opens("errors"), when=_has_failed),
-    Action("look.edit", ("e",), "edit as text; shows the plan before applying it", Group.LOOK, "object", frozenset(KINDS), handler=on(ObjectEditor, lambda editor: editor.do_edit_object())),
+    Action("look.edit", ("e",), "edit the code or recipe; shows the changes before applying them", Group.LOOK, "object", KINDS, handler=on(CodeEditor, lambda editor: editor.do_edit())),
+    Action("look.source", (), "source: commits and tags of its git repository", Group.LOOK, "object", frozenset({"processor"}), handler=opens("source")),
     Action("copy.name", ("c",), "copy the name", Group.LOOK, "pick", handler=on(Navigation, lambda navigation: navigation.do_copy_name())),
 )  # fmt: skip
 
@@ -113,9 +112,9 @@ DRAFTING = (
     Action("draft.begin", ("E",), "begin a draft; in one, list its changes", Group.GRAPH, "graph", handler=on(NetworkEditor, lambda editor: editor.do_draft())),
     Action("graph.try", ("t",), "try: run a socket on this machine with a test message", Group.GRAPH, "graph", _CARDS, handler=on(TrialRunner, lambda runner: runner.do_try())),
     Action("socket.send", ("J",), "send a message (JSON) to the socket", Group.GRAPH, "graph", _CARDS, handler=on(MessageSender, lambda sender: sender.do_send())),
-    Action("draft.apply", ("enter",), "apply the draft as one change", Group.GRAPH, "draft", handler=on(NetworkEditor, lambda editor: editor.do_apply_draft())),
+    Action("draft.apply", ("enter",), "apply the draft as one change; shows the changes first", Group.GRAPH, "draft", handler=on(NetworkEditor, lambda editor: editor.do_apply_draft())),
     Action("draft.back", ("u",), "undo the last edit of the draft", Group.GRAPH, "draft", handler=on(NetworkEditor, lambda editor: editor.do_step_back())),
-    Action("draft.code", ("e",), "edit the code, and choose its sockets", Group.GRAPH, "draft", _CARDS, handler=on(ProcessorEditor, lambda editor: editor.do_edit_code())),
+    Action("draft.code", ("e",), "edit the code, and choose its sockets", Group.GRAPH, "draft", _CARDS, handler=on(CodeEditor, lambda editor: editor.do_edit_drafted())),
     Action("draft.save", ("W",), "save the draft as a recipe", Group.GRAPH, "draft", handler=on(NetworkEditor, lambda editor: editor.do_save_draft())),
     Action("draft.settings", ("S",), "change settings in a form; press again for the network", Group.CHANGE, "draft", _ANY, handler=on(SettingsEditor, lambda editor: editor.do_settings())),
     Action("draft.more", ("+",), "raise the concurrency by 1 in the draft", Group.CHANGE, "draft", _PROCESSOR, handler=on(NetworkEditor, lambda editor: editor.do_scale_drafted(1))),
@@ -127,11 +126,16 @@ DRAFTING = (
 )  # fmt: skip
 """Nothing changes in the network before the draft is applied."""
 
+CHOOSING = (
+    Action("library.insert", ("enter",), "add the entry to a draft of the network", Group.LOOK, "library", handler=on(AddMenu, lambda menu: menu.do_insert())),
+    Action("source.run", ("enter",), "run this commit; shows the changes first", Group.LOOK, "source", handler=on(CodeEditor, lambda editor: editor.do_run_commit())),
+)  # fmt: skip
+
 
 def registry() -> Registry:
     """Return all built-in actions, in the order in which help and palette list them."""
     actions = Registry()
-    actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *dashboard.ACTIONS, *CHANGES)
+    actions.add(*EVERYWHERE, *LISTS, *OBJECTS, *TEXTS, *dashboard.ACTIONS, *CHANGES, *CHOOSING)
     for view in VIEWS:
         if view.key or view is Alerts:
             actions.add(switch(f"view.{view.word}", view.key, view.words, view.word))

@@ -50,6 +50,15 @@ def terminal(cluster: Cluster, tmp_path: Path) -> Iterator[Tmux]:
         made.close()
 
 
+def edit_recipe(terminal: Tmux) -> None:
+    """Open the recipe of the selected processor in the editor of the user."""
+    terminal.type("e")
+    terminal.until("Code of first")
+    terminal.type("C-r")
+    terminal.until("Recipe of processor first")
+    terminal.type("C-o")
+
+
 def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal: Tmux) -> None:
     terminal.until("0 networks", "connected")
     recipe = net.write(
@@ -71,15 +80,17 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
     terminal.until("3/3")
 
     # The same as text: an editor opens, the plan is shown, y applies it, z takes it back.
-    terminal.type("e")
+    edit_recipe(terminal)
     terminal.until(
         "Apply this plan?", "concurrency: 3 -> 2", "$ flowctl edit processor/cockpit/first"
     )
     terminal.type("y")
     terminal.until("2/2")
-    terminal.type("e")  # the editor finds nothing to change, and the cockpit has its terminal back
+    edit_recipe(
+        terminal
+    )  # the editor finds nothing to change, and the cockpit has its terminal back
     terminal.until("the text was not edited: nothing was changed")
-    terminal.type("z")
+    terminal.type("C-g", "z")
     terminal.until("3/3")
 
     # A worker is killed and comes back; only its name, typed in full, lets it happen.

@@ -22,9 +22,13 @@ def test_marked_processors_are_saved_to_the_library_as_drafted(home: Home) -> No
         await shown.until_shows("save parse, store to the library as: ")
         await shown.type("rows")
         await shown.press("enter")
+        await shown.press(*"Rows", "enter")
         await shown.until_shows("library entry rows@1 saved")
+        await shown.press("space", "L", *"own", "enter", "enter")  # replaces the proposed name
+        await shown.until_shows("library entry own@1 saved")
 
     home.play(play)
+    assert library.find(home.control, "rows").description == "Rows"
     recipe = library.find(home.control, "rows").recipe
     assert [(item.name, item.concurrency) for item in recipe.processors] == [
         ("parse", 3),

@@ -17,6 +17,7 @@ from flowctl.tui.app import CockpitOptions
 from flowctl.tui.core.view_history import History, ViewPlace
 from flowctl.tui.views import VIEWS
 from tests import sample_cluster, screen
+from tests.editors import save_in_editor
 from tests.screen import Home, Screen
 from tests.screens import complete_picture, picture
 
@@ -167,7 +168,7 @@ def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
     code = ["def total(order): ...\n", "def receipt(order): ...\n"]
 
     async def play(shown: Screen) -> None:
-        shown.main_screen.processor_editor.open = lambda _text: code.pop(0)
+        save_in_editor(shown, lambda _text: code.pop(0))
         await shown.press("3")
         await shown.until_shows("There are no networks yet")
         for name in ("shop/price", "till"):

@@ -25,7 +25,7 @@ from flowctl.errors import FlowError, TimedOut
 from flowctl.model.local_run import Trial
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.calls.call_tables import record_document
-from flowctl.render.calls.trials import call_tree, failures
+from flowctl.render.calls.trials import call_tree, count_calls, failures
 from flowctl.services.local import trials
 from flowctl.services.networks import embedded_recipes
 from flowctl.text.formatting import plural
@@ -90,6 +90,6 @@ def _show(session: Session, trial: Trial) -> None:
     more = f", {failed} failed" if failed else ""
     print_message(
         session.flags,
-        f"{plural(len(trial.calls), 'call')}{more}; nothing was applied or sent to a cluster",
+        f"{plural(count_calls(trial.calls), 'call')}{more}; nothing was applied or sent to a cluster",
     )
     sys.stderr.flush()

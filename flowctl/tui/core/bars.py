@@ -47,6 +47,7 @@ def message_lines(notice: Notice, width: int) -> list[Line]:
 _HINTED = {
     "failure.retry": "retry", "call.retry": "retry", "message.requeue": "retry",
     "queue.requeue": "retry", "version.restore": "restore",
+    "library.insert": "add to the network", "source.run": "run this commit",
     "look.open": "open", "look.failures": "failures", "look.messages": "messages",
     "stage.more": "scale", "draft.code": "edit", "look.edit": "edit", "graph.try": "try",
     "call.edit": "edit input", "calls.edit": "edit input", "look.trace": "timeline",
@@ -70,7 +71,17 @@ Actions that delete or stop something have none.
 """
 _ALWAYS = frozenset({"help", "back", "quit"})
 """Hints that are kept if room is short."""
-_RUNNING = frozenset({"graph.try", "socket.send", "look.edit", "call.edit", "calls.edit"})
+_RUNNING = frozenset(
+    {
+        "library.insert",
+        "source.run",
+        "graph.try",
+        "socket.send",
+        "look.edit",
+        "call.edit",
+        "calls.edit",
+    }
+)
 """Actions that run functions or lead to a change, which read-only mode refuses."""
 
 

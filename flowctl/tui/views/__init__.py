@@ -12,6 +12,7 @@ from flowctl.tui.views.events import Events, History
 from flowctl.tui.views.flows import Networks
 from flowctl.tui.views.graph import Graph
 from flowctl.tui.views.hosts import HostsView
+from flowctl.tui.views.library import LibraryView
 from flowctl.tui.views.lists import LISTED
 from flowctl.tui.views.logs import Logs
 from flowctl.tui.views.overview import OverviewView
@@ -22,6 +23,7 @@ from flowctl.tui.views.queued import Messages, MessageView
 from flowctl.tui.views.queues import Queues
 from flowctl.tui.views.runs import Runs, Trace
 from flowctl.tui.views.schedules import Schedules
+from flowctl.tui.views.source import SourceView
 from flowctl.tui.views.stats import Stats
 from flowctl.tui.views.tree import Tree, Users
 from flowctl.tui.views.versions import Versions
@@ -39,6 +41,8 @@ VIEWS: tuple[type[View], ...] = (
     Events,
     History,
     Versions,
+    LibraryView,
+    SourceView,
     Schedules,
     Alerts,
     Clusters,

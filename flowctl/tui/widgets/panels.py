@@ -170,7 +170,10 @@ class Dialog(Panel):
         """Handle the answer; Enter alone means no."""
         if key == "escape":
             self.close()
+        elif key in ("up", "down", "pageup", "pagedown"):
+            super().key(key, character)
         elif self._required_text:
+            self.top = _FAR  # the typed name is in the last line
             self._spell(key, character)
         elif character == "y":
             self.close()

@@ -17,6 +17,7 @@ from flowctl.services.networks import recipes
 from flowctl.tui.app import CockpitOptions
 from tests import screen, stores
 from tests.command import Command
+from tests.editors import save_in_editor
 from tests.screen import Home, Screen
 
 QUEUE = "shop.parse.do-store.do"
@@ -75,7 +76,7 @@ def cockpit_edit(home: Home, file: Path) -> str:
     texts = []
 
     async def play(shown: Screen) -> None:
-        shown.main_screen.object_editor.open = lambda _text: file.read_text()
+        save_in_editor(shown, lambda _text: file.read_text())
         shown.main_screen.command_line.run("flows")
         await shown.until(lambda: shown.main_screen.view.word == "networks", "the networks")
         await shown.until(shown.main_screen.view.target, "a network")
