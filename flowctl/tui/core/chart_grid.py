@@ -8,6 +8,7 @@ from typing import Any
 
 from textual.geometry import Region
 
+from flowctl.model.cluster.charts import CHARTS
 from flowctl.model.networks.pages import Pin
 from flowctl.render.basics.boxes import centered
 from flowctl.render.basics.lines import Line, Span, line
@@ -92,6 +93,8 @@ class ChartGrid(Dashboard):
         ]
         for cell, (title, chart) in zip(self._cells, self.charts[self.first :], strict=False):
             cell.title, cell.note = title, [Span(stats.span_text(chart, self.minutes), Tone.DIM)]
+        if (more := number - self.first - left) and left <= len(self._cells):
+            self._cells[left - 1].note = [Span(f"↓ {more} more", Tone.NOTE)]
         if not self.charts:
             self._cells[0].title, self._cells[0].note = [Span("charts")], ()
         if self.first != before[0] or self.visible_count > before[1]:
@@ -199,5 +202,5 @@ ACTIONS = (
     Action("charts.left", ("left",), "previous chart", Group.MOVE, "grid", handler=on(ChartGrid, lambda view: view.select(view.cursor - 1))),
     Action("charts.right", ("right",), "next chart", Group.MOVE, "grid", handler=on(ChartGrid, lambda view: view.select(view.cursor + 1))),
     Action("stats.since", ("'",), "time range: 15m, 1h, 6h, 24h", Group.LOOK, "grid", handler=on(ChartGrid, lambda view: view.do_span())),
-    Action("charts.pin", ("A",), "pin the chart to a page, which is stored with the network", Group.CHANGE, "grid", handler=on(ChartGrid, lambda view: view.do_pin())),
+    Action("charts.pin", ("A",), "pin the chart to a page, which is stored with the network", Group.CHANGE, "grid", frozenset(CHARTS), handler=on(ChartGrid, lambda view: view.do_pin())),
 )  # fmt: skip

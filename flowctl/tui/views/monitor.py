@@ -110,12 +110,8 @@ class Monitor(ChartGrid):
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Put the names of the pages above the charts."""
         top, rest = rows(area, 3, 1.0)
-        places = {**super().place_tiles(rest), self._names: top}
-        last, number = self.first + len(places) - 1, len(self.charts)
-        part = f"charts {self.first + 1}-{last} of {number}" if len(places) <= number else ""
         self._names.title = [Span(f"{self._found.network} pages".strip())]
-        self._names.note = [Span(part, Tone.DIM)]
-        return places
+        return {**super().place_tiles(rest), self._names: top}
 
     def scrolled(self) -> None:
         """Read the charts that are visible now."""

@@ -65,6 +65,14 @@ def test_top_shows_hosts_processors_and_queues(flowctl: Command) -> None:
     assert {line["table"] for line in lines} == {"processors", "queues"}
 
 
+def test_top_prints_the_charts_of_an_object(flowctl: Command) -> None:
+    assert flowctl.ok("top", "processor/parse").out == "no metrics yet\n"
+    assert "parse messages" in flowctl.ok("top", "network/shop", "--since", "1h").out
+    assert 'page "sales" not found' in flowctl("top", "page/shop/sales").err
+    assert 'processor "mail2" not found' in flowctl("top", "processor/shop/mail2").err
+    assert "has no charts" in flowctl("top", "call/1").err
+
+
 def test_alerts_are_listed_and_their_rules_are_changed_for_all_schedulers(flowctl: Command) -> None:
     assert flowctl("alerts", "--exit-code").code == 0
     wrong = flowctl("alerts", "set", "-", stdin="[queue-deep]\nabov = 1\n")

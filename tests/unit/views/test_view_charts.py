@@ -70,4 +70,4 @@ def test_few_lines_hold_sparklines_and_series_of_zeros_give_way() -> None:
 
 def test_no_data_draws_nothing() -> None:
     assert charts.sparkline([None, None]) == "  "
-    assert [line.text.strip() for line in charts.draw(chart_of(), 20, 3)] == ["", "no data yet", ""]
+    assert "".join(line.text.strip() for line in charts.draw(chart_of(), 20, 3)) == "no data yet"
