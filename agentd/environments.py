@@ -34,16 +34,18 @@ from agentd.provisioning.builds import (
     staging_folder,
     unfinished_builds,
 )
-from agentd.provisioning.codefiles import package_digest
 from agentd.provisioning.git_urls import passwords
+from agentd.provisioning.interpreters import Interpreter, find_interpreter
 from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
-from agentd.provisioning.sources import Code, fetch_code, locate_packages
+from agentd.provisioning.packages import CodePackages, Installation, Packages
+from agentd.provisioning.sources import Code, fetch_code
 from flowctl import decoding
 from flowctl.clock import Clock, SystemClock
 from flowctl.config.settings import Settings, load
-from flowctl.errors import BuildFailed
+from flowctl.errors import BuildFailed, InvalidInput
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.recipe.dependencies.pyproject import allows
 from flowctl.recipe.syntax import requirements
 from flowctl.services.control import open_control
 from flowctl.system.files import write_atomically
@@ -86,21 +88,22 @@ def build(
         assignment = replace(assignment, processor=replace(assignment.processor, spec=spec))
     try:
         check_assignment(assignment, settings.allowed_sources)
-        lines, cache = check_requirements(spec), settings.paths.cache
+        check_requirements(spec)
+        cache = settings.paths.cache
         with open_control(settings, name="agentd build") as control:  # connects only for projects
             code = fetch_code(
                 spec.source, cache=cache, log=log, clock=clock, allowed=settings.allowed_sources,
                 read=lambda digests: control.store.project_files.read(assignment.processor.network, digests),
             )  # fmt: skip
-        packages = locate_packages(lines, code, cache, log)
+        needs = CodePackages(spec.source, code, cache, log)
         if spec.container.image:
-            return _build_container(assignment, code, packages, settings, log, clock)
-        return _build(spec, code, packages, settings, log, clock)
+            return _build_container(assignment, code, needs, settings, log, clock)
+        return _build(spec, code, needs, settings, log, clock)
     except OSError as error:
         raise log.fail(f"the environment cannot be built: {error}") from error
-    except BuildFailed as error:
+    except (BuildFailed, InvalidInput) as error:
         log.write(f"failed: {error}")
-        if not error.log:
+        if not (isinstance(error, BuildFailed) and error.log):
             raise log.fail(str(error), remedy=error.remedy) from error
         raise
 
@@ -184,39 +187,38 @@ def unused_images(
 def _build(
     spec: ProcessorSpec,
     code: Code,
-    requirements: tuple[str, ...],
+    needs: CodePackages,
     settings: Settings,
     log: BuildLog,
     clock: Clock,
 ) -> BuiltEnvironment:
-    lines, cache, allowed = check_requirements(spec), settings.paths.cache, settings.allowed_sources
-    python, venv = _base_python(), ""
-    # Without local packages the keys equal those of earlier releases: existing builds stay valid.
-    local = tuple(filter(None, map(package_digest, lines)))
-    made_of = (requirements, _platform(), *local)
-    if requirements or not _is_clean():
+    cache, allowed = settings.paths.cache, settings.allowed_sources
+    base = find_interpreter(spec.python, needs.required_python())
+    packages = needs.packages(check_requirements(spec), base.full_version, allowed)
+    python, venv = base.path, ""
+    made_of = (packages.requirements, _platform(base), *packages.inputs)
+    if not (packages.is_empty and _is_clean()):
         venv = _digest(msgspec.json.encode(made_of))
         git = git_settings(NO_REDIRECTS) if allowed else {}
-        python = _venv(cache / "venvs" / venv, requirements, log, clock, git)
+        python = _venv(cache / "venvs" / venv, base, packages, log, clock, git)
     key = _digest(msgspec.json.encode((code.identity, *made_of)))
     _record(cache, key, _UsageRecord(venv, code.checkout, code.mirror))
     log.write(f"ready: {_describe(code, python)}")
     return BuiltEnvironment(
-        python=python, paths=code.paths, commit=code.commit, key=key, note=code.note
+        python=python, paths=packages.paths, commit=code.commit, key=key, note=code.note
     )
 
 
 def _build_container(
     assignment: Assignment,
     code: Code,
-    requirements: tuple[str, ...],
+    needs: CodePackages,
     settings: Settings,
     log: BuildLog,
     clock: Clock,
 ) -> BuiltEnvironment:
-    """Fetch the code and the image, and install the requirements for it."""
+    """Fetch the image, and install the packages for it."""
     spec, cache, allowed = assignment.processor.spec, settings.paths.cache, settings.allowed_sources
-    lines = check_requirements(spec)
     login, secret = "", spec.container.credentials
     if secret:
         login = secret_value(assignment, secret, str(settings.secret_keys))
@@ -226,21 +228,25 @@ def _build_container(
     image = images.prepare(
         spec.container, login, cache=cache, log=log, clock=clock, is_strict=bool(allowed), python=python
     )  # fmt: skip
-    made_of = (image.id, requirements, *filter(None, map(package_digest, lines)))
-    packages = _digest(msgspec.json.encode(made_of)) if requirements else ""
-    if requirements:
-        install(cache / "venvs" / packages, requirements, image, spec.container, log, clock)
+    if not allows(required := needs.required_python(), image.python):
+        message = f"the image has Python {image.python}, but the code requires {required}"
+        raise log.fail(message, remedy="choose another image")
+    packages = needs.packages(check_requirements(spec), image.python, allowed)
+    made_of = (image.id, packages.requirements, *packages.inputs)
+    folder = "" if packages.is_empty else _digest(msgspec.json.encode(made_of))
+    if folder:
+        install(cache / "venvs" / folder, packages, image, spec.container, log, clock)
     key = _digest(msgspec.json.encode((code.identity, *made_of, *filter(None, [python]))))
-    use = _UsageRecord(packages, code.checkout, code.mirror, image.id, Path(python).name)
+    use = _UsageRecord(folder, code.checkout, code.mirror, image.id, Path(python).name)
     _record(cache, key, use)
     log.write(f"ready: {_describe(code, f'{spec.container.image}, {image.digest}')}")
     return BuiltEnvironment(
         python=python or interpreter.IN_IMAGE,
-        paths=code.paths,
+        paths=packages.paths,
         commit=" ".join(filter(None, (code.commit, image.digest))),
         key=key,
         note="\n".join(filter(None, (code.note, image.note))),
-        packages=str(cache / "venvs" / packages) if requirements else "",
+        packages=str(cache / "venvs" / folder) if folder else "",
         engine=image.engine,
         image=image.id,
         preload=image.preload,
@@ -252,7 +258,12 @@ def _describe(code: Code, python: str) -> str:
 
 
 def _venv(
-    folder: Path, requirements: tuple[str, ...], log: BuildLog, clock: Clock, env: Mapping[str, str]
+    folder: Path,
+    base: Interpreter,
+    packages: Packages,
+    log: BuildLog,
+    clock: Clock,
+    env: Mapping[str, str],
 ) -> str:
     """Return the interpreter of the environment with these packages, building it if missing."""
     python = folder / "bin" / "python"
@@ -261,34 +272,37 @@ def _venv(
             if not python.exists():
                 shutil.rmtree(folder, ignore_errors=True)
                 with staging_folder(folder) as work:
-                    _install(work, requirements, log, env)
+                    _install(work, base.path, packages, log, env)
                     _move(work, folder)
     os.utime(folder)
     return str(python)
 
 
-def _install(work: Path, packages: tuple[str, ...], log: BuildLog, env: Mapping[str, str]) -> None:
-    uv, python = _find_uv(), str(work / "bin" / "python")
-    if uv:
+def _install(
+    work: Path, base: str, packages: Packages, log: BuildLog, env: Mapping[str, str]
+) -> None:
+    if uv := _find_uv():
         make = [uv, "venv", "--allow-existing", "--no-project", "--no-python-downloads"]
-        install = [uv, "pip", "install", "--compile-bytecode", "--no-progress", "--python", python]
-        make += ["--python", _base_python()]
-        # From its cache it would take the wheel of a local package as it was before an edit.
-        for local in filter(None, map(requirements.local_package, packages)):
-            name = local.before.partition("@")[0].partition("[")[0].strip()
-            install.append(f"--refresh-package={name}" if name else "--refresh")
-        install = list(dict.fromkeys(install))
+        make += ["--python", base]
     else:
-        make = [_base_python(), "-I", "-m", "venv", *([] if packages else ["--without-pip"])]
-        install = [python, "-I", "-m", "pip", "install", "--no-input", "--progress-bar=off"]
+        make = [base, "-I", "-m", "venv", *([] if packages.installations else ["--without-pip"])]
     run([*make, str(work)], "making the environment", log=log, timeout=INSTALL_SECONDS)
-    if not packages:
-        return
-    listing = work / "requirements.txt"
-    listing.write_text("".join(f"{line}\n" for line in packages))
-    hashed = ["--require-hashes"] if any("--hash=" in line for line in packages) else []
-    install += [*hashed, "-r", str(listing)]
-    run(install, "installing the requirements", log=log, timeout=INSTALL_SECONDS, env=env)
+    for step in packages.installations:
+        command = [*_installer(uv, str(work / "bin" / "python"), step), *step.prepare(work)]
+        run(command, "installing the requirements", log=log, timeout=INSTALL_SECONDS, env=env)
+    for site in work.glob("lib/python3*/site-packages"):
+        packages.write_metadata(site)
+
+
+def _installer(uv: str, python: str, step: Installation) -> list[str]:
+    if not uv:
+        return [python, "-I", "-m", "pip", "install", "--no-input", "--progress-bar=off"]
+    command = [uv, "pip", "install", "--compile-bytecode", "--no-progress", "--python", python]
+    # From its cache it would take the wheel of a local package as it was before an edit.
+    for local in step.local_packages():
+        name = local.before.partition("@")[0].partition("[")[0].strip()
+        command.append(f"--refresh-package={name}" if name else "--refresh")
+    return list(dict.fromkeys(command))
 
 
 def _move(work: Path, folder: Path) -> None:
@@ -310,19 +324,13 @@ def _find_uv() -> str:
     return shutil.which("uv") or ""
 
 
-def _base_python() -> str:
-    """Return the interpreter below the virtual environment that this process may run in."""
-    base: str = getattr(sys, "_base_executable", "") or sys.executable
-    return base
-
-
 def _is_clean() -> bool:
     """Return whether the base interpreter lacks our packages, as we run in an environment."""
     return sys.prefix != sys.base_prefix
 
 
-def _platform() -> tuple[str, ...]:
-    return (platform.python_version(), _base_python(), platform.machine(), sys.platform)
+def _platform(base: Interpreter) -> tuple[str, ...]:
+    return (base.full_version, base.path, platform.machine(), sys.platform)
 
 
 def _digest(data: bytes) -> str:

@@ -28,6 +28,7 @@ from agentd.containers.engine import (
     run_for_build,
 )
 from agentd.provisioning.builds import BuildLog, build_lock, run
+from agentd.provisioning.interpreters import OLDEST_PYTHON, PRINT_VERSION
 from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
@@ -39,7 +40,6 @@ FOLDER = "images"
 """The folder of the records in the cache."""
 PULL_SECONDS = 3600.0
 CHECK_SECONDS = 120.0
-OLDEST_PYTHON = (3, 8)
 _MAX_LAYER = 1 << 50
 _PLATFORMS = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}
 """Names of this machine's architecture in images."""
@@ -48,7 +48,6 @@ _NO_PYTHON = re.compile(
     rf"{interpreter.IN_IMAGE}\W{{1,4}}(executable file )?(not found|no such file)", re.IGNORECASE
 )
 """What engines and shells print; the output of pip may contain the name and these words, too."""
-_VERSION = "import sys; print('python', *sys.version_info[:2])"
 
 
 class Image(NamedTuple):
@@ -64,6 +63,8 @@ class Image(NamedTuple):
     """A note for users, such as that the registry could not be reached."""
     preload: str = ""
     """The variable LD_PRELOAD of the image."""
+    python: str = ""
+    """The full version of its Python."""
 
 
 class _ImageRecord(Struct, frozen=True):
@@ -75,6 +76,8 @@ class _ImageRecord(Struct, frozen=True):
     """By flowctl, which therefore may remove it."""
     checked: tuple[str, ...] = ()
     """The ways of starting Python that were tried successfully."""
+    python: str = ""
+    """The version of the Python in the image, if that was started."""
 
 
 class _Config(Struct, frozen=True, rename="pascal"):
@@ -144,11 +147,13 @@ def prepare(
         )
         options = (container.entrypoint, container.user, container.network, container.volumes)
         way = repr((*options, python) if python else options)
-        if way not in record.checked:
-            _check(engine, found, container, log, python)
-            record = msgspec.structs.replace(record, checked=(*record.checked, way))
+        if way not in record.checked or not (python or record.python):
+            version = _check(engine, found, container, log, python)
+            record = msgspec.structs.replace(
+                record, checked=(*record.checked, way), python=record.python if python else version
+            )
         write_atomically(path, msgspec.json.encode(record), is_durable=False)
-    return Image(engine, found.id, found.shown, note, found.preload)
+    return Image(engine, found.id, found.shown, note, found.preload, record.python or "3")
 
 
 def remove_unused(
@@ -255,14 +260,14 @@ def _login_options(engine: str, image: str, login: str) -> Iterator[tuple[list[s
 
 def _check(
     engine: str, found: _ImageInspection, container: Container, log: BuildLog, python: str
-) -> None:
-    """Start Python as executors do, and check its version."""
+) -> str:
+    """Start Python as executors do; check and return its version."""
     command = interpreter.command() if python else [interpreter.IN_IMAGE, "-I", "-S"]
     command = run_command(
         engine,
         found.id,
         container,
-        [*command, "-c", _VERSION],
+        [*command, "-c", PRINT_VERSION],
         mounts={interpreter.PLACE: python} if python else {},
         options=interpreter.without_preload(found.preload) if python else (),
     )
@@ -279,7 +284,7 @@ def _check(
                 remedy="install Python 3.8 or newer in the image, or use one such as python:3.12-slim",
             ) from error
         raise _explain(error, engine, log) from error
-    version = re.search(r"^python (\d+) (\d+)$", text, re.MULTILINE)
+    version = re.search(r"^python (\d+) (\d+) (\d+)$", text, re.MULTILINE)
     if version is None:
         raise log.fail(
             f"the entrypoint of {container.image} does not start Python",
@@ -291,6 +296,7 @@ def _check(
             "for functions",
             remedy="use an image with Python 3.8 or newer",
         )
+    return ".".join(version.groups())
 
 
 def _check_platform(found: _ImageInspection, container: Container, log: BuildLog) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import importlib.util
 import os
 import sysconfig
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
 
 from msgspec import structs
@@ -17,10 +17,10 @@ from agentd.containers.engine import MOUNT, engine_name, run_command, run_for_bu
 from agentd.containers.images import Image, has_no_python
 from agentd.containers.interpreter import IN_IMAGE
 from agentd.provisioning.builds import BuildLog, build_once
+from agentd.provisioning.packages import Installation, Packages
 from flowctl.clock import Clock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container
-from flowctl.recipe.syntax.requirements import local_package
 
 _INSTALL_SECONDS = 1200.0
 _PIP = """
@@ -37,7 +37,7 @@ _PASSED = ("PIP_", "http_proxy", "https_proxy", "no_proxy", "HTTP_PROXY", "HTTPS
 
 def install(
     folder: Path,
-    lines: Sequence[str],
+    packages: Packages,
     image: Image,
     container: Container,
     log: BuildLog,
@@ -50,50 +50,62 @@ def install(
     """
 
     def fill(work: Path) -> None:
-        (work / "requirements.txt").write_text("".join(f"{line}\n" for line in lines))
-        is_podman = engine_name(image.engine) == "podman"
-        # Of both, the files belong to the user of the agent, who must be able to remove them.
-        user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
-        # Code without a network needs its packages all the same.
-        network = "" if container.network == "none" else container.network
-        target, wheel = f"{MOUNT}/packages", _bundled_pip()
-        hashed = ["--require-hashes"] if any("--hash=" in line for line in lines) else []
-        command = run_command(
-            image.engine,
-            image.id,
-            structs.replace(
-                container, network=network, user=user, volumes=(f"{work}:{target}",), entrypoint=""
-            ),
-            [
-                *(IN_IMAGE, "-c", _PIP, f"{MOUNT}/{wheel.name}" if wheel else ""),
-                *("install", "--no-input", "--progress-bar=off", "--no-cache-dir"),
-                *("--disable-pip-version-check", "--root-user-action=ignore", *hashed),
-                *(f"--target={target}", "-r", f"{target}/requirements.txt"),
-            ],
-            mounts={str(path): str(path) for path in _local(lines)}
-            | ({f"{MOUNT}/{wheel.name}": str(wheel)} if wheel else {}),
-            options=[f"--env={name}" for name in os.environ if name.startswith(_PASSED)],
-        )
-        what = "installing the requirements in the image"
-        shown = [engine_name(image.engine), "run", container.image, "pip", "install", *lines]
-        try:
-            run_for_build(
-                image.engine, command, what, log=log, timeout=_INSTALL_SECONDS, shown=shown
-            )
-        except BuildFailed as error:
-            if has_no_python(error):
-                raise log.fail(
-                    f"the image {container.image} contains no python3 to install the requirements",
-                    remedy="remove `requirements`, and install the packages when the image is built",
-                ) from error
-            raise
+        for step in packages.installations:
+            _run_pip(work, step, image, container, log)
+        packages.write_metadata(work)
 
     build_once(folder, fill, clock=clock)
 
 
-def _local(lines: Sequence[str]) -> Iterator[Path]:
+def _run_pip(
+    work: Path, step: Installation, image: Image, container: Container, log: BuildLog
+) -> None:
+    is_podman = engine_name(image.engine) == "podman"
+    # Of both, the files belong to the user of the agent, who must be able to remove them.
+    user = "0" if is_podman else f"{os.getuid()}:{os.getgid()}"
+    # Code without a network needs its packages all the same.
+    network = "" if container.network == "none" else container.network
+    target, wheel = f"{MOUNT}/packages", _bundled_pip()
+    command = run_command(
+        image.engine,
+        image.id,
+        structs.replace(
+            container, network=network, user=user, volumes=(f"{work}:{target}",), entrypoint=""
+        ),
+        [
+            *(IN_IMAGE, "-c", _PIP, f"{MOUNT}/{wheel.name}" if wheel else ""),
+            *("install", "--no-input", "--progress-bar=off", "--no-cache-dir"),
+            *("--disable-pip-version-check", "--root-user-action=ignore"),
+            *(f"--target={target}", *step.prepare(work, target)),
+        ],
+        mounts={str(path): str(path) for path in _local(step)}
+        | ({f"{MOUNT}/{wheel.name}": str(wheel)} if wheel else {}),
+        options=[f"--env={name}" for name in os.environ if name.startswith(_PASSED)],
+    )
+    what = "installing the requirements in the image"
+    shown = [
+        engine_name(image.engine),
+        "run",
+        container.image,
+        "pip",
+        "install",
+        "-r",
+        "requirements.txt",
+    ]
+    try:
+        run_for_build(image.engine, command, what, log=log, timeout=_INSTALL_SECONDS, shown=shown)
+    except BuildFailed as error:
+        if has_no_python(error):
+            raise log.fail(
+                f"the image {container.image} contains no python3 to install the requirements",
+                remedy="remove `requirements`, and install the packages when the image is built",
+            ) from error
+        raise
+
+
+def _local(step: Installation) -> Iterator[Path]:
     """Yield the folders of this host that contain required packages."""
-    for local in filter(None, map(local_package, lines)):
+    for local in step.local_packages():
         path = Path(local.path)
         yield path if path.is_dir() else path.parent
 

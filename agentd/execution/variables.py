@@ -2,16 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
+import msgspec
+
+from flowctl import decoding
 from flowctl.errors import Refused
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.secret import SecretReference
 from flowctl.services.access.secret_keys import PrivateKeys
 
 _keys_in = cache(PrivateKeys)
+_SECRET_NAME = re.compile(
+    r"secret|passw|token|credential|(?:key|pass|pwd|salt|dsn|auth)s?$|private|passphrase",
+    re.IGNORECASE,
+)
+"""The variables of an `env_file` that are masked in logs; values such as `true` or `localhost` are not."""
+_URL_PASSWORD = re.compile(r"://[^\s/:@]*:([^\s/]+)@")
 
 
 class ExecutorVariables(NamedTuple):
@@ -30,7 +40,11 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
         Misconfigured: `key_file` cannot be used.
     """
     _keys_in(Path(key_file))  # read now: the file may be missing when the first secret is used
-    values, secrets = {}, []
+    values, secrets = dict[str, str](), list[str]()
+    for file in assignment.processor.spec.env_file:
+        values |= (found := _file_values(assignment, file.secret, key_file))
+        secrets += [value for name, value in found.items() if _SECRET_NAME.search(name)]
+        secrets += _URL_PASSWORD.findall(" ".join(found.values()))
     for variable, value in assignment.processor.spec.env.items():
         if not isinstance(value, SecretReference):
             values[variable] = value
@@ -38,6 +52,14 @@ def executor_variables(assignment: Assignment, key_file: str) -> ExecutorVariabl
         values[variable] = secret_value(assignment, value.secret, key_file)
         secrets.append(values[variable])
     return ExecutorVariables(values, tuple(secrets))
+
+
+def _file_values(assignment: Assignment, secret: str, key_file: str) -> dict[str, str]:
+    try:
+        return decoding.decode(secret_value(assignment, secret, key_file).encode(), dict[str, str])
+    except msgspec.MsgspecError:
+        remedy = "apply the recipe again where its env_file is"
+        raise Refused(f'secret "{secret}" is not a JSON object of texts', remedy=remedy) from None
 
 
 def secret_value(assignment: Assignment, name: str, key_file: str) -> str:

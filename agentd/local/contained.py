@@ -1,4 +1,4 @@
-"""Runs the calls of a processor in its container, as a worker with one executor does."""
+"""Runs the calls of a processor in its container or with another interpreter, as a worker with one executor does."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _PAUSE = 0.5
 
 
 class ContainedCode:
-    """The code of one processor in its image; it is replaced after a crash or a timeout."""
+    """The code of one processor in a separate process; it is replaced after a crash or a timeout."""
 
     def __init__(self, assignment: Assignment, identity: Identity, clock: Clock) -> None:
         """Start the container and load the code.

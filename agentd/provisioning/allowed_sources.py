@@ -10,9 +10,11 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from flowctl.config import source_addresses
 from flowctl.config.settings import redact
@@ -58,8 +60,12 @@ def check_patterns(allowed: Iterable[str]) -> None:
             )
 
 
-def check_assignment(assignment: Assignment, allowed: Sequence[str]) -> None:
+def check_assignment(
+    assignment: Assignment, allowed: Sequence[str], variables: Mapping[str, str] | None = None
+) -> None:
     """Check everything that a processor takes code from, and code that replaces its functions.
+
+    `variables` are those of its executors, which include the values of `env_file`.
 
     Raises:
         SourceRefused: something is not allowed.
@@ -67,8 +73,25 @@ def check_assignment(assignment: Assignment, allowed: Sequence[str]) -> None:
     if not allowed:
         return
     replaced = any(socket.task and socket.task.code for socket in assignment.sockets)
-    for source in (*sources(assignment.processor.spec), *(["code"] if replaced else [])):
+    spec = assignment.processor.spec
+    spec = replace(spec, env={**(variables or {}), **spec.env})
+    for source in (*sources(spec), *(["code"] if replaced else [])):
         _check(source, allowed)
+
+
+def check_packages(lines: Iterable[str], allowed: Sequence[str]) -> None:
+    """Check the lines of a requirements file of a checkout, whose own files are allowed with it.
+
+    Raises:
+        SourceRefused: a package or an index is not allowed.
+    """
+    for line in lines if allowed else ():
+        option, _, value = line.partition(" ")
+        if option in ("--index-url", "--extra-index-url", "--find-links", "--trusted-host"):
+            if not value.startswith("./"):
+                _check(value, allowed)
+        elif not line.startswith(("-", "./")):
+            _check(_requirement(line), allowed)
 
 
 def check_address(address: str, allowed: Sequence[str]) -> None:

@@ -59,9 +59,8 @@ def fetch_code(
     if source.kind is SourceKind.PROJECT:
         checkout = projects.check_out(source, read, cache, log, clock)
         root = _root(checkout, source, log)
-        paths = (str(root), *([str(root / "src")] if (root / "src").is_dir() else []))
         identity = f"project {checkout.name} {source.path}"
-        return Code(identity, paths, source.snapshot[:40], checkout.name)
+        return Code(identity, (str(root),), source.snapshot[:40], checkout.name)
     if source.kind is SourceKind.CODE:
         return Code(identity=f"code {source.code}")
     if source.path:
@@ -81,8 +80,10 @@ def locate_packages(
     """
     checkout = cache / "checkouts" / code.checkout
     for path in filter(None, map(relative_path, lines)):
-        if not _inside(checkout, path, log).exists():
-            raise log.fail(f'requirements: the repository has no "{path}"')
+        if not inside(checkout, path, log).exists():
+            raise log.fail(
+                f'requirements: the {"repository" if code.mirror else "project"} has no "{path}"'
+            )
     return tuple(resolve_relative(str(checkout), line) for line in lines)
 
 
@@ -110,14 +111,14 @@ def _from_git(
 
 
 def _root(checkout: Path, source: Source, log: BuildLog) -> Path:
-    root = _inside(checkout, source.path, log)
+    root = inside(checkout, source.path, log)
     if not root.is_dir():
         what = "repository" if source.url else "project"
         raise log.fail(f'the {what} has no folder "{source.path}"')
     return root
 
 
-def _inside(checkout: Path, path: str, log: BuildLog) -> Path:
+def inside(checkout: Path, path: str, log: BuildLog) -> Path:
     """Return a path of the checkout; it may not be outside of it."""
     root = (checkout / path).resolve()
     if not root.is_relative_to(checkout.resolve()):

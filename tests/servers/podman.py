@@ -96,7 +96,7 @@ class Podman:
 
         Its variables would keep another Python from starting.
         """
-        old = "#!/bin/busybox sh\necho python 3 6\n"
+        old = "#!/bin/busybox sh\necho python 3 6 15\n"
         return self.make(
             "localhost/static",
             ("busybox-static",),

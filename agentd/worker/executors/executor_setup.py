@@ -82,7 +82,9 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
 def _build_inputs(spec: ProcessorSpec) -> tuple[object, ...]:
     """Return the values that determine the environment of a processor."""
     source = spec.source
-    return spec.requirements, spec.container, source.kind, source.url, source.ref, source.commit
+    code = source.kind, source.url, source.ref, source.commit
+    packages = spec.requirements, source.dependencies, source.extras, source.groups
+    return *code, *packages, spec.container, spec.python
 
 
 def scratch_of(identity: Identity) -> Path:
@@ -113,10 +115,10 @@ def start_process(
             has no value, or cannot be decrypted here.
     """
     # Its agent checks this as well, but a changed source may need no other environment.
-    check_assignment(assignment, identity.allowed_sources)
     spec = assignment.processor.spec
     check_environment(spec, identity)
     variables = executor_variables(assignment, identity.secret_keys)
+    check_assignment(assignment, identity.allowed_sources, variables.values)
     user = find_user(spec.run_as, identity.allowed_users)
     gpus = assign(Path(identity.status).parent, spec.resources.gpu, identity.token)
     if gpus is None:

@@ -242,8 +242,14 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     ] = {}
     env_file: tuple[EnvFile, ...] = ()
     """Later files override earlier ones, and `env` overrides all."""
-    python: str = ""
-    """The version of the interpreter, or a range; if empty, that of the agent if the code allows it."""
+    python: Annotated[
+        str,
+        RecipeKey(
+            "Version of Python, such as 3.12; the host must have it.",
+            "python",
+            "that of the agent, if requires-python of the project allows it",
+        ),
+    ] = ""
     labels: Annotated[
         dict[str, str], RecipeKey("Labels that an agent must have.", "some_text")
     ] = {}

@@ -7,6 +7,8 @@ from msgspec import Struct
 
 from flowctl.model.declarations import RecipeKey
 
+MAX_SIZE = 64 * 1024
+"""Maximum bytes of a value; Linux limits a variable to 128 KiB."""
 MIN_LENGTH = 4
 """Shorter values cannot be masked in logs: they would match other text everywhere."""
 
@@ -20,10 +22,9 @@ class SecretReference(Struct, frozen=True):
 class EnvFile(Struct, frozen=True, kw_only=True):
     """A file with environment variables, which are stored together as one secret."""
 
-    path: Annotated[str, RecipeKey("File in dotenv syntax, relative to the recipe.", "folder")]
-    secret: Annotated[
-        str, RecipeKey("Secret that stores its values.", "named", "derived from the path")
-    ] = ""
+    path: str
+    """Absolute, on the machine that applied it."""
+    secret: str
 
 
 class Secret(Struct, frozen=True, kw_only=True):

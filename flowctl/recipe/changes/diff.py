@@ -48,7 +48,9 @@ TYPES: dict[str, Any] = {
 }
 """The type of each kind of object, in the order in which objects can be created."""
 _ORDER = {kind: place for place, kind in enumerate(TYPES)}
-_RESTARTING = frozenset({"source", "requirements", "env", "memory", "run_as", "container"})
+_RESTARTING = frozenset(
+    {"source", "requirements", "env", "env_file", "python", "memory", "run_as", "container"}
+)
 """Fields of a processor that executors read only when they start."""
 
 _Key = tuple[str, str]

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -13,6 +14,7 @@ from typing import Any
 
 from msgspec import structs
 
+from flowctl.model.networks import source as sources
 from flowctl.model.networks.flow import (
     AgentSpec,
     DeploymentSpec,
@@ -27,6 +29,7 @@ from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import SOURCELESS, ProcessorType
 from flowctl.model.networks.schedule import Schedule
+from flowctl.model.networks.secret import EnvFile
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.nodes import inline, needs_task, no_source, schemas
 from flowctl.recipe.syntax import requirements
@@ -62,7 +65,7 @@ def build(recipe: Values, folder: str, notes: Notes, *, auto_concurrency: int = 
     processors = tuple(
         _processor(
             name,
-            _with_user(values, recipe),
+            _with_network_keys(values, recipe),
             _concurrency(values, pinned[name], auto_concurrency),
             folder,
             notes,
@@ -115,10 +118,26 @@ def _by_name(spec: ProcessorSpec | SocketSpec | AgentSpec | DeploymentSpec) -> s
     return spec.name
 
 
-def _with_user(values: Values, recipe: Values) -> Values:
-    """Return the values of a processor with `run_as` of its recipe, if it has code outside of a container."""
-    has_code = "source" in values and "container" not in values and "run_as" in recipe
-    return {"run_as": recipe["run_as"], **values} if has_code else values
+def _with_network_keys(values: Values, recipe: Values) -> Values:
+    """Return the values of a processor with those that its recipe sets for all that have code."""
+    if "source" not in values:
+        return values
+    user = {"run_as": recipe["run_as"]} if "run_as" in recipe and "container" not in values else {}
+    env = {**recipe.get("env", {}), **values.get("env", {})}
+    files = (*recipe.get("env_file", ()), *values.get("env_file", ()))
+    return {
+        **user,
+        **values,
+        **({"env": env} if env else {}),
+        **({"env_file": files} if files else {}),
+    }
+
+
+def _env_file(values: Values, folder: str) -> EnvFile:
+    """Return a file with the name of its secret: `env-file` for .env, `env-file-api-prod` for api/.env.prod."""
+    words = [word for word in re.findall("[A-Za-z0-9_]+", values["path"]) if word != "env"]
+    secret = values.get("secret") or f"env-file-{'-'.join(words)[-50:]}".rstrip("-")
+    return EnvFile(path=posixpath.normpath(posixpath.join(folder, values["path"])), secret=secret)
 
 
 def plug_within(network: str, values: Values) -> PlugSpec:
@@ -162,6 +181,9 @@ def _processor(
         name=name,
         requirements=tuple(requirements.resolve_relative(start, line) for line in lines),
         source=bare.source,
+        env_file=tuple(
+            _env_file(file, folder) for file in values.get("env_file", ()) if "path" in (file or ())
+        ),
         concurrency=concurrency,
         canvas=canvases.expression_of(name, type_, values, notes),
         sockets=tuple(sorted(sockets, key=_by_name)),
@@ -198,6 +220,8 @@ def _source(
         found.setdefault("module", default_module(processor))
     for key in found.keys() & {"command", "exclude", "extras", "groups"}:
         found[key] = tuple(word for word in found[key] if word is not None)
+    if kind is SourceKind.PROJECT or found.get("extras") or found.get("groups"):
+        found.setdefault("dependencies", sources.AUTO)
     if kind is SourceKind.GIT:
         found["url"] = found.pop("git")
     elif (key := "project" if kind is SourceKind.PROJECT else "path") in found:

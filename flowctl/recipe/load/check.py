@@ -36,6 +36,7 @@ def check(
     check_nodes(spec.processors, placed, notes)
     check_tasks(spec, placed, notes, read)
     _check_deployments(spec, notes)
+    _check_env_files(spec, notes)
 
 
 def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
@@ -45,6 +46,8 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
         notes.add(f"{path}.source.command", "the command is empty")
     for problem in requirements.problems(processor.requirements, source.kind):
         notes.add(f"{path}.requirements", problem)
+    if (source.extras or source.groups) and not source.dependencies:
+        notes.add(f"{path}.source.dependencies", "is none, so `extras` and `groups` have no effect")
     _check_scale(path, processor, notes)
     _check_retry(path, processor.retry, notes)
     _check_container(path, processor, notes)
@@ -83,9 +86,23 @@ def _check_container(path: str, processor: ProcessorSpec, notes: Notes) -> None:
         return
     if not container.image:
         notes.add(f"{path}.container", '"image" is missing', "name the image to run")
+    if processor.python:
+        notes.add(f"{path}.python", "the image decides the version of Python", "remove the key")
     if processor.run_as:
         message = "the user of a container is declared in `container`"
         notes.add(f"{path}.run_as", message, "write container: {image: ..., user: ...}")
+
+
+def _check_env_files(spec: NetworkSpec, notes: Notes) -> None:
+    paths: dict[str, str] = {}
+    for processor in spec.processors:
+        for file in processor.env_file:
+            if (other := paths.setdefault(file.secret, file.path)) != file.path:
+                notes.add(
+                    f"processors.{processor.name}.env_file",
+                    f'{other} and {file.path} would both be stored as secret "{file.secret}"',
+                    "write one as [{path: FILE, secret: NAME}]",
+                )
 
 
 def _check_deployments(spec: NetworkSpec, notes: Notes) -> None:

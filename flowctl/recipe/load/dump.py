@@ -30,6 +30,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.limits import Rate, RateScope, Retry, Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import Inline, InlineKind
+from flowctl.model.networks.source import AUTO
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.build import default_concurrency, default_module
 from flowctl.recipe.load.comments import Comments
@@ -211,6 +212,7 @@ def _processor(spec: ProcessorSpec, pinned: int) -> dict[str, Any]:
         **canvases.to_recipe_keys(spec),
         # One line for each variable
         **_unless_empty("env", {name: _in_line(value) for name, value in spec.env.items()}),
+        **_unless_empty("env_file", [_Flow(structs.asdict(file)) for file in spec.env_file]),
         **_unless_empty("sockets", sockets),
     }
     return _in_order(PROCESSOR.keys, values)
@@ -221,6 +223,7 @@ def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
     line = shlex.join(source.command)
     is_plain = line == " ".join(source.command)
     is_default = source.kind is SourceKind.CODE and source.module == default_module(spec.name)
+    usual = AUTO if source.kind is SourceKind.PROJECT else ""
     values = {
         "project": source.project,
         "snapshot": source.snapshot,
@@ -232,6 +235,9 @@ def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
         "path": source.path,
         "module": "" if is_default else source.module,
         "code": source.code,
+        "dependencies": "" if source.dependencies == usual else source.dependencies or "none",
+        "extras": _FlowList(source.extras),
+        "groups": _FlowList(source.groups),
     }
     is_short = source.kind in (SourceKind.COMMAND, SourceKind.PATH)
     return (_Flow if is_short else dict)({key: value for key, value in values.items() if value})

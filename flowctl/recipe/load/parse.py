@@ -22,6 +22,7 @@ from flowctl.recipe.load.embedding import Networks, expand_networks
 from flowctl.recipe.load.read import plain_value
 from flowctl.recipe.load.read import read as read_by
 from flowctl.recipe.load.tasks import Read
+from flowctl.recipe.load.variables import with_variables
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.document import (
     KeyValue,
@@ -111,7 +112,7 @@ def build_checked(
     networks: Networks | None = None,
 ) -> NetworkSpec | None:
     """Return the network of a document; add its problems to `notes`."""
-    values = read_by(RECIPE, node, "", notes)
+    values = read_by(RECIPE, with_variables(node, notes), "", notes)
     if values is None:
         return None
     built = build(values, folder, notes, auto_concurrency=auto_concurrency)

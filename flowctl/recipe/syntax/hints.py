@@ -23,7 +23,12 @@ _WORDS = {
         "concurrency": "cpu cores slots replicas instances parallelism worker_concurrency"
         " max_active_tasks processes threads workers pool pool_size",
         "source: {command: ...}": "cmd entrypoint run script exec_start bash_command args",
-        "source: {code: ...}": "python",
+        "source: {code: ...}": "code",
+        "source: {project: ...}": "project build context",
+        "source: {extras: ...}": "extras",
+        "source: {groups: ...}": "groups",
+        "python": "python_version requires_python interpreter",
+        "env_file": "dotenv envfile env_files environment_file",
         "env": "environment env_vars envs variables",
         "timeout": "time_limit soft_time_limit execution_timeout active_deadline_seconds"
         " dagrun_timeout runtime_max_sec timeout_sec",

@@ -227,6 +227,12 @@ def _folder(word: Scalar) -> str:
     return text
 
 
+def _dependencies(word: Scalar) -> str:
+    if isinstance(word.value, bool):
+        return "auto" if word.value else ""
+    return "" if word.text == "none" else str(INNER_PATH.convert(word))
+
+
 def _moment(word: Scalar) -> str:
     try:
         moment = datetime.fromisoformat(text := _text(word))
@@ -356,6 +362,18 @@ URL = Plain("a git address", _text_converter(safe_arguments.git_url_problem))
 REF = Plain("a branch, tag or commit", _text_converter(safe_arguments.git_ref_problem))
 COMMIT = _name(r"[0-9a-f]{40}", "the ID of a commit: 40 hexadecimal digits")
 SNAPSHOT = _name(r"[0-9a-f]{64}", "the ID of a snapshot: 64 hexadecimal digits")
+_CLAUSE = r"(?:[<>=!~]=|[<>]) ?3(?:\.\d{1,3}){1,2}"
+PYTHON = _name(
+    rf"(?:3(?:\.\d{{1,3}}){{1,2}}|{_CLAUSE}(?:, ?{_CLAUSE})*)",
+    "a version such as 3.12, or a range such as >=3.11,<3.14",
+)
+PACKAGE_PART = _name(r"[A-Za-z0-9][A-Za-z0-9._-]*", "the name of an extra or a group")
+DEPENDENCIES = Plain(
+    "auto, none, or a file of the code", _dependencies, {"type": ["string", "boolean"]}
+)
+FILE = Plain("a file", _folder)
+ENV_FILE = Plain(FILE.expects, lambda word: {"path": _folder(word)})
+ENV_FILES = Plain(FILE.expects, lambda word: (ENV_FILE.convert(word),))
 REQUIREMENT = Plain(
     "a requirement such as httpx>=0.27", _text_converter(safe_arguments.requirement_problem)
 )

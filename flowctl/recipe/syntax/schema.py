@@ -35,6 +35,37 @@ _MODULE = Key(
     required=True,
 )
 
+
+def _package_keys(default: str) -> tuple[Key, ...]:
+    """Return the keys that build the environment from the files of the code."""
+    names = ListOf(scalars.PACKAGE_PART)
+    text = (
+        "File that lists the packages to install, or none. auto: the first of uv.lock, poetry.lock, "
+        "pylock.toml, pyproject.toml, requirements.txt and setup.py."
+    )
+    return (
+        Key("dependencies", scalars.DEPENDENCIES, text, default=default),
+        Key("extras", names, "Optional dependencies of the code to install too."),
+        Key("groups", names, "Dependency groups to install too.", default="none, not even dev"),
+    )
+
+
+_ENV_FILE = RecordKind(
+    "a file of environment variables",
+    (
+        Key("path", scalars.FILE, "File in dotenv syntax, relative to the recipe.", True),
+        Key(
+            "secret",
+            scalars.NAMED,
+            "Secret that stores its values.",
+            default="derived from the path",
+        ),
+    ),
+)
+_ENV_FILES = Forms(scalars.ENV_FILES, ListOf(Forms(scalars.ENV_FILE, _ENV_FILE)))
+_ENV_FILE_HELP = (
+    "Files of environment variables in dotenv syntax{}; stored as secrets. env overrides them."
+)
 PROJECT = RecordKind(
     "a project that is uploaded",
     (
@@ -54,6 +85,7 @@ PROJECT = RecordKind(
         Key("exclude", ListOf(scalars.SOME_TEXT), "Further files to leave out, as in .gitignore."),
         Key("path", scalars.INNER_PATH, "Folder of the project that contains the code."),
         _MODULE,
+        *_package_keys("auto"),
     ),
 )
 GIT = RecordKind(
@@ -69,6 +101,7 @@ GIT = RecordKind(
         ),
         Key("path", scalars.INNER_PATH, "Folder of the repository that contains the code."),
         _MODULE,
+        *_package_keys("none; auto with extras or groups"),
     ),
 )
 CODE = RecordKind(
@@ -128,6 +161,8 @@ SOCKET_KEYS = (
 )
 SOCKET = Forms(scalars.SOCKET, RecordKind("a socket", SOCKET_KEYS))
 _type, *_settings = keys(ProcessorSpec)
+_env = next(key for key in _settings if key.name == "env")
+_settings.insert(_settings.index(_env) + 1, Key("env_file", _ENV_FILES, _ENV_FILE_HELP.format("")))
 PROCESSOR = RecordKind(
     "a processor",
     (
@@ -174,6 +209,17 @@ RECIPE = RecordKind(
         ),
         Key("description", scalars.DESCRIPTION, "Description of the network."),
         Key("run_as", scalars.USER, "User of the host for processors that declare none."),
+        Key(
+            "env",
+            _env.kind,
+            "Environment variables of all processors with code; theirs override them.",
+        ),
+        Key("env_file", _ENV_FILES, _ENV_FILE_HELP.format(", for all processors with code")),
+        Key(
+            "variables",
+            MapOf(scalars.VARIABLE, scalars.TEXT),
+            "Values to insert wherever this recipe has ${NAME}; exports contain the result.",
+        ),
         Key("processors", MapOf(scalars.NAMED, PROCESSOR), "Processors, by name."),
         Key("plugs", ListOf(PLUG), "Connections between sockets."),
         Key("agents", MapOf(scalars.HOST, AGENT), "Agents, by name."),

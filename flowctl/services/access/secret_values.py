@@ -14,6 +14,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.networks.secret import (
+    MAX_SIZE,
     MIN_LENGTH,
     ListedSecret,
     Secret,
@@ -27,13 +28,13 @@ from flowctl.services.control import Control, current_user
 from flowctl.services.object_names import scope, split, the_network
 from flowctl.text.formatting import first_of, plural
 
-MAX_SIZE = 64 * 1024
-"""Maximum bytes of a value; Linux limits a variable to 128 KiB."""
 NEW_KEY = "flowctl secret new-key"
 REENCRYPT = "flowctl secret reencrypt"
 
 
-def set_value(control: Control, address: str, value: str) -> tuple[str, list[str]]:
+def set_value(
+    control: Control, address: str, value: str, fingerprint: str = ""
+) -> tuple[str, list[str]]:
     """Set the value of a secret; return its full name, and the processors that use it.
 
     They get new executors with the new value, while running calls end with the old one.
@@ -57,6 +58,7 @@ def set_value(control: Control, address: str, value: str) -> tuple[str, list[str
         version=1,
         updated_by=control.who or current_user(),
         updated_at=now,
+        fingerprint=fingerprint,
     )
     try:
         users = _change_and_record(

@@ -159,6 +159,7 @@ def _apply_with_new_names(control: Control, planned: Plan) -> None:
         control.store.flows.apply(Changes(network=spec.name, new=False), expect=planned.revision)
         recipes.upload(control, planned)
         renaming.change_renamed(control, changes.names, spec)
+        recipes.store_env_files(control, planned)
         comments.write(control, spec)
 
     change_log.on_renamed(control, "flowctl apply -", act, changes)

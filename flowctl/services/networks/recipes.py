@@ -32,6 +32,8 @@ from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import affected, comments, operating_state, renamed_queues
 from flowctl.services.networks.pinned_containers import check_engines
 from flowctl.services.queues import foreign_queues
+from flowctl.services.sources import env_files
+from flowctl.services.sources.env_files import EnvFiles
 from flowctl.services.sources.planned_code import Origin, PlannedCode
 from flowctl.services.sources.project_code import ProjectCode
 from flowctl.text import texts
@@ -76,6 +78,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """The work of changed processors, if `with_affected` counted it."""
     warnings: tuple[str, ...] = ()
     """What is valid, but may not be what the user expects."""
+    env_files: EnvFiles | None = None
 
 
 class Saved(msgspec.Struct, frozen=True, kw_only=True):
@@ -244,16 +247,22 @@ def plan(
     code = PlannedCode(control, origin, source_text)
     projects = ProjectCode(control, recipe.spec, recipe.blobs)
     spec, notes = code.fix(recipe.spec, found, projects), list[str]()
+    files = env_files.plan(control, spec, found, is_file=bool(recipe.source))
+    spec = files.spec
     if found and origin is not Origin.EDIT:
         spec, notes = operating_state.keep(control, spec, found, recipe.resumed)
     changes = msgspec.structs.replace(diff(found, spec), names=dict(names))
-    changes = with_edited(changes, spec, dict(projects.changed_files(changes)))
+    edited = files.edited()
+    for name, paths in projects.changed_files(changes):
+        edited[name] = (*edited.get(name, ()), *paths)
+    changes = with_edited(changes, spec, edited)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,
         changes=changes,
         waiting=affected.count_left_behind(control, changes, spec),
-        warnings=(*code.warnings, *projects.warnings, *notes),
+        warnings=(*code.warnings, *projects.warnings, *files.warnings, *notes),
+        env_files=files,
     )
 
 
@@ -307,6 +316,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
         network = control.store.flows.apply(
             planned.changes, expect=planned.revision, recipe=planned.recipe.source
         )
+        store_env_files(control, planned)
         if planned.changes.is_empty and not planned.changes.new:
             apply_comments(control, planned, action)
         else:
@@ -331,6 +341,12 @@ def upload(control: Control, planned: Plan) -> None:
     """Store the files of the projects of a plan, in the transaction that carries it out."""
     if planned.recipe.blobs and planned.changes.of("processor"):
         control.store.project_files.add(planned.changes.network, planned.recipe.blobs)
+
+
+def store_env_files(control: Control, planned: Plan) -> None:
+    """Store the changed values of the files of a plan as secrets, once its network exists."""
+    if planned.env_files:
+        planned.env_files.store(control)
 
 
 def apply_comments(control: Control, planned: Plan, action: str) -> bool:

@@ -187,7 +187,11 @@ class PlannedCode:
     def _check_imports(
         self, spec: ProcessorSpec, read: Read, is_own: Callable[[str], bool]
     ) -> None:
-        has_packages = requirements.packages(spec.requirements) or spec.container.image
+        has_packages = (
+            requirements.packages(spec.requirements)
+            or spec.container.image
+            or spec.source.dependencies
+        )
         if has_packages or "PYTHONPATH" in spec.env:
             return
         if names := foreign_packages(spec.source.module.partition(":")[0], read, is_own):

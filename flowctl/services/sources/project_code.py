@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import platform
 import posixpath
 from collections.abc import Collection, Iterator
 from contextlib import suppress
@@ -12,7 +13,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from flowctl.errors import Denied, FlowError, NotFound, NotText, Refused
+from flowctl.errors import Denied, FlowError, InvalidInput, NotFound, NotText, Refused
 from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.snapshots import Blobs, StoredFile, Upload
@@ -59,10 +60,37 @@ class ProjectCode:
         project = was.project if is_recipe and snapshot == was.snapshot else source.project
         fixed = replace(spec, source=replace(source, project=project, snapshot=snapshot))
         if snapshot in self.blobs:
-            self._check_content(fixed)
+            self._check_module(fixed)
+            self._check_dependencies(fixed)
         return fixed
 
-    def _check_content(self, spec: ProcessorSpec) -> None:
+    def _check_dependencies(self, spec: ProcessorSpec) -> None:
+        """Refuse files that agents could not read; their interpreter may select other packages."""
+        from flowctl.recipe.dependencies import detect, pyproject  # loads `packaging`
+
+        def read(path: str) -> str | None:
+            content = self.content(spec.source.snapshot, path)
+            return None if content is None else texts.decode(content, path)
+
+        try:
+            required = detect.required_python(spec.source, read)
+            version = spec.python if spec.python[:1].isdigit() else platform.python_version()
+            found = detect.read_dependencies(spec.source, read, version)
+        except InvalidInput as error:
+            raise Refused(f"processor {spec.name}: {error.message}", remedy=error.remedy) from error
+        patches = (
+            version if version.count(".") > 1 else f"{version}.{patch}" for patch in range(40)
+        )
+        if version == spec.python and not any(pyproject.allows(required, full) for full in patches):
+            message = (
+                f"processor {spec.name}: python is {version}, but the project requires {required}"
+            )
+            raise Refused(message, remedy="change `python`, or remove it")
+        self.warnings += [
+            text for text in dict.fromkeys(found.warnings) if text not in self.warnings
+        ]
+
+    def _check_module(self, spec: ProcessorSpec) -> None:
         """Refuse a project whose module exists, but is not uploaded."""
         source = spec.source
         files = [file.partition("/")[2] for file in module_files(source)]

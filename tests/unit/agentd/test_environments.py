@@ -16,6 +16,7 @@ import pytest
 from agentd import environments
 from agentd.environments import build, check_requirements, log_path, prune
 from agentd.machine.inputs import BuiltEnvironment
+from agentd.provisioning.interpreters import own_interpreter
 from flowctl.clock import SystemClock
 from flowctl.config.settings import Settings, load
 from flowctl.errors import BuildFailed
@@ -325,7 +326,7 @@ def test_uv_is_found_beside_flowctl_or_on_the_path(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(shutil, "which", lambda name: "/opt/uv")
     assert environments._find_uv() == "/opt/uv"
     monkeypatch.undo()
-    assert environments._base_python() == sys._base_executable  # type: ignore[attr-defined]
+    assert own_interpreter().path == sys._base_executable  # type: ignore[attr-defined]
 
 
 def test_other_content_of_the_cache_folder_is_not_pruned(settings: Settings) -> None:

@@ -74,7 +74,7 @@ def test_the_text_of_each_field_reads_back(kind: str, name: str) -> None:
 def test_every_declared_setting_of_a_processor_is_a_field() -> None:
     names = {field.name for field in fields(NETWORK, "processor", "price")}
     declared = {field.key.name for field in declared_fields(ProcessorSpec)}
-    assert names == declared - {"open_sockets"} | {"source", "sockets"}
+    assert names == declared - {"open_sockets"} | {"source", "sockets", "env_file"}
     embedded = parse("network: shop\nprocessors: {bill: {network: billing}}")
     names = {field.name for field in fields(embedded, "processor", "bill")}
     assert names == KEYS_OF_EMBEDDED

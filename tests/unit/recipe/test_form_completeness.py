@@ -20,6 +20,9 @@ ELSEWHERE = {
     ("version",): "there is only version 1",
     ("network",): "a new network gets its name from its first processor",
     ("nodes",): "a synonym of agents",
+    ("env",): "it is stored in each processor",
+    ("env_file",): "it is stored in each processor",
+    ("variables",): "they are inserted when a file is read",
 }
 ANY = "*"
 """The name of an entry in a pattern of keys."""

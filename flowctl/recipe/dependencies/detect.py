@@ -1,0 +1,123 @@
+"""Find the file that lists the dependencies of a source, and read it."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import PurePosixPath
+
+from flowctl.errors import InvalidInput
+from flowctl.model.networks.source import AUTO, Source
+from flowctl.recipe.dependencies import locks, pyproject
+from flowctl.recipe.dependencies.collected import Dependencies, dig, normal
+from flowctl.recipe.dependencies.unlocked import UnlockedReader
+
+_LOCKS = ("uv.lock", "poetry.lock", "pylock.toml")
+Read = Callable[[str], str | None]
+
+
+def required_python(source: Source, read: Read) -> str:
+    """Return the versions of Python that the code of a source allows; empty for any.
+
+    Raises:
+        InvalidInput: a file is invalid.
+    """
+    found = Dependencies(read, "")
+    for folder in _folders(source) if source.dependencies else ():
+        with _errors_of(file := pyproject.file_in(folder)):
+            if text := pyproject.required_python(found.table(file)):
+                pyproject.allows(text, "3")
+                return text
+    return ""
+
+
+def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
+    """Return what the code of a source needs with this version of Python.
+
+    `read` returns the text of a file by its path in the project or repository.
+
+    Raises:
+        InvalidInput: a file is missing or invalid, or lacks an extra or a group.
+    """
+    found, folder = Dependencies(read, python), posixpath.normpath(source.path)
+    with _errors_of("pyproject.toml"):
+        if source.dependencies or source.snapshot:
+            pyproject.add_folder(found, folder)
+        found.file = _detect(found, source) if source.dependencies == AUTO else source.dependencies
+    found.file = found.file and posixpath.normpath(found.file)
+    extras, groups = normal(source.extras), normal(source.groups)
+    with _errors_of(found.file or "dependencies"):
+        if found.file and read(found.file) is None:
+            raise ValueError("there is no such file, or it is not uploaded")
+        _read_file(found, folder, extras, groups)
+    if not found.file:
+        found.versions.clear()  # without packages it needs no environment
+    if source.module.startswith("src."):  # then it is a package, whose modules must not hide others
+        found.folders = [
+            path for path in found.folders if path != posixpath.normpath(f"{folder}/src")
+        ]
+    return found
+
+
+def _read_file(
+    found: Dependencies, folder: str, extras: tuple[str, ...], groups: tuple[str, ...]
+) -> None:
+    home, name = posixpath.split(found.file)
+    if name == "uv.lock":
+        locks.read_uv(found, folder, extras, groups)
+    elif name == "poetry.lock":
+        locks.read_poetry(found, extras, groups)
+    elif name.startswith("pylock."):
+        locks.read_pylock(found, extras, groups)
+    elif name in ("pyproject.toml", "setup.py"):
+        UnlockedReader(found).add_project(home or ".", extras, groups)
+    elif extras or groups:
+        raise ValueError("`extras` and `groups` need a lock file or pyproject.toml")
+    elif name:
+        UnlockedReader(found).add_file(found.file)
+
+
+def _detect(found: Dependencies, source: Source) -> str:
+    """Return the first file in the folder of the code or above it; the lock file of its workspace wins."""
+    folders = _folders(source)
+    for folder in folders:
+        for outer in folders[folders.index(folder) + 1 :]:
+            lock = posixpath.normpath(f"{outer}/uv.lock")
+            member = PurePosixPath(folder).relative_to(outer)
+            if re.search(
+                rf'(editable|virtual) = "{re.escape(str(member))}"', found.read(lock) or ""
+            ):
+                return lock
+        files = (
+            posixpath.normpath(f"{folder}/{name}") for name in _preferred(found, source, folder)
+        )
+        if first := next((path for path in files if found.read(path) is not None), ""):
+            return first
+    return ""
+
+
+def _preferred(found: Dependencies, source: Source, folder: str) -> tuple[str, ...]:
+    """Return the names of files, the best first; a pyproject.toml may only configure tools."""
+    table, others = found.table(pyproject.file_in(folder)), ("requirements.txt", "setup.py")
+    lists = dig(table, "project", "dependencies") or dig(table, "tool", "poetry", "dependencies")
+    if lists or source.extras or source.groups:
+        return (*_LOCKS, "pyproject.toml", *others)
+    return (*_LOCKS, *others, *(["pyproject.toml"] if "project" in table else []))
+
+
+def _folders(source: Source) -> list[str]:
+    folder = PurePosixPath(source.path)
+    return [str(folder), *map(str, folder.parents)]
+
+
+@contextmanager
+def _errors_of(file: str) -> Iterator[None]:
+    """Report the problems of a file, whose values may be of any type."""
+    try:
+        yield
+    except ValueError as error:
+        raise InvalidInput(f"{file}: {str(error).splitlines()[0]}") from error
+    except (LookupError, TypeError, AttributeError, RecursionError) as error:
+        raise InvalidInput(f"{file} has an unexpected structure: {error!r}") from error

@@ -1,0 +1,144 @@
+"""The values of `env_file`: read when a recipe is planned, and stored as secrets when it is applied."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import os
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from flowctl.errors import InvalidInput, TooLarge
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
+from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile
+from flowctl.services.control import Control
+from flowctl.text import texts
+
+_NAME = re.compile(r"[^\s=\0]+")
+_REFERENCE = re.compile(r"\$\{(\w+)(?::-([^}]*))?\}")
+_SINGLE_QUOTED = re.compile(r"[^=]*=[ \t]*'")
+
+
+@dataclass
+class EnvFiles:
+    """The files of a plan whose values differ from the stored ones."""
+
+    spec: NetworkSpec
+    changed: dict[str, tuple[str, str]] = field(default_factory=dict, repr=False)
+    """The value and the fingerprint of each secret."""
+    warnings: list[str] = field(default_factory=list)
+
+    def edited(self) -> dict[str, tuple[str, ...]]:
+        """Return the changed files by processor."""
+        paths = {
+            processor.name: tuple(
+                file.path for file in processor.env_file if file.secret in self.changed
+            )
+            for processor in self.spec.processors
+        }
+        return {name: files for name, files in paths.items() if files}
+
+    def store(self, control: Control) -> None:
+        """Set the secrets, in the transaction that applies the plan."""
+        for name, (value, fingerprint) in self.changed.items():
+            from flowctl.services.access import secret_values  # loads `cryptography`
+
+            secret_values.set_value(control, f"{self.spec.name}/{name}", value, fingerprint)
+
+
+def plan(
+    control: Control, spec: NetworkSpec, present: NetworkSpec | None, *, is_file: bool
+) -> EnvFiles:
+    """Read the files of a recipe file; of an edit only those that it adds to a processor.
+
+    Otherwise the author of a stored network could choose which files of other users are read.
+
+    Raises:
+        InvalidInput: a file is invalid, or is missing and has no stored values.
+    """
+    before = {item.name: item.env_file for item in present.processors} if present else {}
+    files = {
+        file.secret: file.path
+        for item in spec.processors
+        for file in item.env_file
+        if not control.is_remote and (is_file or file not in before.get(item.name, [file]))
+    }
+    if not files:
+        return EnvFiles(spec)
+    stored = {item.name: item.fingerprint for item in control.store.secrets.list_secrets(spec.name)}
+    # The same file in another directory, such as the checkout of a colleague, is no change.
+    known = {file.secret: file for found in before.values() for file in found if is_file}
+    found = EnvFiles(
+        replace(spec, processors=tuple(_with_paths(item, known) for item in spec.processors))
+    )
+    for name, path in files.items():
+        if name in stored and not os.path.lexists(path):
+            found.warnings.append(f"there is no file {path}: its stored values stay in use")
+            continue
+        values = parse(_read(Path(path)), path, os.environ)
+        value = json.dumps(values, sort_keys=True).ljust(MIN_LENGTH)
+        _check_size(len(value.encode()), path)
+        salt = stored.get(name, "").partition(":")[0] or os.urandom(16).hex()
+        digest = hashlib.scrypt(value.encode(), salt=salt.encode(), n=1 << 14, r=8, p=1)
+        if (fingerprint := f"{salt}:{digest[:16].hex()}") != stored.get(name):
+            found.changed[name] = value, fingerprint
+    return found
+
+
+def _with_paths(spec: ProcessorSpec, known: Mapping[str, EnvFile]) -> ProcessorSpec:
+    return replace(spec, env_file=tuple(known.get(file.secret, file) for file in spec.env_file))
+
+
+def _read(file: Path) -> str:
+    try:
+        with file.open("rb") as stream:
+            content = stream.read(16 * MAX_SIZE + 1)
+    except OSError as error:
+        remedy = "create it, or correct `env_file`"
+        raise InvalidInput(f"cannot read {file}: {error.strerror}", remedy=remedy) from error
+    _check_size(-(-len(content) // 16), str(file))  # comments do not count
+    return texts.decode(content, str(file))
+
+
+def _check_size(size: int, path: str) -> None:
+    if size > MAX_SIZE:
+        raise TooLarge(
+            f"{path} has more than {MAX_SIZE >> 10} KiB of variables",
+            remedy="split it into several files",
+        )
+
+
+def parse(text: str, source: str, environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables of a dotenv file, without the settings of flowctl, which open the cluster.
+
+    `${NAME}` refers to an earlier line or to `environ`, and a name alone takes its value from there.
+
+    >>> parse("export A=1 # one\\nB='${A}'\\nC=${A}${X:-2}\\nHOST\\nFLOWCTL_HOME=/x", ".env", {"HOST": "db"})
+    {'A': '1', 'B': '${A}', 'C': '12', 'HOST': 'db'}
+
+    Raises:
+        InvalidInput: a line is invalid; the message does not contain it.
+    """
+    from dotenv.parser import parse_stream
+
+    values: dict[str, str] = {}
+
+    def insert(found: re.Match[str]) -> str:
+        return values.get(found[1], environ.get(found[1])) or found[2] or ""
+
+    for name, value, (written, line), is_invalid in parse_stream(io.StringIO(text, newline=None)):
+        if is_invalid or "\0" in written or (name and not _NAME.fullmatch(name)):
+            line += written.count("\n", 0, len(written) - len(written.lstrip()))
+            remedy = "write NAME=VALUE, with quotes around a value of several lines"
+            raise InvalidInput(f"{source}:{line}: invalid line", remedy=remedy)
+        if name and value is not None:
+            values[name] = value if _SINGLE_QUOTED.match(written) else _REFERENCE.sub(insert, value)
+            _check_size(len(values[name]), source)
+        elif name and name in environ:
+            values[name] = environ[name]
+    return {name: value for name, value in values.items() if not name.startswith("FLOWCTL_")}
