@@ -35,6 +35,7 @@ check: $(VENV)/.installed-dev  ## Check format, lint, types and import rules; ru
 	$(BIN)/ruff check .
 	$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports
 	$(BIN)/mypy
+	$(BIN)/mypy tests/unit/authoring/typed_usage.py
 	$(COMPILE)
 	$(PY) -m pytest -q -n $(PROCESSES) tests/unit tests/properties tests/golden tests/house tests/tui
 

@@ -177,7 +177,7 @@ class Python:
             "name": name,
             "module": module.__name__ if ":" in name else self._name,
             "arguments": task.arguments,
-            "result": task.result_schema,
+            **({"result": task.result_schema} if task.result_schema else {}),
             "source": source_of(task.function),
         }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import enum
+import math
 import numbers
 import re
 import reprlib
@@ -242,10 +243,12 @@ def _load_int(value: Any) -> int:
 def _float(value: Any) -> float:
     if type(value) is not float and (type(value) is bool or not isinstance(value, numbers.Real)):
         raise expected("float", value)
-    number: Any = value
-    if not abs(number) <= sys.float_info.max:
-        raise expected("a finite number", value)
-    return float(value)
+    try:
+        if math.isfinite(value):
+            return float(value)
+    except OverflowError:
+        pass
+    raise expected("a finite number", value)
 
 
 def _str(value: Any) -> str:

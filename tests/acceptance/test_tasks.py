@@ -85,7 +85,7 @@ def test_documented_examples_run(cluster: Cluster) -> None:
 def test_limits_of_one_task_leave_the_others_alone(cluster: Cluster) -> None:
     Path("shop/limits.py").write_text(LIMITS)
     tasks = import_module("shop.limits")
-    with pytest.raises(NotFound, match="is not applied; run `flowctl apply shop.limits:app`"):
+    with pytest.raises(NotFound, match=r"is not applied; run `flowctl apply shop\.limits:app`"):
         tasks.add.send(1, 2)
     with Flow("limits") as flow:
         flow.apply(tasks.app, wait=True)
@@ -96,6 +96,6 @@ def test_limits_of_one_task_leave_the_others_alone(cluster: Cluster) -> None:
         assert {tasks.rare.handle(handle.id).status for handle in held} == {"queued"}
         with pytest.raises(InvalidArguments, match='missing argument "context"'):
             flow.tasks.add({"key": 1})
-        with pytest.raises(CallFailed, match="0.2") as failed:
+        with pytest.raises(CallFailed, match=r"0\.2|200 ?ms") as failed:
             tasks.hang.options(timeout=60).call()
         assert failed.value.kind == "timeout"

@@ -95,6 +95,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "alone": alone(figures),
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
+        "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
         "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
         "endurance": endurance(figures),
         "api": api(figures),

@@ -33,7 +33,8 @@ export_app = command_app()
 Place = Annotated[
     str,
     typer.Argument(
-        metavar="FILE|FOLDER|-", help="Recipe file, or folder with recipes; - reads stdin."
+        metavar="FILE|FOLDER|MODULE:APP|-",
+        help="Recipe file, folder with recipes, or App such as shop.tasks:app; - reads stdin.",
     ),
 ]
 FileOption = Annotated[str, typer.Option("-f", "--file", help="Same as the argument.")]
@@ -122,7 +123,10 @@ def diff(
 
 
 @apply_app.command(
-    name="apply", epilog=("flowctl apply recipe.yaml --wait\nflowctl apply --plan shop.plan")
+    name="apply",
+    epilog=(
+        "flowctl apply recipe.yaml --wait\nflowctl apply shop.tasks:app\nflowctl apply --plan shop.plan"
+    ),
 )
 def apply(
     ctx: typer.Context,
@@ -225,8 +229,8 @@ def export(
         str,
         typer.Option(
             "--from",
-            metavar="MODULE:CLASS",
-            help="Print the recipe of a network class written in Python.",
+            metavar="MODULE:NAME",
+            help="Print the recipe of an App or a network class written in Python.",
         ),
     ] = "",
 ) -> None:

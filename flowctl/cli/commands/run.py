@@ -42,7 +42,11 @@ from flowctl.text.formatting import duration, one_line, plural, printable
 app = command_app()
 
 RecipePlace = Annotated[
-    str, typer.Argument(metavar="RECIPE", help="Recipe file, folder with one, or - for stdin.")
+    str,
+    typer.Argument(
+        metavar="RECIPE",
+        help="Recipe file, folder with one, App such as shop.tasks:app, or - for stdin.",
+    ),
 ]
 Inputs = Annotated[
     list[str] | None,

@@ -38,6 +38,7 @@ def test_executor_needs_only_a_bare_old_python(file: Path) -> None:
             imported |= {alias.name.partition(".")[0] for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and not node.level:
             imported.add((node.module or "").partition(".")[0])
+    imported -= {"flowctl"} if file.name == "typed.py" else set()  # only `flowctl.portable`
     assert imported <= {*sys.stdlib_module_names, "annotationlib"}  # that one since Python 3.14
 
 

@@ -1,0 +1,280 @@
+"""Annotations convert values to plain JSON and back, or refuse them with their place."""
+
+from __future__ import annotations
+
+import enum
+import json
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import (
+    Annotated,
+    Any,
+    Generic,
+    Literal,
+    NamedTuple,
+    NewType,
+    NotRequired,
+    TypedDict,
+    TypeVar,
+)
+from uuid import UUID
+
+import msgspec
+import numpy as np
+import pydantic
+import pytest
+from hypothesis import given, strategies
+
+from flowctl.portable.conversion import converter
+from flowctl.portable.scalar_types import Mismatch
+from flowctl.portable.signatures import Signature, arguments_of, schema_of
+from flowctl.services.calls.argument_checks import _contract
+
+T = TypeVar("T")
+UserId = NewType("UserId", int)
+NOON = datetime(2030, 1, 31, 12, tzinfo=UTC)
+
+
+class Color(enum.Enum):
+    RED = "red"
+
+
+class Access(enum.IntFlag):
+    READ = 1
+    WRITE = 2
+
+
+@dataclass
+class Line:
+    price: Decimal
+    tags: set[Color] = field(default_factory=set)
+
+    def __post_init__(self) -> None:
+        if self.price == 13:
+            raise ValueError("unlucky")
+
+
+@dataclass
+class Gift(Line):
+    note: str = ""
+
+
+@dataclass
+class Twin:
+    price: Decimal
+    tags: set[Color]
+
+
+@dataclass
+class Tree:
+    children: list[Tree]
+    parent: Tree | None = None
+
+
+@dataclass
+class Page(Generic[T]):
+    items: list[T]
+
+
+class Point(NamedTuple):
+    day: date
+    size: int = 0
+
+
+class Filter(TypedDict):
+    since: date
+    limit: NotRequired[int]
+
+
+class Address(pydantic.BaseModel):
+    zip_code: int = pydantic.Field(alias="zip", gt=0)
+
+
+class Customer(pydantic.BaseModel, strict=True):
+    since: datetime
+    homes: list[Address]
+
+
+class Login(pydantic.BaseModel):
+    password: pydantic.SecretStr
+
+
+class Parcel(msgspec.Struct):
+    label: bytes
+    weight: Annotated[int, msgspec.Meta(gt=0)] = 1
+
+
+ROUND_TRIPS: list[tuple[Any, Any, Any]] = [
+    (datetime, NOON, "2030-01-31T12:00:00+00:00"),
+    (datetime, datetime(2030, 1, 31), "2030-01-31T00:00:00"),  # noqa: DTZ001
+    (datetime | date, date(2030, 1, 31), "2030-01-31"),
+    (date | datetime, NOON, "2030-01-31T12:00:00+00:00"),
+    (time, time(1, 2), "01:02:00"),
+    (timedelta, timedelta(days=-1, seconds=1), "-PT86399S"),
+    (UUID, UUID(int=1), "00000000-0000-0000-0000-000000000001"),
+    (Decimal, Decimal("1.10"), "1.10"),
+    (Decimal | int, 5, 5),
+    (float | int, 5, 5),
+    (Path, Path("/a/b"), "/a/b"),
+    (Access, Access.READ | Access.WRITE, 3),
+    (Literal["a", Color.RED], Color.RED, "red"),
+    (UserId, 7, 7),
+    (frozenset[int], frozenset({8, 1}), [1, 8]),
+    (tuple[int, date], (1, date(2030, 1, 31)), [1, "2030-01-31"]),
+    (tuple[int, ...], (1, 2), [1, 2]),
+    (tuple, (1, "a"), [1, "a"]),
+    (Sequence[bytes], [b"\xff"], ["/w=="]),
+    (Mapping[int, bytes | None], {1: None}, {"1": None}),
+    (dict[Color, Any], {Color.RED: [1.5]}, {"red": [1.5]}),
+    (Line, Line(Decimal(1), {Color.RED}), {"price": "1", "tags": ["red"]}),
+    (Line | Gift, Gift(Decimal(1)), {"price": "1", "tags": [], "note": ""}),
+    (Tree, Tree([Tree([])]), {"children": [{"children": [], "parent": None}], "parent": None}),
+    (tuple[Page[date], Page[int]], (Page([date.min]), Page([1])), [{"items": ["0001-01-01"]}, {"items": [1]}]),
+    (Point, Point(date.min), {"day": "0001-01-01", "size": 0}),
+    (Filter, {"since": date.min}, {"since": "0001-01-01"}),
+    (list[Customer], [Customer(since=NOON, homes=[Address(zip=1)])], [{"since": "2030-01-31T12:00:00Z", "homes": [{"zip": 1}]}]),
+    (Parcel, Parcel(b"\xff"), {"label": "/w==", "weight": 1}),
+    (Annotated[int, pydantic.Field(gt=0)], 1, 1),
+    (Annotated[date, "a comment"], date.min, "0001-01-01"),
+    (np.int8, np.int8(3), 3),
+    (np.float32, np.float32(0.5), 0.5),
+    (np.bool_, np.True_, True),
+]  # fmt: skip
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "wire"), ROUND_TRIPS, ids=lambda item: str(item)[:30]
+)
+def test_a_value_arrives_as_it_was_sent_and_matches_its_schema(
+    annotation: Any, value: Any, wire: Any
+) -> None:
+    found = converter(annotation)
+    assert json.loads(json.dumps(found.dump(value))) == wire
+    arrived = found.load(wire)
+    assert (arrived, type(arrived)) == (value, type(value))
+    contract = _contract(json.dumps(schema_of(found), separators=(",", ":")))
+    assert contract.violations(wire) == []
+    assert contract.violations([{"unknown": [[]]}] if annotation is not tuple else 1)
+
+
+@given(strategies.timedeltas())
+def test_durations_lose_nothing(value: timedelta) -> None:
+    found = converter(timedelta)
+    assert found.load(found.dump(value)) == value
+
+
+def test_numpy_scalars_are_plain_numbers_for_other_annotations() -> None:
+    wire = converter(tuple[int, float, bool, Any]).dump(
+        (np.int64(1), np.float32(2), np.True_, np.uint8(3))
+    )
+    assert json.dumps(wire) == "[1, 2.0, true, 3]"
+
+
+@pytest.mark.parametrize(
+    ("annotation", "wire", "value"),
+    [
+        (Decimal, 0.1, Decimal("0.1")),
+        (timedelta, 90, timedelta(seconds=90)),
+        (timedelta, "PT1H30M", timedelta(minutes=90)),
+        (datetime, "2030-01-31T12:00:00Z", NOON),
+        (int, 3.0, 3),
+        (bytes, b"raw", b"raw"),
+    ],
+)
+def test_other_senders_may_write_the_usual_forms(annotation: Any, wire: Any, value: Any) -> None:
+    assert converter(annotation).load(wire) == value
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "complaint"),
+    [
+        (int, True, "expected int, got bool True"),
+        (float, float("nan"), "expected a finite number"),
+        (date, NOON, "expected date, got datetime"),
+        (list[str], "abc", "expected list[str], got str 'abc'"),
+        (int | None, "1", "expected int, got str '1'"),
+        (int | str, None, "expected int | str, got None"),
+        (Any, {"at": [NOON]}, "['at'][0]: datetime is not JSON"),
+        (dict, {1: 2}, "the key 1 would become text"),
+        (list[Line], [Line(1)], "[0].price: expected Decimal, got int 1"),
+        (Line, Gift(Decimal(1)), 'Gift would arrive as Line, without "note"'),
+        (Line | Twin, Twin(Decimal(1), set()), "this Twin would arrive as Line"),
+        (Address, {"zip": 1}, "expected Address, got dict"),
+        (Address, Address.model_construct(zip=0), "zip: Input should be greater than 0"),
+        (Parcel, Parcel(b"", 0), "weight: Expected `int` >= 1"),
+        (np.int8, 300, "a value that fits in int8"),
+    ],
+)
+def test_a_wrong_value_is_not_sent(annotation: Any, value: Any, complaint: str) -> None:
+    with pytest.raises(Mismatch, match=re.escape(complaint)):
+        converter(annotation).dump(value)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "wire", "complaint"),
+    [
+        (Line, {}, 'missing field "price"'),
+        (Line, {"price": 1, "tag": []}, 'unknown field "tag"; did you mean "tags"?'),
+        (Line, {"price": 13}, "invalid Line: unlucky"),
+        (Line | None, {"price": 1, "tags": ["blue"]}, "tags[0]: expected one of 'red'"),
+        (Filter, {"limit": 1}, 'missing field "since"'),
+        (datetime, "2030-01-31", 'expected a datetime such as "2030-01-31T12:00:00+01:00"'),
+        (Decimal, "1,5", "expected a decimal number"),
+        (timedelta, 1e300, "expected seconds"),
+        (bytes, "not base64!", "expected bytes as base64"),
+        (
+            Customer,
+            {"since": "2030-01-31T12:00:00Z", "homes": [{}]},
+            "homes[0].zip: Field required",
+        ),
+    ],
+)
+def test_wrong_json_is_refused_with_its_place(annotation: Any, wire: Any, complaint: str) -> None:
+    with pytest.raises(Mismatch, match=re.escape(complaint)):
+        converter(annotation).load(wire)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "complaint"),
+    [
+        (list[np.ndarray], "ndarray cannot be sent"),
+        (complex, "complex cannot"),
+        (Login, "asterisks"),
+    ],
+)
+def test_types_that_would_lose_data_are_refused(annotation: Any, complaint: str) -> None:
+    with pytest.raises(Mismatch, match=complaint):
+        converter(annotation)
+
+
+def test_all_kinds_of_parameters_pass_as_one_object() -> None:
+    def function(a: date, /, b: int = 1, *rest: Decimal, self: int, **more: Path) -> Iterator[date]:
+        yield a
+
+    signature = Signature(function)
+    wire = signature.dump((date.min, 2, Decimal(3)), {"self": 4, "more": Path("x")})
+    assert wire == {"a": "0001-01-01", "b": 2, "rest": ["3"], "self": 4, "more": "x"}
+    assert signature.load(wire) == ([date.min, 2, Decimal(3)], {"self": 4, "more": Path("x")})
+    assert signature.load({"a": "0001-01-01", "self": 4}) == ([date.min, 1], {"self": 4})
+    assert (signature.yields.name, signature.result.load(None)) == ("date", None)
+    with pytest.raises(Mismatch, match='missing arguments "a", "self"'):
+        signature.dump((), {})
+    with pytest.raises(Mismatch, match='more than one value for the argument "b"'):
+        signature.dump((date.min, 2), {"b": 3})
+
+
+def test_a_value_that_contains_itself_is_refused() -> None:
+    cycle: list[Any] = []
+    cycle.append(cycle)
+    with pytest.raises(Mismatch, match="contains itself"):
+        Signature(lambda value: None).dump((cycle,), {})
+
+
+def test_a_function_without_parameters_takes_no_value() -> None:
+    assert arguments_of(None, []) == arguments_of({}, []) == {}
+    with pytest.raises(Mismatch, match="expected no input values, got 1"):
+        arguments_of(1, [])
