@@ -22,6 +22,7 @@ from tests.bench import (
     recording,
     startup,
     trip,
+    typed,
     unused,
 )
 from tests.bench.figures import Notes
@@ -49,6 +50,7 @@ PARTS = {
     "race": Part(course.measure, "flowctl beside other systems", limit=3600.0),
     "trip": Part(trip.measure, "the steps of a round trip to an idle worker"),
     "payloads": Part(payloads.measure, "round trips with large values"),
+    "typed": Part(typed.measure, "a typed call beside a plain one"),
     "unused": Part(unused.measure, "processors that nobody calls", limit=3600.0),
     "api": Part(api.measure, "the HTTP API beside the Python client"),
     "containers": Part(containers.measure, "functions in containers beside the same on the host"),

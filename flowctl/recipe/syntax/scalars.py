@@ -279,7 +279,7 @@ def _plug(word: Scalar) -> dict[str, str]:
 
 
 def _task_of_socket(word: Scalar) -> dict[str, str]:
-    return {"task": _identifier(word)}
+    return {"task": _function(word)}
 
 
 def _step(word: Scalar) -> Node:
