@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from math import ceil, inf
+from pathlib import Path
 from typing import Any
 
 from agentd.environments import build
@@ -22,6 +23,7 @@ from agentd.execution.variables import executor_variables
 from agentd.local.contained import ContainedCode
 from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, packages_of
 from agentd.machine.inputs import BuiltEnvironment
+from agentd.provisioning.interpreters import own_interpreter
 from agentd.runtime import failures, main, values
 from agentd.runtime.console import Console, flush
 from agentd.runtime.functions import Python
@@ -247,7 +249,7 @@ def _runner(
     scratch_of(identity).mkdir(exist_ok=True)
     if spec.run_as and spec.run_as != current_user().partition("@")[0]:
         sys.stderr.write(f"processor {spec.name} runs as you in local runs, not as {spec.run_as}\n")
-    context = None if spec.container.image else _context(assignment, identity)
+    context = None if _needs_process(identity) else _context(assignment, identity)
     switcher.show(context)
     source, tasks = _load(assignment, identity, control)
     return ProcessorRunner(
@@ -263,12 +265,18 @@ def _runner(
     )
 
 
+def _needs_process(identity: Identity) -> bool:
+    """Return whether code cannot run in this process: it has a container, or another interpreter."""
+    own = Path(own_interpreter().path).resolve()
+    return bool(identity.image) or Path(identity.python).resolve() != own
+
+
 def _context(assignment: Assignment, identity: Identity) -> ProcessorContext:
     """Return the context of code that runs in this process."""
     setup = setup_of(assignment, identity)
     return ProcessorContext(
         sources=identity.paths,
-        packages=packages_of(identity.python, [getattr(sys, "_base_executable", sys.executable)]),
+        packages=packages_of(identity.python, [own_interpreter().path]),
         environment=executor_variables(assignment, identity.secret_keys).values,
         folder=setup["cwd"] or str(scratch_of(identity)),
         program=setup["module"] or "processor",
@@ -298,7 +306,7 @@ def _identity(control: Control, assignment: Assignment, environment: BuiltEnviro
 def _load(
     assignment: Assignment, identity: Identity, control: Control
 ) -> tuple[Python | Command | ContainedCode, tuple[Task, ...]]:
-    if identity.image:
+    if _needs_process(identity):
         contained = ContainedCode(assignment, identity, control.clock)
         return contained, contained.tasks
     setup = setup_of(assignment, identity)
