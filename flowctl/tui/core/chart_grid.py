@@ -43,13 +43,14 @@ class ChartGrid(Dashboard):
         self.visible_count = 1
         self._columns = 1
         self._set_minutes(minutes)
-        self._cells, self._others = list[Tile](), others
+        self._cells, self._sheets, self._others = list[Tile](), list[Sheet](), others
         self._add_cells(1)
 
     def _add_cells(self, total: int) -> None:
         """Create tiles when they are needed: mounting them is most of the time that a view takes to open."""
         if new := range(len(self._cells), total):
-            self._cells += [Tile(str(n), Sheet(partial(self._content, n))) for n in new]
+            self._sheets += [Sheet(partial(self._content, n)) for n in new]
+            self._cells += [Tile(str(n), self._sheets[n]) for n in new]
             self.set_tiles(*self._cells, *self._others)
 
     def paint_frame(self) -> None:
@@ -64,9 +65,9 @@ class ChartGrid(Dashboard):
         """Show these charts; only those that changed are drawn again."""
         before, self.charts = self.charts, charts
         self.select(self.cursor)
-        for number, cell in enumerate(self._cells, self.first):
+        for number, sheet in enumerate(self._sheets, self.first):
             if not charts or before[number : number + 1] != charts[number : number + 1]:
-                cell.body.draw()
+                sheet.draw()
 
     def _content(self, cell: int, width: int, height: int) -> list[Line]:
         if self.first + cell >= len(self.charts):
@@ -103,8 +104,8 @@ class ChartGrid(Dashboard):
 
     def scrolled(self) -> None:
         """Draw the charts that are visible now."""
-        for cell in self._cells:
-            cell.body.draw()
+        for sheet in self._sheets:
+            sheet.draw()
 
     def select(self, number: int) -> None:
         """Select a chart, or the nearest one."""

@@ -63,7 +63,8 @@ class Monitor(ChartGrid):
         )  # fmt: skip
 
     def __init__(self, place: ViewPlace) -> None:
-        self._names = Tile("pages", Sheet(self._page_names))
+        self._strip = Sheet(self._page_names)
+        self._names = Tile("pages", self._strip)
         super().__init__(place, stats.SPANS[0], self._names)
         self._page, self._metric = _ALL, _OF_PROCESSORS[0]
         self._found = _Reading("", {_ALL: ()}, {})
@@ -101,7 +102,7 @@ class Monitor(ChartGrid):
     def _show_page(self) -> None:
         network, _, charts = self._found
         self.show_charts([stats.pinned(pin, network, charts.get(pin)) for pin in self._pins])
-        self._names.body.draw()
+        self._strip.draw()
 
     def _turn_to(self, page: str) -> None:
         self._page, self.cursor, self.first = page, 0, 0
@@ -147,8 +148,8 @@ class Monitor(ChartGrid):
 
     def on_click(self, event: events.Click) -> None:
         """Show the page whose name is under the pointer."""
-        region = self._names.body.region
-        if self._names.body.display and region.contains_point(event.screen_offset):
+        region = self._strip.region
+        if self._strip.display and region.contains_point(event.screen_offset):
             x = event.screen_x - region.x
             for step, name in enumerate(names := self._visible_names(region.width)):
                 if (x := x - len(name) - 2) < 0:
