@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from enum import StrEnum
 from typing import NamedTuple
 
@@ -141,10 +141,10 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     if height > 1:
         words = cut(pace.replace("/s", " calls/s") if width >= _CALLS_IN_WORDS else pace, width)
         figures = (words, role), (_right(took, width - len(words)), Role.TIME)
-        return [*_chart(numbers.history, width, height - 1), figures]
+        return [*_chart(numbers, width, height - 1), figures]
     if width < _CHART_IN_LINE:
         return [((cut(pace, width), role), (_right(took, width - len(pace)), Role.TIME))]
-    (chart,) = _chart(numbers.history, width - _NUMBERS, 1)
+    (chart,) = _chart(numbers, width - _NUMBERS, 1)
     return [(*chart, (pace.rjust(7), role), (_right(took, 6), Role.TIME))]
 
 
@@ -162,8 +162,10 @@ def _right(text: str, width: int) -> str:
     return text.rjust(width) if len(text) < width else ""
 
 
-def _chart(history: Sequence[float], width: int, height: int) -> list[Row]:
-    values = [*[0.0] * width, *history][-width:]
+def _chart(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
+    if numbers.rate and not numbers.history:  # not sampled, which is not the same as idle
+        return [((" " * width, Role.PLAIN),)] * height
+    values = [*[0.0] * width, *numbers.history][-width:]
     top = _HEADROOM * max(values)
     eighths = [max(2, round(8 * height * value / top)) if value else 1 for value in values]
     return [

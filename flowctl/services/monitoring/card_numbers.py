@@ -60,7 +60,8 @@ class CardMeter:
 
 def _read_stored(control: Control, topology: Topology) -> _Stored:
     network, now, began = topology.network, control.clock.now(), control.clock.monotonic()
-    queues = [end.queue for end in (*topology.sockets, *with_queue(topology.plugs))]
+    queues = [socket.queue for socket in topology.sockets]
+    queues += [plug.queue for plug in with_queue(topology.plugs)]
     depths, history = (
         flow_graphs.earlier_depths(control, network.name),
         _history(control, queues, now),
