@@ -25,7 +25,7 @@ async def at_hosts(screen: Screen) -> None:
 def test_gauges_and_the_last_sentence_fit_into_80_columns(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
-        row = next(line for line in screen.lines() if line.startswith(" h1"))
+        row = next(line for line in screen.content() if line.startswith(" h1"))
         for expected in ("running", "71%", "75%", "40%", "5.2", "6 workers ready", "█"):
             assert expected in row, expected
         assert "10 of 20 slots in use" in screen.heading

@@ -303,8 +303,8 @@ def test_inactive_key_shows_the_reason(home: Home) -> None:
         for key, why in (
             ("t", "t does nothing on a processor; on a call, message, run: trace"),
             ("i", "i does nothing here; in graphs: choose the numbers shown on the plugs"),
-            ("tab", "Tab does nothing here; in events, history: show the change history"),
-            ("=", "= does nothing; ? shows the keys"),
+            ("tab", "Tab does nothing here; in dashboards, events, history: next panel"),
+            ("%", "% does nothing; ? shows the keys"),
         ):
             await screen.press(key)
             assert why in screen.message
@@ -336,7 +336,8 @@ def test_empty_list_shows_the_reason(home: Home) -> None:
         await at_processors(screen)
         await screen.type("/nobody")
         await screen.press("enter")
-        await screen.until_shows("the filter hides 3 processors: Esc clears the filter")
+        await screen.until_shows("the filter hides 3 processors")
+        assert "Esc clears the filter" in screen.text
         await screen.press("escape", "enter")
         await screen.until_shows("no workers: ")
         await screen.type(":alerts")
@@ -349,9 +350,9 @@ def test_empty_list_shows_the_reason(home: Home) -> None:
 def test_the_mouse_may_be_used(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
-        await screen.pilot.click(offset=(5, 4))
+        await screen.pilot.click(offset=(5, 5))
         assert here(screen) == "shop/parse"
-        await screen.pilot.double_click(offset=(5, 5))
+        await screen.pilot.double_click(offset=(5, 6))
         await screen.until(lambda: screen.main_screen.view.word == "workers", "it opened")
 
     home.play(play)

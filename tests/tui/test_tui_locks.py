@@ -17,7 +17,7 @@ def test_locks_are_shown_and_respected(home: Home) -> None:
         await screen.press("5")
         await screen.until_shows("by ana@host")
         await screen.press("3")
-        await screen.until_shows("L ")
+        await screen.until_shows("◆ locked")
         await screen.press("/", "mail", "enter")
         await screen.until_shows("locked by ana@host since")
         await screen.press("+", "enter")

@@ -20,7 +20,11 @@ def test_all_actions_of_an_object_have_a_place_to_click(home: Home) -> None:
         await click(shown, "flowctl")
         await click(shown, "all actions for processor store")
         await shown.until_shows("Actions for processor store")
-        offered = {words[1] for line in shown.lines() if len(words := line.split()) > 2}
+        offered = {
+            words[1]
+            for line in shown.main_screen.panel.lines
+            if len(words := line.text.split()) > 2
+        }
         assert {"E", "M", "B", "Space", "W"} <= offered
         await click(shown, "mark the processor")
         await shown.until_shows("* marked")

@@ -100,6 +100,7 @@ def every_key(actions: Iterable[Action], keymap: Keymap, file: Path) -> list[Lin
 
 _PLACES = {
     "list": "lists", "text": "texts", "outline": "trees", "picture": "graphs",
+    "dashboard": "dashboards", "panel": "panels",
     "object": "lists and graphs", "pick": "lists and graphs",
 }  # fmt: skip
 """The names of scopes that are no views."""
