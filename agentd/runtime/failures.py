@@ -12,7 +12,8 @@ from .values import Fault
 
 _MESSAGE = 8192
 _TRACEBACK = 64 << 10
-_LONGEST_WAIT = 86400.0
+_LONGEST_WAIT = 1e10
+"""Replaces infinity, which JSON lacks; the worker applies the limits."""
 GAP = "\n...\n"
 """Replaces the middle of a text that is too long."""
 _FOLDER = os.path.dirname(os.path.abspath(__file__)) + os.sep

@@ -7,18 +7,12 @@ from __future__ import annotations
 
 import re
 
+from flowctl.portable.durations import seconds_of
 from flowctl.regex import lazy_compile
 
 LONGEST = 10 * 365 * 86400.0
 """Maximum duration in a recipe: ten years."""
 
-_UNITS = {"d": 86400.0, "h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
-_DURATION = lazy_compile(
-    r"(?:(?P<d>\d{1,12}(?:\.\d{1,9})?)d)?\s?(?:(?P<h>\d{1,9}(?:\.\d{1,9})?)h)?\s?"
-    r"(?:(?P<m>\d{1,9}(?:\.\d{1,9})?)m)?\s?(?:(?P<s>\d{1,9}(?:\.\d{1,9})?)s)?\s?"
-    r"(?:(?P<ms>\d{1,9}(?:\.\d{1,9})?)ms)?"
-)
-_NUMBER = lazy_compile(r"\d{1,12}(?:\.\d{1,30})?(?:[eE][-+]?\d{1,3})?")
 _SIZES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
 _SIZE = lazy_compile(r"(\d{1,18}(?:\.\d{1,6})?)\s?([KMGT]?)(?:i?B)?", re.IGNORECASE)
 _PERIODS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
@@ -34,29 +28,6 @@ def parse_duration(text: str) -> float:
     if (seconds := seconds_of(text)) > LONGEST:
         raise ValueError("longer than ten years")
     return seconds
-
-
-def seconds_of(text: str) -> float:
-    """Convert a duration such as `1h30m`, `250ms` or `2.5` to seconds.
-
-    Raises:
-        ValueError: the text is no duration.
-
-    >>> seconds_of("1h30m"), seconds_of("250ms"), seconds_of("2.5")
-    (5400.0, 0.25, 2.5)
-    """
-    if _NUMBER.fullmatch(text):
-        return float(text)
-    if text and (match := _DURATION.fullmatch(text)) and any(match.groups()):
-        return _sum(match.groupdict())
-    raise ValueError("not a duration")
-
-
-def _sum(parts: dict[str, str | None]) -> float:
-    # Milliseconds are divided, not multiplied: 3 / 1000 is the float 0.003, 3 * 0.001 is not.
-    given = {unit: float(text) for unit, text in parts.items() if text}
-    fraction = given.pop("ms", 0.0) / 1000
-    return sum(number * _UNITS[unit] for unit, number in given.items()) + fraction
 
 
 def duration_text(seconds: float) -> str:
