@@ -24,6 +24,7 @@ class NetworkOptions(TypedDict, total=False):
     agents: Mapping[str, Mapping[str, Json]]
     nodes: Mapping[str, Mapping[str, Json]]
     deployments: Mapping[str, Mapping[str, Json]]
+    pages: Mapping[str, Sequence[Mapping[str, str]]]
 
 
 class ProcessorSettings(TypedDict, total=False):

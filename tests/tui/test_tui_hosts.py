@@ -105,7 +105,7 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
         assert any("⠀" < char <= "⣿" for char in screen.text)
         for span in ("6h", "24h", "15m"):
             await screen.press("apostrophe")
-            await screen.until_shows(f"last {span}")
+            await screen.until_shows(f" {span} ─")
         await screen.until_shows("11:45:00")
         await screen.press("s")
         assert screen.main_screen.view.word == "stats"

@@ -19,6 +19,7 @@ from flowctl.model.networks.container import Container
 from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
+from flowctl.model.networks.pages import Page
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import EnvFile, SecretReference
@@ -329,7 +330,7 @@ class DeploymentSpec(Struct, frozen=True, kw_only=True):
 
 
 class NetworkSpec(Struct, frozen=True, kw_only=True):
-    """A recipe. All tuples are sorted by name (plugs by derived name), except comments."""
+    """A recipe. All tuples are sorted by name (plugs by derived name), except comments and pages."""
 
     name: str
     processors: tuple[ProcessorSpec, ...] = ()
@@ -339,6 +340,7 @@ class NetworkSpec(Struct, frozen=True, kw_only=True):
     strategy: str = "BALANCED"
     description: str = ""
     comments: tuple[Comment, ...] = ()
+    pages: tuple[Page, ...] = ()
 
     def alone(self) -> NetworkSpec:
         """Return the network with its settings, without the objects in it."""

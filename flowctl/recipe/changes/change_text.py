@@ -82,6 +82,8 @@ def _field(name: str, before: Any, after: Any) -> str:
     >>> _field("description", "", "checks the shelf"), _field("host", "h1", "")
     ('description set to checks the shelf', 'host removed')
     """
+    if name == "pages":
+        return "pages changed"
     if name == "env":  # values may be secret
         before, after = (sorted(value or {}) for value in (before, after))
     if isinstance(before, dict) and isinstance(after, dict):

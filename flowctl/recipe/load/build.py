@@ -32,6 +32,7 @@ from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import EnvFile
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.nodes import inline, needs_task, no_source, schemas
+from flowctl.recipe.load.pages import build_pages
 from flowctl.recipe.syntax import requirements
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.scalars import AUTO
@@ -83,6 +84,7 @@ def build(recipe: Values, folder: str, notes: Notes, *, auto_concurrency: int = 
         ),
         agents=agents,
         deployments=deployments,
+        pages=build_pages(recipe.get("pages", {}), notes),
     )
     return Built(spec=spec, plug_paths=tuple(f"plugs[{index}]" for index, _ in plugs))
 

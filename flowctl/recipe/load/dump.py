@@ -77,6 +77,7 @@ def recipe_values(spec: NetworkSpec) -> dict[str, Any]:
         **_unless_empty("plugs", [_plug(plug) for plug in spec.plugs]),
         **_unless_empty("agents", {agent.name: _agent(agent) for agent in spec.agents}),
         **_unless_empty("deployments", {d.name: _record(d) for d in spec.deployments}),
+        **_unless_empty("pages", {page.name: [*map(_record, page.charts)] for page in spec.pages}),
     }
 
 

@@ -135,6 +135,12 @@ def resumed_sockets(recipe: str | Mapping[str, Any]) -> frozenset[str]:
     )
 
 
+def has_pages(recipe: str) -> bool:
+    """Return whether the text of a valid recipe has the key `pages`, which may be empty."""
+    node = read_tree(recipe, Notes()) if "pages" in recipe else None
+    return node is not None and any(entry.key == "pages" for entry in _entries(node))
+
+
 def is_for_pyfi(node: Node) -> bool:
     """Return whether a document describes a network for PYFI, which `flowctl import` converts."""
     found = (entry.value for entry in _entries(node) if entry.key == "network")

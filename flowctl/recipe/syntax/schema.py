@@ -14,6 +14,7 @@ from flowctl.model.networks.flow import (
     ProcessorSpec,
     SocketSpec,
 )
+from flowctl.model.networks.pages import Pin
 from flowctl.model.networks.schedule import Schedule
 from flowctl.recipe.syntax import kinds, scalars
 from flowctl.recipe.syntax.kinds import (
@@ -225,6 +226,13 @@ RECIPE = RecordKind(
         Key("agents", MapOf(scalars.HOST, AGENT), "Agents, by name."),
         Key("nodes", MapOf(scalars.HOST, AGENT), "Same as agents."),
         Key("deployments", MapOf(scalars.HOST, DEPLOYMENT), "Pinned deployments, by name."),
+        Key(
+            "pages",
+            MapOf(scalars.NAMED, ListOf(RecordKind("a pinned chart", keys(Pin)))),
+            "Pages for the monitor of the cockpit, by name. Each is a list of charts, such as "
+            "`sales: [{chart: calls}, {value: amount, processor: price}]`; `pages: {}` deletes all.",
+            default="the pages that the network has",
+        ),
     ),
 )
 

@@ -61,6 +61,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """The text, for the lines of problems, if it uses other networks as processors."""
     resumed: frozenset[str] = frozenset()
     """The sockets for which it has `paused: false`, which a spec cannot distinguish from no such key."""
+    has_pages: bool = False
+    """Whether it has the key `pages`; without it, the network keeps its pages."""
     blobs: dict[str, bytes] = {}
     """The files of its projects, which a plan has read and `apply` stores."""
 
@@ -148,7 +150,7 @@ def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
     Raises:
         RecipeError: it is invalid.
     """
-    from flowctl.recipe.load.parse import parse, resumed_sockets
+    from flowctl.recipe.load.parse import has_pages, parse, resumed_sockets
 
     cores = usable_cores()
     spec = parse(text, source=source, folder=str(folder), read=source_text, auto_concurrency=cores)
@@ -158,7 +160,11 @@ def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
         spec = with_comments(spec, text)
     uses_networks = any(processor.network for processor in spec.processors)
     return Recipe(
-        spec=spec, source=source, text=text if uses_networks else "", resumed=resumed_sockets(text)
+        spec=spec,
+        source=source,
+        text=text if uses_networks else "",
+        resumed=resumed_sockets(text),
+        has_pages=has_pages(text),
     )
 
 
@@ -182,7 +188,9 @@ def from_values(values: Mapping[str, Any], source: str, folder: Path | None = No
         read=source_text,
         auto_concurrency=usable_cores(),
     )
-    return Recipe(spec=spec, source=source, resumed=parse.resumed_sockets(values))
+    return Recipe(
+        spec=spec, source=source, resumed=parse.resumed_sockets(values), has_pages="pages" in values
+    )
 
 
 def from_spec(spec: NetworkSpec, source: str = "program") -> Recipe:
@@ -251,6 +259,13 @@ def plan(
     spec = files.spec
     if found and origin is not Origin.EDIT:
         spec, notes = operating_state.keep(control, spec, found, recipe.resumed)
+    if found and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
+        spec = msgspec.structs.replace(spec, pages=found.pages)
+    if spec.pages:
+        from flowctl.recipe.load.pages import without_missing
+
+        spec, missing = without_missing(spec)
+        notes += missing
     changes = msgspec.structs.replace(diff(found, spec), names=dict(names))
     edited = files.edited()
     for name, paths in projects.changed_files(changes):

@@ -308,7 +308,7 @@ def _history_trigger(table: str, events: str) -> _Trigger:
 
 
 _SETTINGS = "name, spec, generation, restarts, requested_status, closed"
-_RECIPE = "name, strategy, recipe, description, comments"
+_RECIPE = "name, strategy, recipe, description, comments, pages"
 _SAME_KEY = f"{_PEOPLE} AND OLD.key_id = NEW.key_id"
 """With a new key, the values stay the same."""
 _TRIGGERS = {

@@ -66,11 +66,11 @@ def _network(database: Database, network: str, change: Change) -> None:
             "recipe": "",
             "description": spec.description,
             "comments": (),
-            "pages": (),
+            "pages": spec.pages,
         }
         insert(database, NetworkRow, [row])
     else:
-        values = {"strategy": spec.strategy, "description": spec.description}
+        values = {"strategy": spec.strategy, "description": spec.description, "pages": spec.pages}
         update(database, NetworkRow, [NetworkRow.name == network], **values)
 
 

@@ -28,6 +28,7 @@ from flowctl.model.networks.secret import Secret
 from flowctl.recipe.load.copied_plugs import wait_all_sockets
 from flowctl.recipe.load.new_names import (
     renamed_comments,
+    renamed_pages,
     renamed_plug,
     renamed_processor,
     with_own_steps,
@@ -122,7 +123,7 @@ class Renaming(Repository):
         embedded_networks.follow_renaming(
             self.database, f"{network}/{old}.", f"{network}/{new}.", names
         )
-        self._follow_comments(network, old, new, names)
+        self._follow_in_recipe(network, old, new, names)
         lock = exactly(ObjectLockRow, network=network, kind="processor", name=old)
         update(self.database, ObjectLockRow, lock, name=new)
         workers = exactly(WorkerRow, network=network, processor=old)
@@ -132,12 +133,17 @@ class Renaming(Repository):
         record(self.database, "processor", new, "renamed", f"formerly {old}", network)
         bump_revision(self.database, network)
 
-    def _follow_comments(self, network: str, old: str, new: str, plugs: Mapping[str, str]) -> None:
+    def _follow_in_recipe(self, network: str, old: str, new: str, plugs: Mapping[str, str]) -> None:
         where = exactly(NetworkRow, name=network)
-        for (comments,) in select(self.database, [NetworkRow.comments], *where):
-            if comments:
-                renamed = renamed_comments(comments, old, new, plugs)
-                update(self.database, NetworkRow, where, comments=renamed)
+        for comments, pages in select(
+            self.database, [NetworkRow.comments, NetworkRow.pages], *where
+        ):
+            if comments or pages:
+                update(
+                    self.database, NetworkRow, where,
+                    comments=renamed_comments(comments, old, new, plugs),
+                    pages=renamed_pages(pages, old, new, plugs),
+                )  # fmt: skip
 
     def _processor(self, network: str, spec: ProcessorSpec, changed: ProcessorSpec) -> None:
         if changed == spec:

@@ -68,8 +68,9 @@ def help_lines(
 
 
 def tabs(cockpit: Application, current: str) -> list[Tab]:
-    """Return the views with a digit, and the menu, which stands for all others."""
+    """Return the views with a key, and the menu, which stands for all others."""
     keyed = sorted((view.key, word) for word, view in cockpit.views.items() if view.key)
+    keyed.insert(3, keyed.pop(0))  # the monitor, whose key is no digit, follows the graph
     entries = [(word.capitalize(), f"view.{word}", word == current) for _, word in keyed]
     entries.append(("More", "menu", not any(entry[2] for entry in entries)))
     return [Tab(cockpit.keymap.key_label(cockpit.registry[entry[1]]), *entry) for entry in entries]

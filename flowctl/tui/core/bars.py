@@ -55,6 +55,7 @@ _HINTED = {
     "logs.follow": "follow", "logs.level": "level", "logs.since": "since",
     "feed.other": "changes", "journal.other": "events", "journal.command": "copy command",
     "past.earlier": "earlier", "past.later": "later", "past.time": "time", "stats.since": "range",
+    "monitor.open": "open", "charts.pin": "pin",
     "look.logs": "logs", "panel.next": "next panel", "draft.add": "add", "socket.send": "send",
     "graph.bottleneck": "bottleneck", "graph.past": "past", "graph.next": "next problem",
     "call.replay": "run again", "schedule.fire": "run now",

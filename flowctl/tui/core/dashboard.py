@@ -113,7 +113,7 @@ class Dashboard(View):
 
     def compose(self) -> Iterator[Widget]:
         """Create the frames, and the contents above them."""
-        self.frame.styles.position = "absolute"
+        self.frame.styles.position, self.frame.styles.height = "absolute", "100%"
         yield self.frame
         yield from (tile.body for tile in self.tiles)
 

@@ -15,6 +15,7 @@ from flowctl.tui.views.hosts import HostsView
 from flowctl.tui.views.library import LibraryView
 from flowctl.tui.views.lists import LISTED
 from flowctl.tui.views.logs import Logs
+from flowctl.tui.views.monitor import Monitor
 from flowctl.tui.views.overview import OverviewView
 from flowctl.tui.views.past import Past
 from flowctl.tui.views.path import Path
@@ -33,6 +34,7 @@ VIEWS: tuple[type[View], ...] = (
     OverviewView,
     Networks,
     Graph,
+    Monitor,
     Queues,
     Processors,
     HostsView,
