@@ -12,15 +12,18 @@ if TYPE_CHECKING:
     from flowctl.client import Flow, Handle, funnel, parallel, pipeline, segment
     from flowctl.errors import CallFailed, FlowError, TimedOut
     from flowctl.portable.app import App, Context, Task
+    from flowctl.portable.attempts import Fail, Retry
 
 __version__ = "0.3.0"
 __all__ = [
     "App",
     "CallFailed",
     "Context",
+    "Fail",
     "Flow",
     "FlowError",
     "Handle",
+    "Retry",
     "Route",
     "Task",
     "TimedOut",
@@ -35,9 +38,11 @@ _PLACES = {
     "App": "flowctl.portable.app",
     "CallFailed": "flowctl.errors",
     "Context": "flowctl.portable.app",
+    "Fail": "flowctl.portable.attempts",
     "Flow": "flowctl.client",
     "FlowError": "flowctl.errors",
     "Handle": "flowctl.client",
+    "Retry": "flowctl.portable.attempts",
     "Route": "flowctl.authoring",
     "Task": "flowctl.portable.app",
     "TimedOut": "flowctl.errors",

@@ -16,7 +16,10 @@ from typing import Any, NamedTuple, NoReturn
 _FLOWCTL = os.path.abspath(os.path.join(__file__, "..", "..", "..", "flowctl"))
 """The folder that contains `portable`; in a container, `runtime` and `portable` are in /run/flowctl."""
 _REPLACED = ("flowctl", "flowctl.authoring", "flowctl.client", "flowctl.errors")
-_PORTABLE = dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.app")
+_PORTABLE = {
+    **dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.app"),
+    **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.attempts"),
+}
 """The module of each public name that works here as it does everywhere."""
 _CLIENT = ("Flow", "Handle", "LocalRun", "Pattern", "Processor", "Socket", "Trace")
 _CANVASES = ("funnel", "parallel", "pipeline", "segment")

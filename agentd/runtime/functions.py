@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 _SOURCE = 64 << 10
 """Characters of a function's source that are reported."""
+_APPS = "flowctl.portable.app"
 
 
 class Python:
@@ -43,15 +44,28 @@ class Python:
         self._is_typed = bool(setup.get("typed"))
         if self._is_typed:  # first: it adds `App` to an installed flowctl that is older
             importlib.import_module("flowctl.portable")
-        self._module = self._load(setup)
-        self._owner = self._instantiate() if self._class else self._module
         self._tasks: dict[str, Task] = {}
         self._loop: EventLoop | None = None
         self._state: State | None = None
+        self._started: list[Any] = []
+        """The apps whose `on_start` hooks have run."""
+        self._module = self._load(setup)
+        self._owner = self._instantiate() if self._class else self._module
 
     def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
-        """Return the tasks with these names; raises Fault if one is missing."""
+        """Return the tasks with these names; raises Fault if one is missing.
+
+        The hooks of their apps run, so this raises what these do.
+        """
+        for value in list(vars(self._module).values()):
+            if type(value).__module__ == _APPS and type(value).__name__ == "App":
+                value.hooks.prepare_import(self._wait)
         tasks = [self._show(name) for name in names]
+        for app in dict.fromkeys(task.app for task in self._tasks.values() if task.app):
+            app.hooks.start(self._wait)
+            self._started.append(app)
+        if self._loop is not None:
+            self._loop.end_call(has_failed=False)
         self._state = State()
         return tasks
 
@@ -96,14 +110,16 @@ class Python:
         routes = []
         for name, test in call["tests"].items():
             answer = self._call(test, call, body)[0]
-            if self._wait(_await(answer)) if inspect.isawaitable(answer) else answer:
+            if self._wait(answer) if inspect.isawaitable(answer) else answer:
                 routes.append(name)
         if "parts" in call:
             return Outcome(*write_value(read_input(call, body), self._limit), False, routes)
         return Outcome(call.get("content_type", JSON), body, False, routes)
 
     def stop(self) -> None:
-        """Cancel the background tasks of async functions."""
+        """Run the `on_stop` hooks, and cancel the background tasks of async functions."""
+        while self._started:
+            self._started.pop().hooks.stop(self._wait)
         if self._loop is not None:
             self._loop.stop()
 
@@ -139,10 +155,10 @@ class Python:
         if not callable(function):
             where = f"module {module.__name__}" if owner is module else f"class {self._class}"
             raise Fault("task", _describe_missing(word, owner, where))
-        if self._is_typed or type(function).__module__ == "flowctl.portable.app":
+        if self._is_typed or type(function).__module__ == _APPS:
             from .typed import TypedTask  # its imports take time
 
-            return self._tasks.setdefault(name, TypedTask(function))
+            return self._tasks.setdefault(name, TypedTask(function, self._wait))
         return self._tasks.setdefault(name, Task(function))
 
     def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
@@ -186,14 +202,14 @@ class Python:
             return emitter.exhaust(result), True
         if inspect.isasyncgen(result):
             return self._wait(emitter.exhaust_async(result)), True
-        return (self._wait(_await(result)) if inspect.isawaitable(result) else result), False
+        return (self._wait(result) if inspect.isawaitable(result) else result), False
 
-    def _wait(self, coroutine: Any) -> Any:
+    def _wait(self, awaitable: Any) -> Any:
         if self._loop is None or self._loop.is_closed:
             from .event_loop import EventLoop  # asyncio takes time to load
 
             self._loop = EventLoop(self._owner)
-        return self._loop.run(coroutine)
+        return self._loop.run(_await(awaitable))
 
 
 async def _await(awaitable: Any) -> Any:

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from flowctl.portable import app
+from flowctl.portable.hooks import run_task
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.portable.signatures import Signature, arguments_of, by_position, schema_of
 
@@ -23,14 +24,15 @@ _BYTES, _RAW = ("bytes", "bytearray"), '{"type":"string","format":"binary"}'
 class TypedTask(Task):
     """A function of a processor with `typed: true`, or the task of an `App`, which has no reserved parameters."""
 
-    def __init__(self, function: Callable[..., Any]) -> None:
+    def __init__(self, function: Callable[..., Any], wait: Callable[[Any], Any]) -> None:
         declared = function if isinstance(function, app.Task) else None
         super().__init__(declared.function if declared else function)
         try:
             self._signature = declared.signature if declared else Signature(function, 0, OFFERED)
         except Mismatch as error:
             raise Fault("task", f"{getattr(function, '__name__', function)}(): {error}") from None
-        self._takes_context = bool(declared and declared.takes_context)
+        self._declared, self._wait = declared, wait
+        self.app = declared.app if declared else None
         self.offers = () if declared else self.offers
         parameters, converters = self._signature.parameters, self._signature.converters
         self.arguments = [
@@ -50,9 +52,11 @@ class TypedTask(Task):
             args, kwargs = signature.load(self._by_name(value, form), **offered)
         except Mismatch as error:
             raise Fault("schema", str(error)) from None
-        if self._takes_context:
-            args.insert(0, _context(form))
-        result = self.function(*args, **kwargs)
+        declared = self._declared
+        if declared and (declared.takes_context or declared.app.hooks.around_call):
+            result = run_task(declared, _context(form), args, kwargs, self._wait)
+        else:
+            result = self.function(*args, **kwargs)
         if type(result) in PLAIN:
             return _dump(signature.result, result)
         if inspect.isgenerator(result):

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import SupportsFloat, cast, overload
+from typing import overload
 
-from flowctl.clock import SystemClock
 from flowctl.errors import InvalidInput
+from flowctl.portable.durations import to_delay, to_seconds
 
 Duration = float | str | timedelta | datetime
 """Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""
-LONGEST_DELAY = timedelta(days=36_500).total_seconds()
 _INSTANT = 1e-6
 
 
@@ -29,7 +28,10 @@ def timeout_seconds(timeout: Duration | None) -> float | None:
     """
     if timeout is None:
         return None
-    seconds = _seconds(timeout, "timeout")
+    try:
+        seconds = to_seconds(timeout, "timeout")
+    except ValueError as error:
+        raise InvalidInput(str(error)) from error
     return max(seconds, _INSTANT) if isinstance(timeout, datetime) else seconds
 
 
@@ -39,28 +41,7 @@ def delay_seconds(delay: Duration) -> float:
     Raises:
         InvalidInput: it is no duration, negative, or longer than 100 years.
     """
-    seconds = _seconds(delay, "delay")
-    if seconds < 0:
-        raise InvalidInput(f"the delay must not be negative, got {seconds:g} s")
-    if not seconds <= LONGEST_DELAY:
-        raise InvalidInput(f"the delay must be at most 100 years, got {seconds:g} s")
-    return seconds
-
-
-def _seconds(value: object, name: str) -> float:
     try:
-        if isinstance(value, timedelta):
-            return value.total_seconds()
-        if isinstance(value, datetime):
-            return max(0.0, value.timestamp() - SystemClock().now().timestamp())
-        if isinstance(value, str):
-            from flowctl.recipe.syntax.units import seconds_of
-
-            return seconds_of(value)
-        if hasattr(value, "__float__"):
-            return float(cast("SupportsFloat", value))
-    except (OverflowError, TypeError, ValueError) as error:
-        raise InvalidInput(f"invalid {name} {value!r}: {error}") from error
-    raise InvalidInput(
-        f"invalid {name} {value!r}", remedy="give a number of seconds, a timedelta or a datetime"
-    )
+        return to_delay(delay)
+    except ValueError as error:
+        raise InvalidInput(str(error)) from error

@@ -10,12 +10,14 @@ import functools
 import inspect
 import sys
 from collections.abc import Coroutine, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Callable, Generic, Literal, TypeVar, overload
 
 from flowctl.portable import sending
 from flowctl.portable.conversion import ANY
+from flowctl.portable.hooks import Hooks
 from flowctl.portable.scalar_types import Mismatch
 from flowctl.portable.signatures import Signature
 
@@ -31,6 +33,8 @@ else:
 
     P = getattr(typing, "ParamSpec", TypeVar)("P")  # since Python 3.10
 R = TypeVar("R")
+Hook = TypeVar("Hook", bound=Callable[[], object])
+CallHook = TypeVar("CallHook", bound=Callable[["Context"], object])
 
 SHARED = "tasks"
 """The processor of the tasks that name none."""
@@ -205,6 +209,7 @@ class App:
         """By the names of their sockets."""
         self.processors: dict[str, dict[str, Any]] = {}
         self.plugs: list[tuple[object, object, dict[str, Any]]] = []
+        self.hooks = Hooks()
 
     def __repr__(self) -> str:
         return f"App({self.name!r})"
@@ -280,6 +285,29 @@ class App:
         """Forward the results of a task or socket (with `on="error"` its failures) to another."""
         self.plugs.append((source, target, dict(options)))
 
+    def before_import(self, hook: Hook, /) -> Hook:
+        """Run a function before `apply` or an executor imports the other modules with tasks: `django.setup`."""
+        self.hooks.before_import.append(_checked_hook(hook))
+        return hook
+
+    def on_start(self, hook: Hook, /) -> Hook:
+        """Run a function in each executor before its first call; if it raises, the processor is in error."""
+        self.hooks.on_start.append(_checked_hook(hook))
+        return hook
+
+    def on_stop(self, hook: Hook, /) -> Hook:
+        """Run a function in each executor after its last call, unless the executor is killed."""
+        self.hooks.on_stop.append(_checked_hook(hook))
+        return hook
+
+    def around_call(self, hook: CallHook, /) -> CallHook:
+        """Run each call inside a function that takes the `Context`, and yields once or returns a context manager.
+
+        The exception of a call is raised at the `yield`. An exception of the hook fails the call.
+        """
+        self.hooks.around_call.append(_checked_hook(hook, "context"))
+        return hook
+
     def close(self) -> None:
         """Close the connections, as the end of the program does; the next send opens them again."""
         sending.dispatcher().close(self)
@@ -287,6 +315,18 @@ class App:
 
 def _title(task: Task[..., Any]) -> tuple[str, str]:
     return task.__module__, task.__qualname__
+
+
+def _checked_hook(hook: Any, *parameters: str) -> Any:
+    name = getattr(hook, "__name__", repr(hook))
+    try:
+        with suppress(ValueError):  # some functions written in C have no signature
+            inspect.signature(hook, follow_wrapped=False).bind(*parameters)
+    except TypeError:
+        raise TypeError(f"the hook must be callable as {name}({', '.join(parameters)})") from None
+    if not parameters and (inspect.isgeneratorfunction(hook) or inspect.isasyncgenfunction(hook)):
+        raise TypeError(f"the hook {name}() must not yield; use @app.on_start and @app.on_stop")
+    return hook
 
 
 def _check_function(function: Any, takes_context: bool) -> None:

@@ -64,7 +64,7 @@ class CallEnd(msgspec.Struct):
     gathers: tuple[Gather, ...] | None = None
     """The scatters that the outputs still belong to; None: those of the message."""
     retry_after: float = 0.0
-    """Minimum seconds before the next attempt, as requested by the exception."""
+    """Seconds before the next attempt, as requested by the exception."""
 
 
 @dataclass(frozen=True)
@@ -109,10 +109,12 @@ def route_outcome(
     if outcome.failure.type == "cancelled":
         return _route_cancellation(route, message, outcome, received_at)
     rule = route.socket.spec.retry or route.processor.spec.retry
-    delay = next_attempt(rule, message, outcome.failure, outcome.classes, jitter)
+    delay = next_attempt(
+        rule, message, outcome.failure, outcome.classes, jitter, outcome.retry_after
+    )
     if delay is None:
         return _route_failure(route, message, outcome, received_at)
-    return _route_retry(route, message, outcome, received_at, max(delay, outcome.retry_after))
+    return _route_retry(route, message, outcome, received_at, delay)
 
 
 def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:

@@ -61,6 +61,7 @@ def recipe(declared: App | type) -> Recipe:
     if not isinstance(declared, App):
         source = f"{declared.__module__}:{declared.__qualname__}"
         return recipes.from_values(recipe_of(declared), source)
+    _prepare_import(declared)
     for name in declared.include:
         _import_module(name)
     project = project_of(declared)
@@ -86,6 +87,14 @@ def _importing_from(*folders: Path) -> Iterator[None]:
         for folder in added:
             if folder in sys.path:
                 sys.path.remove(folder)
+
+
+def _prepare_import(app: App) -> None:
+    try:
+        app.hooks.prepare_import(lambda coroutine: import_module("asyncio").run(coroutine))
+    except (Exception, SystemExit) as error:
+        message = f"a before_import hook of {place_of_app(app)} failed: {_format_error(error)}"
+        raise InvalidInput(message) from error
 
 
 def _import_module(name: str) -> ModuleType:
