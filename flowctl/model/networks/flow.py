@@ -19,6 +19,7 @@ from flowctl.model.networks.container import Container
 from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
+from flowctl.model.networks.pages import Page
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import EnvFile, SecretReference
@@ -242,8 +243,14 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     ] = {}
     env_file: tuple[EnvFile, ...] = ()
     """Later files override earlier ones, and `env` overrides all."""
-    python: str = ""
-    """The version of the interpreter, or a range; if empty, that of the agent if the code allows it."""
+    python: Annotated[
+        str,
+        RecipeKey(
+            "Version of Python, such as 3.12; the host must have it.",
+            "python",
+            "that of the agent, if requires-python of the project allows it",
+        ),
+    ] = ""
     labels: Annotated[
         dict[str, str], RecipeKey("Labels that an agent must have.", "some_text")
     ] = {}
@@ -323,7 +330,7 @@ class DeploymentSpec(Struct, frozen=True, kw_only=True):
 
 
 class NetworkSpec(Struct, frozen=True, kw_only=True):
-    """A recipe. All tuples are sorted by name (plugs by derived name), except comments."""
+    """A recipe. All tuples are sorted by name (plugs by derived name), except comments and pages."""
 
     name: str
     processors: tuple[ProcessorSpec, ...] = ()
@@ -333,6 +340,7 @@ class NetworkSpec(Struct, frozen=True, kw_only=True):
     strategy: str = "BALANCED"
     description: str = ""
     comments: tuple[Comment, ...] = ()
+    pages: tuple[Page, ...] = ()
 
     def alone(self) -> NetworkSpec:
         """Return the network with its settings, without the objects in it."""
