@@ -386,7 +386,7 @@ def test_every_setting_is_changed_in_a_form(home: Home) -> None:
         view(shown).graph_widget.go(Item("mail"))
         await shown.press("E", "S")
         await shown.until_shows("Settings of processor mail")
-        fields = [line.split()[1] for line in shown.lines() if line.count("│") > 1]
+        fields = [line.text.split()[1] for line in shown.main_screen.panel.lines[1:-1]]
         at = fields.index("timeout") - fields.index("type")
         await shown.press(*["down"] * at, "enter")
         await shown.type("soon")

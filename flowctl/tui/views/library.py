@@ -32,7 +32,7 @@ class LibraryView(Browser):
         self._entries: dict[str, LibraryEntry] = {}
         self.networks: Sequence[str] = ()
         """The networks that an entry may be added to."""
-        self.grid.empty_reason = lambda: "no entry matches: Esc clears the filter"
+        self.grid.empty_reason = lambda: "no entry matches; `Esc` clears the filter"
         self.set_tiles(
             Tile("library", self.grid),
             Tile("parameters", self._sheet(shown.about_lines, wraps=True)),

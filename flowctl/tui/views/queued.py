@@ -71,7 +71,7 @@ CHANGES = (
         ),
     ),
     change(
-        "message.requeue", "Q", "requeue: send the dead letter back to its socket", Danger.MILD,
+        "message.requeue", "Q", "retry: send the dead letter back to its socket", Danger.MILD,
         Effect(command("queue retry", lambda target, _: [_queue(target), target.name]), _requeue, "requeue"),
         _is_dead,
     ),
