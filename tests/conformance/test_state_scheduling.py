@@ -10,11 +10,13 @@ import pytest
 from flowctl.errors import Conflict
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.charts import Traffic
 from flowctl.model.cluster.reports import Fire, Sample
 from flowctl.model.ids import CallId
+from flowctl.model.states import CallStatus
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
-from tests.stores import NOON, outgoing
+from tests.stores import NOON, call, outgoing
 
 LATER = NOON + timedelta(days=300)
 
@@ -130,6 +132,23 @@ def test_samples_are_kept_in_order_and_expire(store: Store) -> None:
     assert len(store.scheduling.samples("agent", "", "", NOON)) == 3
     assert store.scheduling.expire(NOON + timedelta(seconds=2)) == 2
     assert store.scheduling.samples("agent", "host", "", NOON) == [sample(2, 0.5)]
+
+
+def test_charts_read_traffic_joined_values_and_emitted_data(store: Store) -> None:
+    traffic = Traffic(5.0, taken=3, durations={-40: 3})
+    stored = Sample(
+        at=NOON, kind="network", object="shop", metric="traffic", value=3, traffic=traffic
+    )
+    store.scheduling.sample([stored, sample(1, 0.25)])
+    assert store.scheduling.samples_of("network", ["shop", "x"], ["traffic"], NOON) == [stored]
+    waiting = call("c", status=CallStatus.WAITING, started_at=None, finished_at=None)
+    store.traffic.recorder.begin([waiting])
+    joined = store.traffic.calls.count_joined(NOON - timedelta(days=1), LATER)
+    assert joined == [("shop", waiting.socket, waiting.plug, 1)]
+    note = '{"socket":"parse.rows","data":1}'
+    store.events.add([Event(id=0, at=NOON, kind="call", object="c", action="data", network="shop", note=note)])  # fmt: skip
+    assert [found for _, found in store.events.emitted("shop", "parse", NOON, 9)] == [note]
+    assert not store.events.emitted("shop", "store", NOON, 9)
 
 
 def test_many_samples_expire_in_batches(store: Store, monkeypatch: pytest.MonkeyPatch) -> None:
