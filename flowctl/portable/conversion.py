@@ -67,6 +67,7 @@ class _Compiler:
             return _literal(parts)
         if origin is tuple and parts[-1:] == (...,):
             return _list(tuple, self.compile(parts[0], variables))
+        parts = () if origin is abc.Callable else parts  # refused by its name
         return self._generic(origin, [self.compile(part, variables) for part in parts])
 
     def _generic(self, origin: Any, parts: list[Converter]) -> Converter:

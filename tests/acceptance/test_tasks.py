@@ -94,6 +94,7 @@ def test_limits_of_one_task_leave_the_others_alone(cluster: Cluster) -> None:
         assert tasks.add.options(key="k", timeout=60).call(key=1, context=2, delay=3) == 6
         assert asyncio.run(tasks.flaky.options(timeout=60).acall()) == 3
         assert {tasks.rare.handle(handle.id).status for handle in held} == {"queued"}
+        assert "the rate limit of tasks.rare allows 1/h" in cluster.flowctl("why", "limits/tasks")
         with pytest.raises(InvalidArguments, match='missing argument "context"'):
             flow.tasks.add({"key": 1})
         with pytest.raises(CallFailed, match=r"0\.2|200 ?ms") as failed:

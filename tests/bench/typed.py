@@ -1,7 +1,8 @@
-"""What a typed call costs beside a plain one with the same JSON: they take turns, so load affects both."""
+"""What a typed call costs beside a plain one with the same JSON: they are mixed, so load affects both."""
 
 from __future__ import annotations
 
+import random
 import statistics
 import sys
 import time
@@ -63,7 +64,7 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
 
 def _compare(plain: Callable[[], object], typed: Callable[[], object]) -> dict[str, float]:
     took: dict[Callable[[], object], list[float]] = {plain: [], typed: []}
-    for call in (plain, typed) * CALLS:
+    for call in random.Random(0).sample((plain, typed) * CALLS, 2 * CALLS):
         began = time.perf_counter()
         call()
         took[call].append(1000 * (time.perf_counter() - began))

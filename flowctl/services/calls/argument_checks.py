@@ -45,8 +45,8 @@ def check(control: Control, socket: Socket, payloads: Sequence[Payload]) -> None
     socket = control.store.flows.socket(socket.name, socket.network)
     problem = _problem(socket, payloads)
     if problem and not health.unserved_reason(control, socket.network, socket.processor):
-        remedy = f"nothing was sent; see its arguments: flowctl describe socket/{socket.name}"
-        raise InvalidArguments(f"{socket.name}: {problem}", remedy=remedy)
+        remedy = f"flowctl describe socket/{socket.name}"
+        raise InvalidArguments(f"nothing was sent to {socket.name}: {problem}", remedy=remedy)
 
 
 def _problem(socket: Socket, payloads: Sequence[Payload]) -> str:
@@ -65,6 +65,8 @@ def _problem(socket: Socket, payloads: Sequence[Payload]) -> str:
                     return str(found[0]).removeprefix("/")
     except Mismatch as error:
         return str(error)
+    except ValueError:  # such as a pattern that only Python can read: the task decides
+        pass
     return ""
 
 

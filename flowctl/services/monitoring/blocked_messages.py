@@ -20,19 +20,23 @@ from flowctl.services.queues.orphaned_queues import LEFT
 _ORPHAN = "its socket or plug was removed"
 
 
-def rate_limit(processor: Processor) -> Finding | None:
-    """Return the rate limit of a processor, if any, which delays calls."""
-    rate = processor.spec.rate
+def rate_limit(processor: Processor, socket: str = "") -> Finding | None:
+    """Return the rate limit that delays the calls of a socket, or of any socket of a processor, if there is one."""
+    rates = {f"{processor.name}.{own.name}": own.rate for own in processor.spec.sockets if own.rate}
+    name = socket if socket in rates else processor.name
+    if not (socket or processor.spec.rate):
+        name = next(iter(rates), name)
+    rate = rates.get(name, processor.spec.rate)
     if rate is None:
         return None
     allowed = rate_text(rate.calls, rate.per) or f"{rate.calls:g} calls in {rate.per:g} s"
-    text = f"the rate limit of {processor.name} allows {allowed}"
+    text = f"the rate limit of {name} allows {allowed}"
     return findings.about(processor, text, "raise `rate` in its recipe and apply it")
 
 
-def obstacle(processor: Processor) -> Finding | None:
+def obstacle(processor: Processor, socket: str = "") -> Finding | None:
     """Return the main reason why a processor leaves messages in its queues, if there is one."""
-    return next(iter(findings.of_processor(processor)), None) or rate_limit(processor)
+    return next(iter(findings.of_processor(processor)), None) or rate_limit(processor, socket)
 
 
 def explain_queues(
@@ -54,11 +58,11 @@ def explain_queues(
         for processor in processors or health.with_live_status(control, network)
     }
     readers = {end.queue: known.get((end.network, _reader(end))) for end in ends}
-    limits = {end.queue: end.spec.queue.max_length for end in ends}
+    by_queue = {end.queue: end for end in ends}
     is_unread = any(row.ready and not row.consumers and readers.get(row.name) for row in rows)
     busy = _fully_busy(control, network) if is_unread else set()
     return [
-        replace(row, reason=_reason(row, readers.get(row.name), limits.get(row.name, 0), busy))
+        replace(row, reason=_reason(row, readers.get(row.name), by_queue.get(row.name), busy))
         for row in rows
     ]
 
@@ -106,17 +110,20 @@ def _reader(end: Socket | Plug) -> str:
     return end.processor if isinstance(end, Socket) else end.spec.target.partition(".")[0]
 
 
-def _reason(row: QueueRow, reader: Processor | None, limit: int, busy: set[tuple[str, str]]) -> str:
+def _reason(
+    row: QueueRow, reader: Processor | None, end: Socket | Plug | None, busy: set[tuple[str, str]]
+) -> str:
     if not row.ready or row.role in ("dead", "trash"):
         return ""
-    if reader is None:
+    if reader is None or end is None:
         return _ORPHAN
+    limit = end.spec.queue.max_length
     full = (
         f"the queue is full ({limit:,} messages): senders wait"
         if limit and row.ready >= limit
         else ""
     )
-    cause = obstacle(reader)
+    cause = obstacle(reader, end.name if isinstance(end, Socket) else end.spec.target)
     unread = findings.ALL_BUSY if (reader.network, reader.name) in busy else findings.NO_CONSUMER
     why = cause.text if cause else "" if row.consumers else unread
     return "; ".join(filter(None, (why, full)))

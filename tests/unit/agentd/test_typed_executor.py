@@ -86,7 +86,7 @@ def test_an_app_runs_beside_an_older_flowctl(load: Any, tmp_path: Path) -> None:
         "    if name not in _PLACES: raise AttributeError(name)\n"
         "    return getattr(importlib.import_module(_PLACES[name]), name)\n"
     )
-    code = "from flowctl import App\n@App('a').task\ndef f(x: int) -> float: return x"
+    code = "from flowctl import App\napp = App('a')\n@app.task\ndef f(x: int) -> float: return x"
     assert load(code, "f", typed=True, paths=[str(tmp_path)]).call("f", 1)[0].body == b"1.0"
 
 
