@@ -356,11 +356,15 @@ def grid(table: Table, flags: Flags) -> str:
     keep = [index for index, column in enumerate(table.columns) if wide or not column.wide]
     rows = [[_cell(row[index], table.columns[index].width) for index in keep] for row in table.rows]
     titles = [table.columns[index].title for index in keep]
-    text: str = _import_tabulate().tabulate(
+    library = _import_tabulate()
+    # The rails of a tree begin with spaces. Before 0.10, a variable of the module keeps them.
+    vars(library)["PRESERVE_WHITESPACE"] = True
+    options = {"preserve_whitespace"}.intersection(library.tabulate.__code__.co_varnames)
+    text: str = library.tabulate(
         [titles, *rows] if flags.headers else rows,  # as headers they would widen their columns
         tablefmt="plain",
         disable_numparse=True,
-        preserve_whitespace=True,  # the rails of a tree begin with spaces
+        **dict.fromkeys(options, True),
         colalign=["right" if table.columns[index].right else "left" for index in keep],
     )
     lines = [line.rstrip() for line in text.splitlines()]

@@ -1,4 +1,4 @@
-"""Deployments that a user pins to an agent: the scheduler does not check whether it can run containers."""
+"""Deployments that a user pins to an agent: the scheduler does not check whether it can run containers or projects."""
 
 from __future__ import annotations
 
@@ -14,16 +14,22 @@ def check_engines(control: Control, spec: NetworkSpec) -> None:
     Agents of earlier releases report none, and would run the code outside of its container.
 
     Raises:
-        Refused: one of them has none.
+        Refused: one of them has none, or is too old for a project.
     """
-    images = {item.name: item.container.image for item in spec.processors}
-    pinned = [item for item in spec.deployments if images.get(item.processor)]
+    images = {item.name for item in spec.processors if item.container.image}
+    projects = {item.name for item in spec.processors if item.uses_project_keys}
+    pinned = [item for item in spec.deployments if item.processor in images | projects]
     if not pinned:
         return
     agents = {agent.name: agent for agent in control.store.fleet.agents()}
     for deployment in pinned:
         agent = agents.get(deployment.agent)
-        if agent and not agent.resources.container_engine:
+        if agent and deployment.processor in projects and not agent.resources.runs_projects:
+            raise Refused(
+                f"{deployment.processor} has a project, python or env_file, and agent {agent.name} is too old for that",
+                remedy="upgrade the agent, or pin it to another one",
+            )
+        if agent and deployment.processor in images and not agent.resources.container_engine:
             reason, remedy = why_forbidden([agent])
             if reason:
                 raise Refused(

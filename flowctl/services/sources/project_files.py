@@ -12,7 +12,7 @@ from heapq import nlargest
 from pathlib import Path
 from typing import NamedTuple
 
-from pathspec import PathSpec
+from pathspec import GitIgnoreSpec
 
 from flowctl.errors import InvalidInput, NotText, TooLarge
 from flowctl.model.networks import snapshots
@@ -174,7 +174,7 @@ def _rules(folder: Path, lines: Iterable[str]) -> Iterator[_Rule]:
         text = re.sub(r"(?<!\\) +$", "", line)
         bare = re.sub(r"(^!?|/)\*\*+$", r"\1**/*", text.removesuffix("/"))
         with suppress(ValueError, re.error):  # in git, an invalid pattern matches nothing
-            for found in PathSpec.from_lines("gitignore", [bare + _END]).patterns:
+            for found in GitIgnoreSpec.from_lines([bare + _END]).patterns:
                 if bare and found.regex:
                     prefix = os.path.join(folder, "")  # noqa: PTH118
                     yield _Rule(prefix, found.regex, not found.include, text.endswith("/"))

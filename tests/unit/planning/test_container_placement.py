@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from msgspec import structs
+
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.container import Container
+from flowctl.model.networks.source import Source, SourceKind
 from flowctl.planning.free_capacity import FreeCapacity
 from flowctl.planning.shortage import why_unplaced
 from tests import fleets
@@ -18,6 +21,15 @@ def test_only_agents_with_an_engine_get_containers() -> None:
     assert capacity.take(SPEC, "BALANCED", 2) == ("h2", 1)
     assert capacity.take(SPEC, "BALANCED", 2) is None
     assert capacity.take(fleets.processor().spec, "BALANCED", 1) == ("h1", 1)
+
+
+def test_agents_of_earlier_releases_get_no_projects() -> None:
+    source = Source(kind=SourceKind.PROJECT, snapshot="0" * 64)
+    spec, old = structs.replace(fleets.processor().spec, source=source), fleets.agent("h1", slots=8)
+    capacity = FreeCapacity([old, fleets.agent("h2", resources=Resources(runs_projects=True))], [])
+    assert capacity.take(spec, "BALANCED", 1) == ("h2", 1)
+    reason = why_unplaced(FreeCapacity([old], []), spec, lack=1, found=0, more=False)
+    assert reason.endswith("upgrade h1")
 
 
 def test_the_reason_names_the_engine() -> None:

@@ -69,6 +69,7 @@ def test_every_key_of_the_schema_has_a_field() -> None:
     known = set(written_keys(describe()))
     assert len(known) > 100
     missing = {key for key in known - found if key[:1] not in ELSEWHERE}
+    missing -= {("processors", ANY, "env_file", ANY, key) for key in ("path", "secret")}  # as text
     assert missing == set(), "no form can set these keys of recipes"
 
 

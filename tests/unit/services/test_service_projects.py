@@ -1,0 +1,205 @@
+"""Uploaded projects and env files, from the plan to the environment of an agent."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sqlite3
+import subprocess
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec import structs
+
+from agentd.environments import build
+from agentd.execution.variables import executor_variables
+from agentd.machine.inputs import BuiltEnvironment
+from flowctl.errors import BuildFailed, InvalidInput, Refused
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.cluster.retention import Age
+from flowctl.model.networks import snapshots
+from flowctl.render.networks.changes import plan_text
+from flowctl.services.control import Control
+from flowctl.services.editing import copies
+from flowctl.services.networks import applying, recipes, renaming, undo, versions
+from flowctl.services.networks.recipes import Plan
+from flowctl.services.records import retention
+from flowctl.services.sources import env_files
+from tests.projects import write
+from tests.unit.agentd.test_environments import assignment as any_assignment
+from tests.wheels import wheel
+
+TASKS = "src/shop/tasks.py"
+
+
+@pytest.fixture
+def me(control: Control) -> Control:
+    return control.for_user("cli")
+
+
+@pytest.fixture
+def project(tmp_path: Path) -> Path:
+    return write(tmp_path / "project", {TASKS: "def f(): return 1\n", "README": "text"})
+
+
+def plan(control: Control, folder: Path, keys: dict[str, Any] | None = None, **top: Any) -> Plan:
+    values = {"source": {"project": ".", "module": "shop.tasks"}, "sockets": {"f": "f"}}
+    text = json.dumps({"network": "n", "processors": {"p": values | (keys or {})}, **top})
+    return applying.plan(control, [recipes.parse_recipe(text, "n.yaml", folder)])[0]
+
+
+def apply(control: Control, folder: Path, keys: dict[str, Any] | None = None, **top: Any) -> Plan:
+    applying.carry_out(control.for_user("cli"), [planned := plan(control, folder, keys, **top)])
+    return planned
+
+
+def assignment(control: Control, network: str = "n") -> Assignment:
+    deployment = structs.replace(any_assignment().deployment, network=network, processor="p")
+    return control.store.fleet.assignments_of([deployment])[0]
+
+
+def built(control: Control, network: str = "n") -> BuiltEnvironment:
+    return build(assignment(control, network), settings=control.settings)
+
+
+def code(control: Control, network: str = "n") -> str:
+    return Path(built(control, network).paths[0], TASKS).read_text()
+
+
+def sql(control: Control, statement: str) -> list[Any]:
+    with closing(sqlite3.connect(control.settings.state.partition("://")[2])) as database:
+        return [row[0] for row in database.execute(statement)]
+
+
+def test_an_edit_stores_little_and_is_named_by_the_plan(me: Control, project: Path) -> None:
+    apply(me, project)
+    assert plan(me, shutil.copytree(project, project.with_name("other"))).changes.is_empty
+    before = len(sql(me, "SELECT digest FROM project_blob"))
+    write(project, {TASKS: "def f(): return 2\n"})
+    (project / "README").unlink()
+    text = plan_text(apply(me, project).changes, {})
+    assert "README (removed)" in text
+    assert TASKS in text
+    assert len(sql(me, "SELECT digest FROM project_blob")) == before + 4  # with its three folders
+
+
+def test_versions_exports_and_copies_keep_their_code(me: Control, project: Path) -> None:
+    apply(me, project)
+    exported = recipes.export(me, "n")
+    write(project, {TASKS: "def f(): return 2\n"})
+    apply(me, project)
+    shutil.rmtree(project)
+    undo.undo(me)
+    assert code(me) == "def f(): return 1\n"
+    versions.restore(me, "n@2")
+    assert code(me) == "def f(): return 2\n"
+    copies.copy_network(me, "n", "copy")
+    applying.carry_out(me, applying.plan(me, [recipes.parse_recipe(exported, "e.yaml", Path("/"))]))
+    renaming.rename_network(me, "n", "renamed")
+    shutil.rmtree(me.settings.paths.cache)
+    assert (code(me, "renamed"), code(me, "copy")) == ("def f(): return 1\n", "def f(): return 2\n")
+    source = me.store.flows.processor("p", "copy").spec.source
+    assert recipes.module_text(me, "copy", source) == ("def f(): return 2\n", TASKS)
+
+
+def test_a_saved_plan_uploads_only_the_files_that_were_planned(me: Control, project: Path) -> None:
+    saved = recipes.save([plan(me, project)])
+    write(project, {"README": "other"})
+    with pytest.raises(Refused, match="is not the content of"):
+        applying.reload(me, saved, "plan")
+    write(project, {"README": "text"})
+    applying.carry_out(me, applying.reload(me, saved, "plan"))
+    assert code(me) == "def f(): return 1\n"
+
+
+def test_files_are_deleted_with_the_last_version_that_has_them(me: Control, project: Path) -> None:
+    for number in range(3):
+        write(project, {TASKS: f"def f(): return {number}\n"})
+        latest = apply(me, project).recipe.blobs
+    retention.collect(me, [Age(kind="journal", seconds=0)])
+    stored = set(sql(me, "SELECT digest FROM project_blob"))
+    assert stored >= latest.keys()
+    assert snapshots.digest_of(b"def f(): return 0\n") not in stored
+
+
+def test_earlier_daemons_read_a_path_source_that_they_cannot_run(
+    me: Control, project: Path
+) -> None:
+    apply(me, project)
+    source = json.loads(sql(me, "SELECT spec FROM processor")[0])["source"]
+    assert source["kind"] == "path"
+    assert not source["path"].startswith("/")
+
+
+def test_an_ignored_module_is_refused(me: Control, project: Path) -> None:
+    write(project, {".gitignore": "shop/"})
+    with pytest.raises(Refused, match=f"{TASKS} is not part of the upload"):
+        plan(me, project)
+
+
+@pytest.mark.process
+def test_only_changed_dependencies_build_another_environment(me: Control, project: Path) -> None:
+    wheel(project / "wheels")
+    pyproject = '[project]\nname = "shop"\nversion = "1.2"\n'
+    requirements = "--no-index\n-f wheels\n-e .\ntinypkg==1.0\nflowctl-cluster==99\n"
+    write(project, {"pyproject.toml": pyproject, "requirements.txt": requirements})
+    apply(me, project)
+    first = built(me)
+    probe = "import tinypkg, shop.tasks, importlib.metadata as m; print(m.version('shop'))"
+    variables = {**os.environ, "PYTHONPATH": ":".join(first.paths)}
+    assert subprocess.check_output([first.python, "-c", probe], env=variables) == b"1.2\n"
+    write(project, {TASKS: "def f(): return 2\n", "requirements.txt": f"# note\n{requirements}"})
+    apply(me, project)
+    assert (built(me).python, built(me).paths == first.paths) == (first.python, False)
+    write(project, {"requirements.txt": "-e ."})
+    apply(me, project)
+    assert built(me).python != first.python
+
+
+def test_a_host_reports_what_it_lacks_or_does_not_allow(me: Control, project: Path) -> None:
+    write(project, {"requirements.txt": "six"})
+    apply(me, project, {"python": "3.99"})
+    with pytest.raises(BuildFailed, match=r"this host has no Python 3\.99; it has 3\."):
+        built(me)
+    apply(me, project)
+    for allowed, refused in ((("code",), "project"), (("project",), "pypi:six")):
+        with pytest.raises(BuildFailed, match=f'source "{refused}" is not allowed'):
+            build(assignment(me), settings=replace(me.settings, allowed_sources=allowed))
+
+
+def test_values_of_an_env_file_reach_only_executors(me: Control, project: Path) -> None:
+    write(project, {".env": "DEBUG=true\nAPI_TOKEN=hunter22\nA=file\nFLOWCTL_STATE=x\n"})
+    top = {"env_file": ".env", "env": {"A": "${a}", "B": "network"}, "variables": {"a": "one"}}
+    keys = {"env": {"B": "own"}}
+    first = apply(me, project, keys, **top)
+    found = executor_variables(assignment(me), str(me.settings.secret_keys))
+    assert found.values == {"DEBUG": "true", "API_TOKEN": "hunter22", "A": "one", "B": "own"}
+    assert found.secrets == ("hunter22",)
+    assert plan(me, project, keys, **top).changes.is_empty
+    write(project, {".env": "API_TOKEN=hunter33\n"})
+    second = apply(me, project, keys, **top)
+    assert [(item.edited, item.restarts) for item in second.changes.changes] == [
+        ((str(project / ".env"),), True)
+    ]
+    dumped: list[bytes] = []
+    me.store.dumps.dump(dumped.append)
+    shown = (dumped, first, second, recipes.save([first, second]), recipes.export(me, "n"))
+    assert "hunter" not in repr(shown)
+    (project / ".env").unlink()
+    assert "stored values stay in use" in plan(me, project, keys, **top).warnings[0]
+    with pytest.raises(InvalidInput, match=r"cannot read .*\.env\.prod"):
+        plan(me, project, env_file=".env.prod")
+
+
+def test_an_invalid_line_of_an_env_file_is_reported_without_its_value() -> None:
+    assert env_files.parse('A="x\r\ny"\r\nB = a#b #c\r\nC=', ".env", {}) == {
+        "A": "x\ny",
+        "B": "a#b",
+        "C": "",
+    }
+    with pytest.raises(InvalidInput, match=r"^\.env:3: invalid line$"):
+        env_files.parse('A=1\n\nKEY="hunter22\n', ".env", {})
