@@ -64,8 +64,6 @@ def _member(app: App, name: str, project: str) -> Member:
         return Member(name, own, (), lambda declared: dict(declared or {}))
     shared = {key: value for key, value in app.recipe_keys.items() if key not in _NETWORK_KEYS}
     options = {"typed": True, **shared, **own}
-    if "env" in shared and "env" in own:
-        options["env"] = {**shared["env"], **own["env"]}
     entries = tuple(_entry(app, task) for task in tasks)
     return Member(name, options, entries, partial(_source, app, project))
 

@@ -15,12 +15,21 @@ Step = str | Callable[..., object]
 """A step of a canvas as in a recipe (`"a.x(limit=3) | b.y"`), or the function of a socket."""
 
 
-class NetworkOptions(TypedDict, total=False):
+class Environment(TypedDict, total=False):
+    """The variables of a processor, or of all processors of a network."""
+
+    env: Mapping[str, str | Mapping[str, str]]
+    """A text, or `{"secret": NAME}`."""
+    env_file: str | Sequence[str | Mapping[str, str]]
+
+
+class NetworkOptions(Environment, total=False):
     """Options of `network`."""
 
     strategy: Literal["balanced", "efficient"]
     description: str
     run_as: str
+    variables: Mapping[str, str]
     agents: Mapping[str, Mapping[str, Json]]
     nodes: Mapping[str, Mapping[str, Json]]
     deployments: Mapping[str, Mapping[str, Json]]
@@ -41,8 +50,7 @@ class ProcessorSettings(TypedDict, total=False):
     timeout: str | float | timedelta
     retry: int | Mapping[str, Json]
     rate: str | Mapping[str, Json]
-    env: Mapping[str, str | Mapping[str, str]]
-    """A text, or `{"secret": NAME}`."""
+    python: str
     labels: Mapping[str, str]
     host: str
     container: str | Mapping[str, Json]
@@ -59,7 +67,7 @@ class AppOptions(NetworkOptions, ProcessorSettings, total=False):
     """Options of `App`."""
 
 
-class ProcessorOptions(ProcessorSettings, total=False):
+class ProcessorOptions(ProcessorSettings, Environment, total=False):
     """Options of `processor`."""
 
     type: Literal[
@@ -85,14 +93,13 @@ class ProcessorOptions(ProcessorSettings, total=False):
 class ProcessorKeys(ProcessorOptions, total=False):
     """Options of `App.processor`."""
 
-    sockets: Mapping[str, str | SocketOptions]
+    sockets: Mapping[str, str | Mapping[str, Json]]
     """Sockets other than tasks, as in a recipe."""
 
 
 class SocketOptions(TypedDict, total=False):
     """Options of `socket` and `App.task`."""
 
-    task: str
     timeout: str | float | timedelta
     retry: int | Mapping[str, Json]
     rate: str | Mapping[str, Json]

@@ -69,22 +69,24 @@ def network_values(
         "processors": {member.name: _processor(member, members) for member in members},
         "plugs": [_plug(*edge, members) for edge in (*_edges(members), *plugs)],
     }
-    return {key: _with_plain_times(value) for key, value in values.items()}
+    return {key: _plain(value) for key, value in values.items()}
 
 
-def _with_plain_times(value: object) -> object:
-    """Return options with each `timedelta` as seconds, and each `datetime` as text with its offset.
+def _plain(value: object) -> object:
+    """Return options with each `timedelta` as seconds, each `datetime` as text, and exceptions by name.
 
-    >>> _with_plain_times({"retry": {"cap": timedelta(minutes=2)}})
+    >>> _plain({"retry": {"cap": timedelta(minutes=2)}})
     {'retry': {'cap': 120.0}}
     """
     if isinstance(value, timedelta):
         return value.total_seconds()
     if isinstance(value, datetime):
         return (value if value.tzinfo else value.astimezone()).isoformat()
+    if isinstance(value, type) and issubclass(value, BaseException):
+        return f"{value.__module__}.{value.__qualname__}".removeprefix("builtins.")
     if isinstance(value, Mapping):
-        return {key: _with_plain_times(item) for key, item in value.items()}
-    return [_with_plain_times(item) for item in value] if isinstance(value, list) else value
+        return {key: _plain(item) for key, item in value.items()}
+    return [_plain(item) for item in value] if isinstance(value, list | tuple) else value
 
 
 def _refuse_repeats(cls: type, names: list[str]) -> None:

@@ -83,7 +83,7 @@ class ClusterDispatcher(Dispatcher):
             return session
         with self._lock:
             if app not in self._sessions:
-                given = {"network": app.name, "state": app.state, "broker": app.broker}
+                given = {"network": app.name, **app.urls}
                 session = ClientSession(load(overrides=given, given="App"))
                 session.open()
                 atexit.register(session.close)

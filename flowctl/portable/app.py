@@ -24,8 +24,8 @@ from flowctl.portable.signatures import Signature
 if TYPE_CHECKING:
     from typing import Concatenate, ParamSpec, Protocol, Unpack
 
-    from flowctl import Handle
     from flowctl.authoring.options import AppOptions, PlugOptions, ProcessorKeys, SocketOptions
+    from flowctl.client.handles import Handle
 
     P = ParamSpec("P")
 else:
@@ -201,7 +201,7 @@ class App:
         broker: str = "",
         **options: Unpack[AppOptions],
     ) -> None:
-        self.name, self.state, self.broker = name, state, broker
+        self.name, self.urls = name, {"state": state, "broker": broker}
         self.include = [include] if isinstance(include, str) else list(include)
         self.module: str = sys._getframe(1).f_globals.get("__name__", "")  # noqa: SLF001
         self.recipe_keys: dict[str, Any] = dict(options)

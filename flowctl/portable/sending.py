@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from importlib import import_module
 from typing import Any, NamedTuple
 
@@ -20,16 +21,16 @@ class Request(NamedTuple):
     """How long `call` waits, in the same forms; None for no limit."""
 
 
-class Dispatcher:
+class Dispatcher(ABC):
     """Delivers requests. Results are Python values, as `task.signature.result.load` returns them."""
 
+    @abstractmethod
     def send(self, request: Request) -> Any:
         """Send a call, and return an object like `Handle`."""
-        raise NotImplementedError
 
+    @abstractmethod
     def handle(self, task: Any, call_id: str) -> Any:
         """Return the handle of an earlier call of a task."""
-        raise NotImplementedError
 
     def call(self, request: Request) -> Any:
         """Send a call, and return its result."""
@@ -43,7 +44,7 @@ class Dispatcher:
         """Do the same as `call`, in an event loop."""
         return await (await self.asend(request)).aresult(request.timeout)
 
-    def close(self, app: Any) -> None:
+    def close(self, app: Any) -> None:  # noqa: B027 - most have none
         """Close the connections of an app."""
 
 

@@ -54,8 +54,8 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
     for number, name in enumerate((EMBEDDED, OURS)):
         with ExitStack() as stack:
             settings = start_cluster(stack, home / str(number), name).settings
-            code.app.state, code.app.broker = settings.state, settings.broker
-            flow = stack.enter_context(Flow("typed", state=settings.state, broker=settings.broker))
+            code.app.urls = {"state": settings.state, "broker": settings.broker}
+            flow = stack.enter_context(Flow("typed", **code.app.urls))
             stack.callback(code.app.close)
             flow.apply(code.app, wait=True)
             calls = partial(flow.plain.f, value), partial(code.f.call, order)

@@ -45,11 +45,12 @@ def test_an_app_is_the_network_of_its_recipe(project: Path) -> None:
     write(
         "tasks",
         """
+        import json
         from datetime import timedelta
         from flowctl import App
-        app = App("shop", include=["store.mail"], concurrency=4, strategy="efficient")
+        app = App("shop", include=["store.mail"], concurrency=4, strategy="efficient", env={"A": "b"})
 
-        @app.task(retry=3, every=timedelta(minutes=5))
+        @app.task(retry={"max": 3, "on": (OSError, json.JSONDecodeError)}, every=timedelta(minutes=5))
         def price(): ...
 
         def is_big(order): ...
@@ -77,12 +78,13 @@ def test_an_app_is_the_network_of_its_recipe(project: Path) -> None:
     text = """
         network: shop
         strategy: efficient
+        env: {A: b}
         processors:
           tasks:
             source: {project: ., module: store.tasks}
             typed: true
             concurrency: 4
-            sockets: {price: {retry: 3, every: 5m}}
+            sockets: {price: {retry: {max: 3, on: [OSError, json.decoder.JSONDecodeError]}, every: 5m}}
           post:
             source: {project: ., module: store.tasks}
             typed: true
@@ -134,10 +136,14 @@ def test_an_installed_dispatcher_receives_checked_calls_with_their_options() -> 
         def send(self, request: sending.Request) -> Any:
             return request
 
+        def handle(self, task: Any, call_id: str) -> Any:
+            return task, call_id
+
     previous = sending.install(Recorder())
     try:
         later = total.options(key="option").options(delay=5)
         sent: Any = later.send([1], key="argument"), total.send([2])
+        assert total.handle("c1") == (total, "c1")
     finally:
         sending.install(previous)
     assert sent == (
