@@ -25,7 +25,7 @@ WAITING = "{0} waiting in {1}"
 """The text for a number of messages and their queue."""
 NO_CONSUMER, ALL_BUSY = "no consumer", "all executors are busy"
 """Why no worker consumes a queue, if its processor has no obstacle."""
-JOIN_PATIENCE = timedelta(seconds=5)
+BRIEF_JOIN = timedelta(seconds=5)
 """Time for which a value may wait in a join without being shown, or reported if its run has failed."""
 LONG_JOIN = timedelta(minutes=5)
 """Time after which every incomplete join is reported."""

@@ -48,4 +48,4 @@ def test_the_processor_that_limits_a_flow_is_marked(cluster: Cluster) -> None:
             return live if true else {}
 
         until(marked_live, "the slow processor is named, before it waits what it cannot take")
-        until(lambda: "b 1/1" in net.command("graph", "--live"), "the picture shows it too")
+        until(lambda: "▲ bottleneck" in net.command("graph", "--live"), "the picture shows it too")

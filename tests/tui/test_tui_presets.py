@@ -95,8 +95,8 @@ def test_i_switches_the_metrics_shown_on_edges(home: Home) -> None:
         await screen.until_shows("1.2k")
         entries = (
             "and the time until empty or full",
-            "depth, trend and rate",
-            "only the rate",
+            "rate and waiting messages",
+            "short labels",
             "no numbers",
             "as many numbers as fit",
         )

@@ -21,7 +21,7 @@ from flowctl.model.networks.topology import topology_of
 from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.graph.graph_rendering import Scene, compose
-from flowctl.tui.graph.graph_zoom import GraphRequest, RenderedGraph, Zoom, sketch
+from flowctl.tui.graph.graph_zoom import GraphRequest, RenderedGraph, Zoom, rows_needed, sketch
 from tests.stores import NOON
 
 ROOM = GraphRequest(width=80, height=20)
@@ -80,3 +80,14 @@ def test_long_flows_become_lines_before_they_scroll_far() -> None:
     steps = [f"step-{number}" for number in range(14)]
     found = draw_graph([*pairwise(steps)], ROOM)
     assert (found.zoom, found.drawing.layout.height) == (Zoom.BOXES, 27)
+
+
+@pytest.mark.parametrize(("width", "most"), [(76, 13), (116, 20), (196, 30)])
+def test_a_drawing_loses_no_detail_in_the_rows_that_it_needs(width: int, most: int) -> None:
+    rows = rows_needed(draw_graph(FORK, ROOM), width, most)
+    tight, roomy = (draw_graph(FORK, GraphRequest(width, height)) for height in (rows, most))
+    assert tight.fits
+    assert rows <= most
+    assert len(tight.drawing.picture.cards["price-items"]) == len(
+        roomy.drawing.picture.cards["price-items"]
+    )

@@ -11,7 +11,7 @@ from msgspec import structs
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive, with_sum
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
-from flowctl.planning.findings import JOIN_PATIENCE
+from flowctl.planning.findings import BRIEF_JOIN
 from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.monitoring.flow_graphs import FlowMeter, Reading, group_by
@@ -67,7 +67,7 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
         _history(control, queues, now),
     )
     timers = control.store.timers.counts_by_cause(queues)
-    joins = control.store.traffic.joins.incomplete(network.name, now - JOIN_PATIENCE)
+    joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN)
     keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
     return _Stored(
         network=(network.name, network.revision),

@@ -133,7 +133,7 @@ def _queues(seen: Observation) -> Iterator[Finding]:
 def _joins(seen: Observation) -> Iterator[Finding]:
     """Yield the joins that a failure left incomplete, and those that have waited long for another reason."""
     now, incomplete = seen.control.clock.now(), seen.control.store.traffic.joins.incomplete
-    failed = incomplete(seen.network, now - findings.JOIN_PATIENCE, in_failed_runs=True)
+    failed = incomplete(seen.network, now - findings.BRIEF_JOIN, in_failed_runs=True)
     yield from (findings.incomplete_joins(joins, now, has_failed=True) for joins in failed)
     explained = {joins.socket: joins for joins in failed}
     for joins in incomplete(seen.network, now - findings.LONG_JOIN):
