@@ -28,9 +28,9 @@ QUICK = 24
 _HOPS = (0, 1, 2, 3)
 _LEVELS = {
     None: "as many numbers as fit",
-    Level.FULL: "depth, trend, rates, and the time until empty or full",
-    Level.SHORT: "depth, trend and rate",
-    Level.RATE: "only the rate",
+    Level.FULL: "rates, waiting messages, and the time until empty or full",
+    Level.SHORT: "rate and waiting messages",
+    Level.RATE: "short labels",
     Level.NONE: "no numbers",
 }
 _ORIENTS = (None, Orient.LR, Orient.TB)

@@ -27,7 +27,7 @@ def problems(graph: Graph, overlay: Overlay) -> list[Item]:
     cards = [
         Item(vertex.name)
         for vertex in graph.vertices
-        if box_tone(overlay.processors.get(vertex.processor)) in _TROUBLE
+        if box_tone(overlay.of(vertex.name)) in _TROUBLE
     ]
     lines = [
         Item(edge.name, True)
@@ -55,7 +55,7 @@ def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
     vertex = next(vertex for vertex in graph.vertices if vertex.name == item.name)
     if "/" in vertex.name:
         return [Span(vertex.name, Tone.HERE), Span("  in another network", Tone.DIM)]
-    known = reading.overlay.processors.get(vertex.processor)
+    known = reading.overlay.of(vertex.name)
     facts = [Span(f"  {processor_text(known)}", box_tone(known))]
     if vertex.note:
         facts.append(Span(f"  {NOTE} {printable(one_line(vertex.note))}", Tone.DIM))
