@@ -44,7 +44,7 @@ def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
         await opened_sales(shown)
         assert "sales from sales.yaml" in shown.text
         await shown.press("M")
-        await shown.until_shows("managed by sales.yaml: change it there, too")
+        await shown.until_shows("managed by sales.yaml: W saves the draft there")
         await shown.type("cost")
         await shown.press("enter")
         await shown.until_shows("Are you sure?")
@@ -61,7 +61,7 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
         await opened_sales(shown)
         save_in_editor(shown, lambda page: page.replace("return order", "return 1"))
         await shown.press("e")
-        await shown.until_shows("Apply this plan?")
+        await shown.until_shows("Apply this draft?")
         assert "managed by sales.yaml: change it there, too" in shown.text
 
     managed.play(play, size=(80, 24))
@@ -101,6 +101,7 @@ def test_a_version_has_the_edits_of_its_draft_as_comment(home: Home) -> None:
         await shown.press("enter")
         await shown.until_shows("~ was store")
         await shown.press("+", "+", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("store renamed to depot")
 
     home.play(play)

@@ -71,7 +71,7 @@ def test_a_trial_marks_the_card_of_a_network(home: Home) -> None:
         assert view.graph_widget.cursor == Item("vat")
         assert "vat  12 -> 25" in shown.text
         assert shown.text.count("= 25") == 2  # also on `store`
-        assert "| cents 24" in shown.text
+        assert "printed cents 24" in shown.text
         view.go_to(Item("parse"))
         await shown.until_shows("parse  not reached")
 

@@ -44,9 +44,9 @@ def test_a_failure_is_repaired_in_the_draft_and_tried_with_the_same_input(home: 
         await shown.press("escape")
         await shown.until_shows("! ZeroDivision")
         assert "= 12" in shown.text  # on the card of `parse`
-        assert "| got 12" in shown.text  # on that of `store`
+        assert "printed got 12" in shown.text  # on that of `store`
         assert "trial, live queues unchanged" in shown.text
-        assert "store  12 failed: ZeroDivisionError" in shown.text
+        assert "store  ZeroDivisionError: division by zero" in shown.text
         edit(shown, "def do(x): return x * 2\n")
         await shown.press("e")
         await shown.until_gone("! ZeroDivision")
@@ -197,3 +197,23 @@ def test_a_run_ends_with_the_cockpit(
     pid = int(file.read_text()[:-1])
     until(lambda: not Path(f"/proc/{pid}").exists(), "its process has ended")
     until(lambda: not list(folder.iterdir()), "its home is deleted")
+
+
+def test_enter_does_not_apply_a_draft_that_failed(home: Home) -> None:
+    async def play(shown: Screen) -> None:
+        await open_graph(shown)
+        edit(shown, "def do(x):\n    return x / 0  # " + "long " * 20 + "end\n")
+        await shown.press("E", "e", "/", *"parse", "enter", "t", "1", "enter")
+        await shown.until_shows("ZeroDivisionError: division by zero")
+        wrapped = next(row for row in shown.lines() if "long end" in row)
+        assert "│ " + " " * 8 in wrapped  # it stays below its title
+        await shown.press("enter", "enter")
+        await shown.until_shows("the last trial of this draft failed")
+        await shown.press("enter", "enter")
+        await shown.until_shows("Apply this draft?")
+        await shown.press("y")
+        await shown.until_shows("network shop applied: 0 added, 1 changed")
+        await shown.until_gone("draft: ")
+        assert "no match" not in shown.text
+
+    home.play(play, size=(80, 24))

@@ -7,14 +7,17 @@ from functools import partial
 
 from flowctl.errors import FlowError
 from flowctl.model.cluster.journal import Entry
+from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import undo
+from flowctl.services.networks.recipes import Plan
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.actions import Action, Effect
 from flowctl.tui.core.background_reads import Link, Unexpected
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.pending_changes import PendingChanges
+from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.widgets.prompt import Question
@@ -79,12 +82,36 @@ class ActionRunner:
             self.do(orders)
             return
         screen = self._screen
+        question = confirmation.question(action, targets, hidden, screen.cockpit.cluster)
         screen.confirm(
-            confirmation.question(action, targets, hidden, screen.cockpit.cluster),
+            question,
             lambda: self.do(orders),
             confirmation.required_text(action, targets, screen.cockpit.guard),
             commands=[*map(screen.in_shell, confirmation.commands(action, targets, argument))],
         )
+        if action.effect and action.effect.plan:
+            self._add_plan(question, action.effect.plan, targets)
+
+    def _add_plan(
+        self,
+        question: list[Line],
+        plan: Callable[[Control, Target], Plan],
+        targets: Sequence[Target],
+    ) -> None:
+        """Add the changed lines to the open confirmation, when they are known."""
+        screen, panel = self._screen, self._screen.panel
+
+        def show(lines: Sequence[Line]) -> None:
+            question.extend([line(""), *lines])
+            if panel and panel.open:
+                panel.draw()
+
+        def read(control: Control) -> None:
+            screen.call_later(
+                show, [row for target in targets for row in plan_lines(plan(control, target))]
+            )
+
+        screen.threads.submit(read, self._unable)
 
     # Staging
 

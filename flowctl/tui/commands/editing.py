@@ -13,18 +13,16 @@ from pathlib import Path
 from textual.app import SuspendNotSupported
 
 from flowctl.errors import FlowError, RecipeError
-from flowctl.recipe.changes.diff import Changes
-from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.lines import line
 from flowctl.render.basics.tones import Tone
-from flowctl.render.networks.changes import plan_text, with_tone
 from flowctl.services.control import Control
 from flowctl.services.editing import editing, editor
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Plan
-from flowctl.text.formatting import printable
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.commands.suspend import lend
 from flowctl.tui.core import confirmation
+from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.targets import line as command_line
@@ -129,20 +127,3 @@ class ObjectEditor:
             screen.report("; ".join(filter(None, (error.message, error.remedy))), Tone.BAD, command)
 
         screen.threads.submit(job, on_error)
-
-
-def plan_lines(found: Plan) -> list[Line]:
-    """Return the lines of a plan; warnings and what it affects come first, as the rest may need scrolling."""
-    warnings = [line((printable(warning), Tone.WARN)) for warning in found.warnings]
-    return [*warnings, *_lines(plan_text(found.changes, found.waiting, found.affected))]
-
-
-def changes_lines(changes: Changes) -> list[Line]:
-    """Return the lines of changes whose effects are not known yet."""
-    return _lines(plan_text(changes, {}))
-
-
-def _lines(text: str) -> list[Line]:
-    network, *body = text.splitlines()
-    rows = [network, *sorted(body[:-1], key=lambda row: not row.startswith("  ! "))]
-    return [*map(with_tone, rows), *(line((total, Tone.STRONG)) for total in body[-1:])]

@@ -25,9 +25,9 @@ from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan
 from flowctl.text.formatting import first_of
 from flowctl.tui.commands.action_runner import ActionRunner
-from flowctl.tui.commands.editing import changes_lines, plan_lines
 from flowctl.tui.core.background_reads import Link
 from flowctl.tui.core.confirmation import sentence
+from flowctl.tui.core.plan_lines import changes_lines, plan_lines
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace

@@ -1,0 +1,27 @@
+"""Plans as the lines of a confirmation. Pure."""
+
+from __future__ import annotations
+
+from flowctl.recipe.changes.diff import Changes
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.tones import Tone
+from flowctl.render.networks.changes import plan_text, with_tone
+from flowctl.services.networks.recipes import Plan
+from flowctl.text.formatting import printable
+
+
+def plan_lines(found: Plan) -> list[Line]:
+    """Return the lines of a plan; warnings and what it affects come first, as the rest may need scrolling."""
+    warnings = [line((printable(warning), Tone.WARN)) for warning in found.warnings]
+    return [*warnings, *_lines(plan_text(found.changes, found.waiting, found.affected))]
+
+
+def changes_lines(changes: Changes) -> list[Line]:
+    """Return the lines of changes whose effects are not known yet."""
+    return _lines(plan_text(changes, {}))
+
+
+def _lines(text: str) -> list[Line]:
+    network, *body = text.splitlines()
+    rows = [network, *sorted(body[:-1], key=lambda row: not row.startswith("  ! "))]
+    return [*map(with_tone, rows), *(line((total, Tone.STRONG)) for total in body[-1:])]
