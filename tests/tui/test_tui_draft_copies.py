@@ -130,6 +130,7 @@ def test_a_network_used_as_a_processor_is_copied_and_renamed(home: Home) -> None
         await shown.press("enter")
         await shown.until_shows("draft: 1 processor added, 1 renamed")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows(
             "network shop applied: 1 added, 0 changed, 0 removed, pay renamed to till"
         )

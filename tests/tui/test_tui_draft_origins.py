@@ -44,7 +44,7 @@ def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
         await opened_sales(shown)
         assert "sales from sales.yaml" in shown.text
         await shown.press("M")
-        await shown.until_shows("managed by sales.yaml: W saves the draft there")
+        await shown.until_shows("managed by sales.yaml: change it there, too")
         await shown.type("cost")
         await shown.press("enter")
         await shown.until_shows("Are you sure?")
@@ -62,7 +62,7 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
         save_in_editor(shown, lambda page: page.replace("return order", "return 1"))
         await shown.press("e")
         await shown.until_shows("Apply this draft?")
-        assert "managed by sales.yaml: change it there, too" in shown.text
+        assert "managed by sales.yaml: W saves the draft there" in shown.text
 
     managed.play(play, size=(80, 24))
 

@@ -205,7 +205,7 @@ def test_enter_does_not_apply_a_draft_that_failed(home: Home) -> None:
         edit(shown, "def do(x):\n    return x / 0  # " + "long " * 20 + "end\n")
         await shown.press("E", "e", "/", *"parse", "enter", "t", "1", "enter")
         await shown.until_shows("ZeroDivisionError: division by zero")
-        wrapped = next(row for row in shown.lines() if "long end" in row)
+        wrapped = next(row for row in shown.lines() if " end " in row)
         assert "│ " + " " * 8 in wrapped  # it stays below its title
         await shown.press("enter", "enter")
         await shown.until_shows("the last trial of this draft failed")
