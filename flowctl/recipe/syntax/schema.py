@@ -37,20 +37,24 @@ _MODULE = Key(
 )
 
 
-def _package_keys(default: str) -> tuple[Key, ...]:
-    """Return the keys that build the environment from the files of the code."""
-    names = ListOf(scalars.PACKAGE_PART)
-    text = (
+_PACKAGES = (
+    Key(
+        "dependencies",
+        scalars.DEPENDENCIES,
         "File that lists the packages to install, or none. auto: the first of uv.lock, poetry.lock, "
-        "pylock.toml, pyproject.toml, requirements.txt and setup.py."
-    )
-    return (
-        Key("dependencies", scalars.DEPENDENCIES, text, default=default),
-        Key("extras", names, "Optional dependencies of the code to install too."),
-        Key("groups", names, "Dependency groups to install too.", default="none, not even dev"),
-    )
-
-
+        "pylock.toml, pyproject.toml, requirements.txt and setup.py.",
+        default="auto; for git without extras and groups, none",
+    ),
+    Key(
+        "extras", ListOf(scalars.PACKAGE_PART), "Optional dependencies of the code to install too."
+    ),
+    Key(
+        "groups",
+        ListOf(scalars.PACKAGE_PART),
+        "Dependency groups to install too.",
+        default="none, not even dev",
+    ),
+)
 _ENV_FILE = RecordKind(
     "a file of environment variables",
     (
@@ -84,9 +88,13 @@ PROJECT = RecordKind(
             default="the directory as it is when it is applied",
         ),
         Key("exclude", ListOf(scalars.SOME_TEXT), "Further files to leave out, as in .gitignore."),
-        Key("path", scalars.INNER_PATH, "Folder of the project that contains the code."),
+        Key(
+            "path",
+            scalars.INNER_PATH,
+            "Folder that contains the code, inside of the project or repository if there is one.",
+        ),
         _MODULE,
-        *_package_keys("auto"),
+        *_PACKAGES,
     ),
 )
 GIT = RecordKind(
@@ -102,7 +110,7 @@ GIT = RecordKind(
         ),
         Key("path", scalars.INNER_PATH, "Folder of the repository that contains the code."),
         _MODULE,
-        *_package_keys("none; auto with extras or groups"),
+        *_PACKAGES,
     ),
 )
 CODE = RecordKind(
