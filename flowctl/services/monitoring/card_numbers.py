@@ -11,7 +11,7 @@ from msgspec import structs
 from flowctl.graph.live import Overlay, PlugLive, ProcessorLive, with_sum
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
-from flowctl.planning.findings import JOIN_PATIENCE
+from flowctl.planning.findings import BRIEF_JOIN
 from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.monitoring.flow_graphs import FlowMeter, Reading, group_by
@@ -60,13 +60,14 @@ class CardMeter:
 
 def _read_stored(control: Control, topology: Topology) -> _Stored:
     network, now, began = topology.network, control.clock.now(), control.clock.monotonic()
-    queues = [end.queue for end in (*topology.sockets, *with_queue(topology.plugs))]
+    queues = [socket.queue for socket in topology.sockets]
+    queues += [plug.queue for plug in with_queue(topology.plugs)]
     depths, history = (
         flow_graphs.earlier_depths(control, network.name),
         _history(control, queues, now),
     )
     timers = control.store.timers.counts_by_cause(queues)
-    joins = control.store.traffic.joins.incomplete(network.name, now - JOIN_PATIENCE)
+    joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN)
     keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
     return _Stored(
         network=(network.name, network.revision),
