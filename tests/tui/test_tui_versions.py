@@ -42,6 +42,7 @@ def test_a_version_is_compared_and_restored(home: Home) -> None:
         await screen.until_shows("3 versions")
         await screen.press("R")
         await screen.until_shows("flowctl restore shop@2 -y")
+        await screen.until_shows("concurrency: 2 -> 6")
         assert concurrency(home) == 2
         await screen.press("y")
         await screen.until_shows("shop@2 restored: 0 added, 1 changed, 0 removed")

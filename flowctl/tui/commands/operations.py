@@ -18,6 +18,7 @@ from flowctl.services import operations
 from flowctl.services.cluster import fleet, health
 from flowctl.services.control import Control
 from flowctl.services.editing.copies import Copied
+from flowctl.services.networks import versions
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.text.formatting import plural
@@ -38,6 +39,7 @@ def _change(
     argument: str = "",
     when: Callable[[Target], bool] | None = None,
     warning: Callable[[Target], str] = lambda _target: "",
+    plan: Callable[[Control, Target], Plan] | None = None,
 ) -> Action:
     """Return the action `KIND.VERB` for the operation of this name."""
     kind, _, verb = name.partition(".")
@@ -57,7 +59,7 @@ def _change(
 
     effect = Effect(
         command(operation.command or verb, arguments), act, verb, argument,
-        whole=operation.atomic, warning=warning,
+        whole=operation.atomic, warning=warning, plan=plan,
     )  # fmt: skip
     return change(name, key, words, operation.danger, effect, when, operation.kinds)
 
@@ -172,6 +174,6 @@ CHANGES = (
     _change("agent.stop", "K", "stop the agent and its workers", _agent_message),
     _change("agent.forget", "D", "forget: remove an agent that no longer exists", _forgotten_message),
     _change("worker.kill", "K", "kill the worker; its agent starts a new one", _killed_message),
-    _change("version.restore", "R", "restore this version as a new one", _restored_message),
+    _change("version.restore", "R", "restore this version as a new one", _restored_message, plan=lambda control, target: versions.plan(control, target.address)),
     _change("call.cancel", "K", "cancel the call", _cancelled_message),
 )  # fmt: skip

@@ -48,7 +48,7 @@ class Graph(DraftedView):
         ("169 waiting ▲", "messages in the queue of a plug, which grows (▼ shrinks)"),
         ("dotted, dashed", "error plug; plug that leads back"),
         ("+ ~ -", "added, changed, removed by the draft"),
-        ("= ! > |", "trial: result, failure, running, printed"),
+        ("= ! >", "trial: result, failure, running"),
     )
 
     @staticmethod
