@@ -28,9 +28,9 @@ class Dispatcher(ABC):
     def send(self, request: Request) -> Any:
         """Send a call, and return an object like `Handle`."""
 
-    @abstractmethod
     def handle(self, task: Any, call_id: str) -> Any:
         """Return the handle of an earlier call of a task."""
+        raise RuntimeError(f"call {call_id} of {task.name}() cannot be looked up without a cluster")
 
     def call(self, request: Request) -> Any:
         """Send a call, and return its result."""
