@@ -14,6 +14,7 @@ from flowctl.model.networks.flow import (
     PlugKind,
     Processor,
     Socket,
+    SocketSpec,
     Source,
     SourceKind,
     Task,
@@ -249,6 +250,19 @@ def processor_sheet(
     )
 
 
+def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
+    found = {
+        "timeout": ""
+        if spec.timeout is None
+        else duration(spec.timeout)
+        if spec.timeout
+        else "none",
+        "retries": str(spec.retry.max) if spec.retry else "",
+        "rate": f"{spec.rate.calls:g} in {duration(spec.rate.per)}" if spec.rate else "",
+    }
+    return tuple((key, text) for key, text in found.items() if text)
+
+
 def socket_sheet(
     socket: Socket,
     own_plugs: Sequence[Plug],
@@ -269,7 +283,7 @@ def socket_sheet(
     return Sheet(
         kind="socket",
         name=socket.name,
-        properties=properties(SOCKETS, socket, now),
+        properties=properties(SOCKETS, socket, now) + _own_limits(socket.spec),
         document=builtin(socket)
         | ({"joins": list(joins.items)} if joins else {})
         | ({"queues": list(queues.items)} if queues else {}),
