@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
+
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Socket, Task
@@ -50,14 +52,14 @@ def of_function(control: Control, module: str, task: str, network: str = "") -> 
         (processor.network, processor.name): processor.spec.source.module
         for processor in control.store.flows.processors(named)
     }
-    found = [
-        (socket, modules.get((socket.network, socket.processor), ""))
-        for socket in control.store.flows.sockets(named)
-    ]
-    for socket, place in sorted(found, key=lambda pair: (pair[0].network, pair[0].name)):
-        if socket.spec.task == task and module in (place, place.partition(":")[0]):
+    known = []
+    for socket in sorted(control.store.flows.sockets(named), key=attrgetter("network", "name")):
+        other, _, function = socket.spec.task.rpartition(":")
+        place = other or modules.get((socket.network, socket.processor), "")
+        if function == task and module in (place, place.partition(":")[0]):
             return socket
-    name, known = f"{module}.{task}", [f"{place}.{socket.spec.task}" for socket, place in found]
+        known.append(f"{place}.{function}")
+    name = f"{module}.{task}"
     raise NotFound("function", name, near=nearest(name, known), remedy="flowctl ls sockets")
 
 

@@ -134,3 +134,9 @@ def test_a_complete_zip_runs_with_named_arguments() -> None:
     made = item(route(inbound=LEFT))
     complete(made, [slot("left", b"[1]"), slot("right", b'"x"')])
     assert (msgspec.json.decode(made.input.body), made.named) == ({"left": [1], "right": "x"}, True)
+
+
+def test_only_plugs_start_the_join_of_a_typed_task() -> None:
+    with pytest.raises(Malformed, match='missing argument "right"'):
+        arrival(item(route(typed=True), argument="left"), SIGNATURE)
+    assert arrival(item(route(inbound=LEFT, typed=True)), SIGNATURE).needs == ("left", "right")
