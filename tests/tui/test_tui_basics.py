@@ -42,7 +42,7 @@ def test_help_begins_with_the_views_and_scrolls(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("question_mark")
         panel = screen.main_screen.panel
-        assert [row.text.split()[1] for row in panel.lines[1:12]] == ["Views", *"1234567890"]
+        assert [row.text.split()[1] for row in panel.lines[1:13]] == ["Views", *"123%4567890"]
         await screen.press("pagedown")
         assert panel.top == panel.size.height - 3
         await screen.press("G")

@@ -304,7 +304,7 @@ def test_inactive_key_shows_the_reason(home: Home) -> None:
             ("t", "t does nothing on a processor; on a call, message, run: trace"),
             ("i", "i does nothing here; in graphs: choose the numbers shown on the plugs"),
             ("tab", "Tab does nothing here; in dashboards, events, history: next panel"),
-            ("%", "% does nothing; ? shows the keys"),
+            ("^", "^ does nothing; ? shows the keys"),
         ):
             await screen.press(key)
             assert why in screen.message

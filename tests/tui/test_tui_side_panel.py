@@ -15,9 +15,7 @@ def busy(home: Home) -> Home:
 
 def title(screen: Screen) -> str:
     views = screen.main_screen.split_view.views
-    return (
-        "".join(span.text for span in views[0].headline()) if views and views[0].is_mounted else ""
-    )
+    return views[0].place.crumb if views and views[0].answered else ""
 
 
 async def until_beside(screen: Screen, text: str) -> None:
@@ -41,13 +39,13 @@ def test_side_panel_follows_the_cursor_and_cycles_details_logs_and_charts(
         await screen.press("j")
         await until_beside(screen, "processor orders/mail describe")
         await screen.press("|")
-        await until_beside(screen, "processor orders/mail  ")
+        await until_beside(screen, "processor orders/mail logs")
         await screen.press("|")
         await until_beside(screen, "processor orders/mail stats")
         await screen.press("6")
         await until_beside(screen, "agent h1 stats")
         await screen.press("\\")
-        await screen.until_gone("agent h1 stats")
+        await screen.until(lambda: not screen.main_screen.split_view.views, "nothing beside")
         assert screen.main_screen.view.word == "hosts"
 
     busy.play(play, size=size)

@@ -43,7 +43,7 @@ def help_lines(
 
     def rank(action: Action) -> tuple[int, str, str]:
         group = str(action.group)
-        digit = action.keys[0].replace("0", "a") if group == Group.VIEWS and action.keys else ""
+        digit = _view_order(action.keys[0]) if group == Group.VIEWS and action.keys else ""
         return (_ORDER.index(group) if group in _ORDER else len(_ORDER), group, digit)
 
     keymap = keymap.among(actions)
@@ -67,10 +67,14 @@ def help_lines(
     return found
 
 
+def _view_order(key: str) -> str:
+    """Sort views by their digits; the monitor follows the graph, and the menu is last."""
+    return {"%": "3%", "0": "a"}.get(key, key)
+
+
 def tabs(cockpit: Application, current: str) -> list[Tab]:
     """Return the views with a key, and the menu, which stands for all others."""
-    keyed = sorted((view.key, word) for word, view in cockpit.views.items() if view.key)
-    keyed.insert(3, keyed.pop(0))  # the monitor, whose key is no digit, follows the graph
+    keyed = sorted((_view_order(v.key), word) for word, v in cockpit.views.items() if v.key)
     entries = [(word.capitalize(), f"view.{word}", word == current) for _, word in keyed]
     entries.append(("More", "menu", not any(entry[2] for entry in entries)))
     return [Tab(cockpit.keymap.key_label(cockpit.registry[entry[1]]), *entry) for entry in entries]
