@@ -353,11 +353,6 @@ class Overview:
     """Percent of each agent, over time."""
     queues: tuple[QueueRates, ...]
     """The queues that contain messages, the fullest first."""
-    calls: Values
-    """Calls a minute, over time."""
-    failed: Values
-    minutes: float = 15.0
-    """The length of these series."""
     broker: bool = True
 
     @property

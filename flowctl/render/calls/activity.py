@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import Activity, LatestFailure
 from flowctl.render.basics.lines import EMPTY, Line, line, wrap_words
@@ -20,6 +22,7 @@ _SIGNS = {
     CallStatus.JOINED: ("◌", Tone.DIM),
     CallStatus.WAITING: ("◌", Tone.WAITING),
 }
+_FIELD = re.compile(r'(?:, ?)?"(\w+)": ?(?:"([\w.@-]+)")?')
 _FRAME = 2
 """Lines of the innermost frame of a traceback: place and code."""
 
@@ -31,7 +34,7 @@ def call_lines(activity: Activity, width: int) -> list[Line]:
     for call in activity.calls:
         sign, tone = _SIGNS.get(call.status, ("●", Tone.WARN))
         given = activity.inputs.get(call.id)
-        text = body_text(given, width) if given else str(call.status)
+        text = _preview(given, width) if given else str(call.status)
         what = (_error(call, width), Tone.BAD) if call.failure else (text, Tone.PLAIN)
         took = "" if call.duration is None else duration(call.duration)
         socket = (f"{call.socket.partition('.')[2]} " * has_several, Tone.NAME)
@@ -39,6 +42,19 @@ def call_lines(activity: Activity, width: int) -> list[Line]:
             line((_time(call), Tone.DIM), (f" {sign} ", tone), (f"{took:>5} ", Tone.TIME), socket, what)
         )  # fmt: skip
     return found
+
+
+def _preview(given: Value, width: int) -> str:
+    """Return an input in few cells.
+
+    >>> _preview(Value(b'{"id": 4711, "item": "tea", "to": {"zip": 1}}'), 40)
+    'id=4711 item=tea to={zip=1}'
+    """
+    text = body_text(given, 2 * width)
+    if not text.startswith('{"'):
+        return text
+    short = _FIELD.sub(lambda found: f" {found[1]}={found[2] or ''}", text)
+    return short.replace("{ ", "{")[1:].removesuffix("}")
 
 
 def failure_lines(failures: Sequence[LatestFailure], width: int, height: int) -> list[Line]:

@@ -1,26 +1,28 @@
-"""The overview of the cluster as lines: problems first, each linked to its object. Pure."""
+"""The panels of the overview as lines, each linked to its object. Pure."""
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import dropwhile
 
+from flowctl.model.cluster.charts import Chart
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
-from flowctl.model.states import AgentStatus
-from flowctl.model.summaries import Overview, QueueRates, Values
+from flowctl.model.summaries import NetworkRow, Overview, QueueRates, Values
 from flowctl.planning.findings import ALL_BUSY, DEAD_LETTERS, NO_CONSUMER
-from flowctl.render.basics.charts import gauge, sparkline
-from flowctl.render.basics.lines import EMPTY, Line, line
-from flowctl.render.basics.listing import cut, elide
+from flowctl.render.basics import charts
+from flowctl.render.basics.lines import EMPTY, Line, Span, line
+from flowctl.render.basics.listing import elide
+from flowctl.render.basics.text_width import pad, size
 from flowctl.render.basics.tones import Tone, tone_of, tone_of_load
-from flowctl.text.formatting import age, count, duration, percent, plural
+from flowctl.text.formatting import count, duration, one_line, plural, printable
 
-_SPARK = 24
-"""Cells of a small chart."""
-_QUEUES = 5
-_MORE = 12
+MOST = 200
+"""The maximum number of lines of a panel; the view of their kind lists all."""
+_LONGEST = 300
+"""The maximum length of a problem without its advice."""
 _VIEWS = {
     "broker": "queues",
     "scheduler": "schedulers",
@@ -28,8 +30,6 @@ _VIEWS = {
     "transactions": "events",
 }
 """The view to open for each check, if its finding is not about one object."""
-_ROOMY = 66
-"""The minimum width at which the number of processors is shown."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +42,8 @@ class Item:
     network: str = ""
     view: str = ""
     document: Mapping[str, object] = field(default_factory=dict, compare=False)
+    processor: str = ""
+    """The processor whose card shows the cause of a problem."""
     key: str = ""
     """Its identity, which keeps the cursor on it: unique, although an object may be on several lines."""
 
@@ -56,86 +58,47 @@ class Item:
         return self.leads and any(span.tone in (Tone.BAD, Tone.WARN) for span in self.line.spans)
 
 
-def items(
-    overview: Overview,
-    width: int,
-    staged: Sequence[tuple[str, str]] = (),
-    requeue_key: str = "",
-    *,
-    hosts: bool = True,
-) -> list[Item]:
-    """Return the lines. `staged` are processors (`network/name`) with their staged changes, `requeue_key`
-    requeues dead letters, if the user may. `hosts`: whether the user may see them."""
-    sections = {
-        "problems": _findings(overview, width, requeue_key),
-        "staged": _staged_items(staged),
-        "calls": _calls(overview, width),
-        "networks": _flows(overview, width),
-        "queues": _queues(overview, width),
-        "hosts": _hosts(overview, width) if hosts else (),
-        "scheduler": _leader(overview),
-    }
-    return [item for name, section in sections.items() for item in _with_keys(name, section)]
-
-
-def _with_keys(section: str, found: Iterable[Item]) -> Iterator[Item]:
-    """Give the items of a section their keys; an object with several problems is numbered."""
+def matching(found: Iterable[Item], text: str) -> list[Item]:
+    """Return the linked items that contain a text, or all without one; each has its key."""
     seen: Counter[str] = Counter()
+    keyed = []
     for item in found:
-        about = f"{section} {item.kind} {item.network}/{item.name} {item.view}"
+        about = f"{item.kind} {item.network}/{item.name} {item.view}"
         seen[about] += 1
-        yield replace(item, key=f"{about} {seen[about]}")
+        if not text or (item.leads and text.lower() in item.line.text.lower()):
+            keyed.append(replace(item, key=f"{about} {seen[about]}"))
+    return keyed
 
 
-def filter_items(found: Sequence[Item], text: str) -> list[Item]:
-    """Return the linked items that contain a text; all items if it is empty."""
-    if not text:
-        return list(found)
-    needle = text.lower()
-    return [item for item in found if item.leads and needle in item.line.text.lower()]
-
-
-def summary(overview: Overview, *, hosts: bool = True) -> str:
-    """Return a summary that begins with the problems, since its end may be cut."""
-    serving = sum(agent.status is AgentStatus.RUNNING for agent in overview.agents)
-    bad = overview.failures
-    state = f"{plural(bad, 'problem')}" if bad else "no problems"
-    up = f"{serving} of {plural(len(overview.agents), 'host')} up | " if hosts else ""
-    return (
-        f"{state} | concurrency {sum(flow.running_concurrency for flow in overview.flows)} of "
-        f"{sum(flow.concurrency for flow in overview.flows)} | "
-        f"{up}{plural(len(overview.flows), 'network')}"
+def first_steps(graph_key: str, add_key: str) -> list[Item]:
+    """Return how to begin in a cluster without networks."""
+    steps = (
+        (f"{graph_key}, then {add_key}", "build a network in the graph", "graph"),
+        ("flowctl demo", "watch an example with traffic, and take a tour", ""),
+        ("flowctl up -d", "start a scheduler and an agent on this machine", ""),
+        ("flowctl apply RECIPE", "create a network from a file", ""),
     )
+    return [
+        Item(line((f"{what:<22}", Tone.KEY), words), view=view)
+        for what, words, view in steps[0 if add_key else 1 :]
+    ]
 
 
-def _head(title: str, note: str = "") -> Iterator[Item]:
-    yield Item(EMPTY)
-    yield Item(line((title, Tone.HEAD), (f"  {note}" if note else "", Tone.DIM)))
-
-
-def _findings(overview: Overview, width: int, requeue_key: str) -> Iterator[Item]:
+def problems(overview: Overview, retry_key: str) -> Iterator[Item]:
+    """Yield the findings with their advice, failures first; `retry_key` is empty if the user may not."""
     if not overview.findings:
-        yield Item(line(("✓ ", Tone.GOOD), ("No problems found.", Tone.GOOD)))
-        return
-    found = sorted(overview.findings, key=lambda finding: not finding.is_failure)
-    for finding in found[:_MORE]:
-        mark, tone = ("! ", Tone.BAD) if finding.is_failure else ("· ", Tone.WARN)
+        yield Item(line(("✓ No problems found.", Tone.GOOD)))
+    for finding in sorted(overview.findings, key=lambda finding: not finding.is_failure)[:MOST]:
+        mark, tone = ("✗ ", Tone.BAD) if finding.is_failure else ("▲ ", Tone.WARN)
+        text = printable(one_line((finding.text + finding.details).partition("\n")[0], _LONGEST))
+        advice = [Span(f"; {printable(finding.remedy)}", Tone.DIM)] if finding.remedy else []
+        if retry_key and finding.check == DEAD_LETTERS:
+            advice = [Span("; ", Tone.DIM), Span(retry_key, Tone.KEY), Span(" retries them")]
         yield Item(
-            line((mark, tone), (_finding_text(finding, width - 2, requeue_key), tone)),
-            finding.kind, finding.name, finding.network,
+            line((mark + text, tone), *advice), finding.kind, finding.name, finding.network,
             "" if finding.kind else _VIEWS.get(finding.check, ""), _document(overview, finding),
+            finding.processor if finding.kind != "call" else "",
         )  # fmt: skip
-    if len(found) > _MORE:
-        yield Item(line((f"  and {len(found) - _MORE} more", Tone.DIM)), view="flows")
-
-
-def _finding_text(finding: Finding, width: int, requeue_key: str) -> str:
-    """Return a finding in one line, with its remedy if that fits."""
-    text = (finding.text + finding.details).partition("\n")[0]
-    has_key = requeue_key and finding.check == DEAD_LETTERS
-    remedy = f"{requeue_key} requeues them" if has_key else finding.remedy
-    whole = f"{text}; {remedy}" if remedy else text
-    return cut(whole if len(whole) <= width else text, width, "error")
 
 
 def _document(overview: Overview, finding: Finding) -> dict[str, object]:
@@ -149,153 +112,126 @@ def _document(overview: Overview, finding: Finding) -> dict[str, object]:
                 "cpus": processor.spec.concurrency,
                 "requested_status": str(processor.requested_status),
             }
+    if finding.kind == "call":
+        return {"status": "failed"}
     queues = overview.queues if finding.kind == "queue" else ()
     return next(({"ready": queue.ready} for queue in queues if queue.name == finding.name), {})
 
 
-def _staged_items(staged: Sequence[tuple[str, str]]) -> Iterator[Item]:
-    if staged:
-        yield from _head("Staged", "Enter applies, Esc discards")
-    for address, text in staged:
+def staged(changes: Iterable[tuple[str, str]]) -> Iterator[Item]:
+    """Yield the staged changes of processors (`network/name`)."""
+    for address, text in changes:
         network, _, name = address.rpartition("/")
-        yield Item(line("  ", (f" {address} {text} ", Tone.CHIP)), "processor", name, network)
-
-
-def _calls(overview: Overview, width: int) -> Iterator[Item]:
-    minutes = duration(60 * overview.minutes)
-    yield from _head("Calls", f"per second, last {minutes}")
-    for title, values, tone in (
-        ("ended", overview.calls, Tone.NOTE),
-        ("failed", overview.failed, Tone.BAD),
-    ):
-        latest = next((value for value in reversed(values) if value is not None), None)
-        room = max(0, min(60, width - 24))
-        if latest is None:
-            placeholder = "no data; the scheduler measures this" if title == "ended" else "-"
-            yield Item(line(f"  {title:<7}", (placeholder, Tone.DIM)), view="calls")
-            continue
-        tone = tone if latest or title == "ended" else Tone.DIM
-        rate = f"{count(round(latest / 60, 1))}/s"
-        view = "errors" if title == "failed" else "calls"
-        yield Item(
-            line(f"  {title:<7}", (f"{rate:>8}  ", tone), sparkline(values, room)), view=view
-        )
-
-
-def _flows(overview: Overview, width: int) -> Iterator[Item]:
-    yield from _head("Networks")
-    if not overview.flows:
-        hint = "  none; open this line to build one in the graph, or run `flowctl apply RECIPE`"
-        yield Item(line((hint, Tone.DIM)), view="graph")
-    size = _size((flow.name for flow in overview.flows), width)
-    for flow in overview.flows:
-        waits = "?" if flow.ready is None else count(flow.ready)
-        dead = ("", Tone.DIM) if not flow.dead else (f"  {count(flow.dead)} dead", Tone.BAD)
-        many = f"  {plural(flow.processors, 'processor'):<13}" if width >= _ROOMY else ""
         shown = line(
-            "  ", (elide(flow.name, size).ljust(size), Tone.NAME),
-            (f"  {flow.status:<8}", tone_of("status", flow.status)), many,
-            f"  conc. {f'{flow.running_concurrency} of {flow.concurrency}':>8}",
-            f"  {waits:>5} waiting", dead,
-        )  # fmt: skip
-        yield Item(shown, "network", flow.name)
-
-
-def _queues(overview: Overview, width: int) -> Iterator[Item]:
-    if not overview.broker:
-        yield from _head("Fullest queues", "the broker does not respond")
-        return
-    if not overview.queues:
-        yield from _head("Fullest queues", "no messages waiting")
-        return
-    yield from _head("Fullest queues")
-    shown = overview.queues[:_QUEUES]
-    size = _size((level.name for level in shown), width)
-    for level in shown:
-        yield Item(
-            _queue(level, size, width),
-            "queue",
-            level.name,
-            level.network,
-            document={"ready": level.ready},
+            (f" {address} {text} ", Tone.CHIP), ("  Enter applies, Esc discards", Tone.DIM)
         )
+        yield Item(shown, "processor", name, network)
 
 
-def _queue(queue: QueueRates, size: int, width: int) -> Line:
-    dead = queue.role == "dead"
-    tone = Tone.BAD if dead else Tone.WARN if queue.status else Tone.NOTE
-    unread = ALL_BUSY if queue.reason.startswith(ALL_BUSY) else NO_CONSUMER
-    why = "  dead letters" if dead else f"  {unread}" if queue.status else ""
-    rates = ""
-    if not dead and queue.in_rate is not None and queue.out_rate is not None:
-        rates = f"  {_rate(queue.in_rate):>7} in {_rate(queue.out_rate):>7} out"
-    end = "full" if queue.trend == "+" else "empty"
-    until = f"  {end} in {duration(float(int(queue.seconds)) or 1.0)}" if queue.seconds else ""
-    pieces = [
-        (f"  {elide(queue.name, size):<{size}}", Tone.NAME),
-        (f"  {count(queue.held):>5} waiting", tone),
-        (f" ({count(queue.delayed)} delayed)" if queue.delayed else "", Tone.DIM),
-        (why, tone),
-        (rates, Tone.PLAIN),
-        (until, Tone.WARN if end == "full" else Tone.DIM),
+def networks(found: Sequence[NetworkRow], width: int) -> list[Item]:
+    """Return a line for each network."""
+    rows = [
+        (
+            Span(row.name, Tone.NAME),
+            Span(row.status, tone_of("status", row.status)),
+            Span(plural(row.processors, "processor")),
+            Span(f"concurrency {row.running_concurrency} of {row.concurrency}"),
+            Span(f"{count(row.ready)} waiting" if row.ready else "", Tone.WAITING),
+            Span(f"{count(row.dead)} dead" if row.dead else "", Tone.BAD),
+        )
+        for row in found[:MOST]
     ]
-    return line(*_fitting_pieces(pieces, width))
+    return [
+        Item(text, "network", row.name, document={"dead": row.dead})
+        for text, row in zip(_aligned(rows, width, (3, 2, 4)), found, strict=False)
+    ] or [Item(line(("no networks", Tone.DIM)))]
 
 
-def _fitting_pieces(pieces: Sequence[tuple[str, Tone]], width: int) -> Iterator[tuple[str, Tone]]:
-    """Yield the pieces that fit, uncut."""
-    for text, tone in pieces:
-        if len(text) <= width:
-            width -= len(text)
-            yield text, tone
+def queues(overview: Overview, width: int) -> list[Item]:
+    """Return a line for each queue that contains messages, the fullest first."""
+    rows = [_queue(queue) for queue in overview.queues[:MOST]]
+    none = "no messages waiting" if overview.broker else "the broker does not respond"
+    return [
+        Item(text, "queue", queue.name, queue.network, document={"ready": queue.ready})
+        for text, queue in zip(_aligned(rows, width, (2, 4, 3)), overview.queues, strict=False)
+    ] or [Item(line((none, Tone.DIM)))]
 
 
-def _rate(value: float) -> str:
-    return f"{count(round(value, 1))}/s"
+def _queue(queue: QueueRates) -> tuple[Span, ...]:
+    is_dead = queue.role == "dead"
+    tone = Tone.BAD if is_dead else Tone.WARN if queue.status else Tone.WAITING
+    rates = outlook = ""
+    if not is_dead and queue.in_rate is not None and queue.out_rate is not None:
+        rates = f"{count(round(queue.in_rate, 1))}/s in, {count(round(queue.out_rate, 1))}/s out"
+    if queue.status and not is_dead:
+        outlook = ALL_BUSY if queue.reason.startswith(ALL_BUSY) else NO_CONSUMER
+    elif queue.seconds:
+        end = "full" if queue.trend == "+" else "empty"
+        outlook = f"{end} in {duration(float(int(queue.seconds)) or 1.0)}"
+    return (
+        Span(queue.name, Tone.NAME),
+        Span(f"{count(queue.held):>4} {'dead' if is_dead else 'waiting'}", tone),
+        Span(rates),
+        Span(outlook, Tone.DIM if outlook.startswith("empty") else Tone.WARN),
+        Span(f"{count(queue.delayed)} delayed" if queue.delayed else "", Tone.DIM),
+    )
 
 
-def _hosts(overview: Overview, width: int) -> Iterator[Item]:
-    yield from _head("Hosts")
-    if not overview.agents:
-        yield Item(line(("  none; start one with `flowctl up -d`", Tone.DIM)))
-    size = _size((agent.name for agent in overview.agents), width)
-    for agent in overview.agents:
-        yield Item(
-            _host(agent, overview.cpu.get(agent.name, ()), size, width), "agent", agent.name,
-            document={"requested_status": str(agent.requested_status)},
-        )  # fmt: skip
+def hosts(agents: Sequence[Agent], cpu: Mapping[str, Values], width: int) -> list[Item]:
+    """Return a line for each host; its CPU has a history if `cpu` has one, else a gauge."""
+    cells = max(0, min(24, (width - max((size(a.name) for a in agents), default=0) - 34) // 2))
+    rows = [_host(agent, cpu.get(agent.name, ()), cells * (cells > 3)) for agent in agents[:MOST]]
+    return [
+        Item(text, "agent", agent.name, document={"requested_status": str(agent.requested_status)})
+        for text, agent in zip(_aligned(rows, width, (5, 4)), agents, strict=False)
+    ] or [Item(line(("no hosts; start one with ", Tone.DIM), ("flowctl up -d", Tone.KEY)))]
 
 
-def _host(agent: Agent, cpu: Values, size: int, width: int) -> Line:
+def _host(agent: Agent, cpu: Values, cells: int) -> tuple[Span, ...]:
     found = agent.resources
     used = 100.0 - 100.0 * found.memory_available / found.memory_total if found.memory_total else 0
-    spare = width - size - 50
-    return line(
-        "  ", (elide(agent.name, size).ljust(size), Tone.NAME),
-        (f"  {agent.status:<8}", tone_of("status", agent.status)),
-        "  cpu ", (gauge(found.cpu_percent, 100, 8), tone_of_load(found.cpu_percent)),
-        f" {percent(found.cpu_percent, 100):>4}",
-        f"  load {found.load:>4.1f}",
-        "  mem ", (f"{used:>3.0f}%", tone_of_load(used)),
-        (f"  {sparkline(cpu, min(_SPARK, spare), top=100.0)}" if spare > 6 else "", Tone.DIM),
-    )  # fmt: skip
-
-
-def _leader(overview: Overview) -> Iterator[Item]:
-    yield from _head("Scheduler")
-    lease = overview.leader
-    if lease is None:
-        yield Item(line("  ", ("no leader", Tone.BAD)), view="schedulers")
-        return
-    ends = age(lease.expires_at, overview.at)
-    shown = line(
-        "  ",
-        (lease.holder, Tone.NAME),
-        f" is the leader, term {lease.term}",
-        (f"  lease ends {ends}", Tone.DIM),
+    history = [*dropwhile(lambda value: value is None, cpu)]
+    bars = (
+        charts.sparkline(history, cells, top=100.0) if history else _bar(found.cpu_percent, cells)
     )
-    yield Item(shown, "scheduler", lease.holder)
+    return (
+        Span(agent.name, Tone.NAME),
+        Span(str(agent.status), tone_of("status", agent.status)),
+        Span(f"CPU {found.cpu_percent:3.0f}%"),
+        Span(bars * bool(cells), tone_of_load(found.cpu_percent)),
+        Span(f"mem {used:3.0f}%"),
+        Span(_bar(used, cells), tone_of_load(used)),
+    )
 
 
-def _size(names: Iterator[str] | Sequence[str], width: int) -> int:
-    return max(8, min(max(map(len, names), default=8), width // 2 - 8))
+def _bar(percent: float, cells: int) -> str:
+    return ("■" * round(cells * min(100.0, percent) / 100)).ljust(cells, "·")
+
+
+def _aligned(rows: Sequence[Sequence[Span]], width: int, optional: Sequence[int]) -> list[Line]:
+    """Return cells in columns; the `optional` ones are omitted in order, and then the first is shortened."""
+    widths = [max(size(cell.text) for cell in column) for column in zip(*rows, strict=True)]
+
+    def excess() -> int:
+        return sum(cells + 2 for cells in widths if cells) - 2 - width
+
+    for index in optional if rows else ():
+        if excess() > max(0, widths[0] - 24):
+            widths[index] = 0
+    if rows:
+        widths[0] = max(min(widths[0], 6), widths[0] - max(0, excess()))
+    return [
+        line(*(
+            (pad(elide(text, cells), cells + 2), tone)
+            for (text, tone), cells in zip(row, widths, strict=True) if cells
+        ))
+        for row in rows
+    ]  # fmt: skip
+
+
+def chart_below(chart: Chart | None, width: int, height: int, *, ascii_only: bool) -> list[Line]:
+    """Return a chart for the lines that a list leaves free; nothing if they are too few."""
+    if chart is None or not chart.series or height < 2:
+        return []
+    gap = [EMPTY] * (height != charts.LEAST_HEIGHT)
+    return [*gap, *charts.draw(chart, width, height - len(gap), ascii_only=ascii_only)]

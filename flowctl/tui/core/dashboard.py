@@ -113,7 +113,7 @@ class Dashboard(View):
 
     def compose(self) -> Iterator[Widget]:
         """Create the frames, and the contents above them."""
-        self.frame.styles.position = "absolute"
+        self.frame.styles.position, self.frame.styles.height = "absolute", "100%"
         yield self.frame
         yield from (tile.body for tile in self.tiles)
 
@@ -298,7 +298,7 @@ def columns(area: Region, *sizes: float) -> list[Region]:
 
 def _split(room: int, sizes: Sequence[float]) -> Iterator[tuple[int, int]]:
     rest = max(0, room - sum(part for part in sizes if isinstance(part, int)))
-    shares = sum(part for part in sizes if isinstance(part, float))
+    shares = sum(part for part in sizes if not isinstance(part, int))
     start, exact = 0, 0.0
     for part in sizes:
         exact += part if isinstance(part, int) else rest * part / shares

@@ -13,6 +13,7 @@ from flowctl.errors import NotFound
 from flowctl.graph.cursor import Item, Side, cycle, in_order
 from flowctl.graph.labels import Level
 from flowctl.graph.layout import Orient
+from flowctl.graph.live import ProcessorLive
 from flowctl.model.networks.flow import Processor, Topology
 from flowctl.render.basics.tones import Tone
 from flowctl.services.monitoring.flow_graphs import Reading
@@ -56,8 +57,18 @@ class GraphSnapshot:
         numbers = self.reading.overlay.processors.get(processor.name)
         return Target("processor", processor.name, processor.network, {
             "cpus": processor.spec.concurrency, "running_cpus": processor.running_concurrency, "status": str(processor.status),
-            "requested_status": str(processor.requested_status), "failures": numbers.failures if numbers else 0,
+            "requested_status": str(processor.requested_status), **_failures(numbers),
         })  # fmt: skip
+
+    def socket(self, name: str) -> Target:
+        """Return a socket of this network with its numbers."""
+        numbers = self.reading.overlay.sockets.get(name)
+        return Target("socket", name, self.topology.network.name, _failures(numbers))
+
+
+def _failures(numbers: ProcessorLive | None) -> dict[str, int]:
+    numbers = numbers or ProcessorLive()
+    return {"failures": numbers.failures, "dead": numbers.dead_letters}
 
 
 class GraphView(View):
@@ -77,7 +88,8 @@ class GraphView(View):
         self.hops = 1 if inside else 0
         self.seen: GraphSnapshot | None = None
         self._searched = ""
-        self._pending_item: Item | None = Item(place.filter) if place.filter else None
+        first = place.filter or self.middle
+        self._pending_item: Item | None = Item(first) if first else None
 
     def graph_request(self) -> GraphRequest:
         """Return the options of the drawing."""

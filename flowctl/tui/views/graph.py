@@ -8,6 +8,7 @@ from pathlib import Path
 
 from flowctl.graph.build import CALLS
 from flowctl.graph.cursor import Item
+from flowctl.graph.labels import amount, rate
 from flowctl.graph.live import Overlay
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.render.basics.lines import Span
@@ -21,18 +22,20 @@ from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewPlace
-from flowctl.tui.graph import drafted_graph, trial_notes
-from flowctl.tui.graph.drafted_view import DraftedView, NetworkSnapshot
-from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
+from flowctl.tui.graph import drafted_graph
+from flowctl.tui.graph.drafted_view import NetworkSnapshot
+from flowctl.tui.graph.graph_zoom import Zoom
 from flowctl.tui.graph.graphview import WALKING, GraphSnapshot, sketch_graph
-from flowctl.tui.graph.legend import about, limit_text, problems
+from flowctl.tui.graph.legend import problems
+from flowctl.tui.graph.panelled_view import PanelledView, is_failing
+from flowctl.tui.graph.selection_panels import processors_of
 from flowctl.tui.views.past import place_at, prompt_for_moment
 
 _WORDS = {Zoom.MAP: "map", Zoom.BOXES: "boxes", Zoom.CARDS: "cards", Zoom.SOCKETS: "sockets"}
 _NO_NUMBERS = Reading(Overlay(), None, broker=True, sockets={})
 
 
-class Graph(DraftedView):
+class Graph(PanelledView):
     """Processors as boxes and plugs as lines, with their current numbers."""
 
     word, also = "graph", ("g", "topology")
@@ -63,6 +66,10 @@ class Graph(DraftedView):
             Action(
                 "graph.past", ("T",), "the network at a past time, with its numbers", Group.GRAPH, "graph",
                 handler=on(Graph, lambda view: view.do_past()),
+            ),
+            Action(
+                "processor.retry", ("Q",), "retry all dead letters of the processor", Group.CHANGE, "graph", frozenset({"processor"}),
+                handler=on(Graph, lambda view: view.do_retry()), when=lambda target: bool(target.document.get("dead")),
             ),
             *WALKING,
         )  # fmt: skip
@@ -142,45 +149,33 @@ class Graph(DraftedView):
             return Target("plug", item.name, network, document)
         if "/" in item.name:  # another network, or a socket in it, which this graph cannot edit
             return Target("network", item.name.partition("/")[0])
-        return seen.processor(item.name) or Target("socket", item.name, network)
+        return seen.processor(item.name) or seen.socket(item.name)
 
     @property
     def streams(self) -> bool:
         """Its numbers are updated continuously."""
         return True
 
+    def totals(self) -> list[Span]:
+        """Return the calls, waiting messages and dead letters of the network."""
+        if self.seen is None or self.trial or not self.seen.topology.processors:
+            return []
+        cards = self.seen.reading.overlay.sockets.values()
+        calls, waiting, dead = (
+            sum(getattr(card, name) or 0 for card in cards)
+            for name in ("rate", "waiting", "dead_letters")
+        )
+        found = [Span(f"{rate(calls)} calls/s", Tone.OUT) if calls else Span("idle", Tone.DIM)]
+        found += [Span(f"{amount(waiting)} waiting", Tone.WAITING)] * bool(waiting)
+        found += [Span(plural(dead, "dead letter"), Tone.BAD)] * bool(dead)
+        return [span for total in found for span in (Span(" · ", Tone.DIM), total)][1:]
+
     def heading(self) -> list[Span]:
-        """Show the selection and the bottleneck."""
-        seen, item, drawn = self.seen, self.graph_widget.cursor, self.graph_widget.sketch
-        if seen is None or drawn is None:
-            return [Span(self.words)]
-        if not seen.topology.network.name:
-            return [Span("There are no networks yet. A adds a first processor.")]
-        found = self._picture(seen, drawn)
-        if not seen.reading.broker:
-            found.append(Span("  the broker does not respond: depths are unknown", Tone.WARN))
-        if item is not None:
-            found += [Span("  "), *self._describe_selected(seen, drawn, item)]
-        limit = seen.reading.limit
-        if limit and not self.trial and (item is None or item.name != limit.processor):
-            found.append(Span(f"  b {limit.processor} limits the flow", Tone.WARN))
-        return found
-
-    def _describe_selected(
-        self, seen: GraphSnapshot, drawn: RenderedGraph, item: Item
-    ) -> list[Span]:
-        """Describe the selected item: its part in the trial, what the draft does to it, or else its numbers."""
-        if self.trial:
-            return [Span(f"{item.name}  ", Tone.HERE), *trial_notes.describe_item(self.trial, item)]
-        mark = self.graph_widget.notes.get(item)
-        if self.draft is None or mark is None:
-            return about(drawn.graph, seen.reading, item)
-        words = drafted_graph.describe_item(self.draft, item)
-        return [Span(item.name, Tone.HERE), Span(f"  {mark.text}  ", mark.tone), Span(words)]
-
-    def _picture(self, seen: GraphSnapshot, drawn: RenderedGraph) -> list[Span]:
         """Show the network, and the selected zoom and part."""
-        found = [Span(seen.topology.network.name, Tone.STRONG)]
+        seen, drawn = self.seen, self.graph_widget.sketch
+        if seen is None or drawn is None or not seen.topology.network.name:
+            return [Span("graph")]
+        found = [Span(seen.topology.network.name)]
         if self.recipe:
             found.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
         if self.trial:
@@ -197,9 +192,8 @@ class Graph(DraftedView):
                 )
             )
         if self._searched:
-            found += [Span(" /"), Span(self._searched, Tone.MATCH)]
-            if not self.graph_widget.found:
-                found.append(Span(" no match", Tone.WARN))
+            none = Span("" if self.graph_widget.found else " no match", Tone.WARN)
+            found += [Span(" /"), Span(self._searched, Tone.MATCH), none]
         return found
 
     def command(self) -> str:
@@ -225,21 +219,41 @@ class Graph(DraftedView):
         self.go_to(item)
 
     def do_enter(self) -> None:
-        """Apply what is staged; else go into the processor or its network, or describe the socket or plug."""
-        target = self.target()
-        if self.draft:  # a double-click; the key applies the draft
-            self.main_screen.run(self.main_screen.cockpit.registry["draft.settings"])
+        """Apply what is staged; else go into the panel, the processor or its network, or describe the socket or plug."""
+        target, screen = self.target(), self.main_screen
+        if self.open_tile():
             return
-        if target is None or target.kind != "processor" or self.main_screen.stage:
+        if self.draft:  # a double-click; the key applies the draft
+            screen.run(screen.cockpit.registry["draft.settings"])
+        elif target is None or target.kind != "processor" or screen.stage:
             super().do_enter()
+        elif embedded := self._embedded_network(target.name):
+            screen.navigation.go(ViewPlace(self.word, Target("network", embedded)), inside=True)
         else:
-            embedded = self._embedded_network(target.name)
-            inside = (
-                Target("network", embedded)
-                if embedded
-                else Target("processor", target.name, target.network)
+            failing = next((s.name for s in self._sockets(target.name) if is_failing(s)), "")
+            inside = Target("processor", target.name, target.network)
+            screen.navigation.go(ViewPlace(self.word, inside, failing), inside=True)
+
+    def _sockets(self, card: str) -> list[Target]:
+        """Return the sockets of a processor, or of its copies, those with the most dead letters first."""
+        if (seen := self.seen) is None:
+            return []
+        owners = processors_of(seen.topology, card)
+        found = [seen.socket(s.name) for s in seen.topology.sockets if s.processor in owners]
+        return sorted(found, key=lambda socket: -socket.document["dead"])
+
+    def do_retry(self) -> None:
+        """Retry the dead letters of all sockets of the selected processor."""
+        target, screen = self.target(), self.main_screen
+        dead = [s for s in self._sockets(target.name) if s.document["dead"]] if target else []
+        if self.draft:
+            screen.show_message(
+                "apply or discard the draft first: it is not running yet", Tone.WARN
             )
-            self.main_screen.navigation.go(ViewPlace(self.word, inside), inside=True)
+        elif dead:
+            screen.action_runner.start_with(screen.cockpit.registry["queue.requeue"], dead)
+        elif target:
+            screen.show_message(f"{target.name} has no dead letters")
 
     def _card_name(self, processor: str) -> str:
         """Return the card of a processor; that of a copy is the processor that stands for its network."""
@@ -259,9 +273,7 @@ class Graph(DraftedView):
             self.main_screen.show_message("no bottleneck: all processors keep up", Tone.GOOD)
             return
         self._reach(Item(self._card_name(limit.processor)))
-        self.main_screen.show_message(
-            f"{limit.processor} limits the flow, {limit_text(limit)}", Tone.WARN
-        )
+        self.explain()
 
     def problems(self) -> list[Item]:
         """Return the items with problems in the drawn part."""
