@@ -15,6 +15,7 @@ from flowctl.model.calls.calls import Call, Event, Result
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent, Lease
+from flowctl.model.cluster.journal import Entry
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.reservations import Offer
@@ -264,6 +265,8 @@ class Activity(Struct, frozen=True):
     """Those of some ended calls, by ID."""
     agents: Sequence[str]
     """Where its workers run."""
+    version: Entry | None
+    """The change that made the present version of its network."""
 
 
 class CallRecords(Struct, frozen=True):

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import Activity, LatestFailure
 from flowctl.render.basics.lines import EMPTY, Line, line, wrap_words
+from flowctl.render.basics.message_bodies import pretty
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import body_text, failure_text
 from flowctl.render.calls.failures import traceback_lines
@@ -23,8 +23,9 @@ _SIGNS = {
     CallStatus.WAITING: ("◌", Tone.WAITING),
 }
 _FIELD = re.compile(r'(?:, ?)?"(\w+)": ?(?:"([\w.@-]+)")?')
-_FRAME = 2
-"""Lines of the innermost frame of a traceback: place and code."""
+_PLACE = re.compile(r'  File "(.*)", line (\d+), in (.*)')
+_INPUT_BYTES, _INPUT_LINES = 4_000, 200
+"""Limits of an input in the panel; the page of its call has all of it."""
 
 
 def call_lines(activity: Activity, width: int) -> list[Line]:
@@ -65,24 +66,33 @@ def failure_lines(failures: Sequence[LatestFailure], width: int, height: int) ->
 def _failure(latest: LatestFailure, width: int, height: int) -> Iterator[Line]:
     call, is_low = latest.call, height < 10
     error = wrap_words(line((_error(call, width * (1 if is_low else 3)), Tone.BAD)), width)
-    about = f"{plural(latest.calls, 'call')} of {call.socket}, the last at {_time(call)}"
-    room = width * max(1, height // 4) - 8
-    given = body_text(latest.given, room) if latest.given else "not recorded, or hidden"
+    about = f"{plural(latest.calls, 'call')}, last {_time(call)}, {call.socket}"
+    whole = (
+        pretty(latest.given, most=_INPUT_BYTES).splitlines()
+        if latest.given
+        else ["not recorded, or hidden"]
+    )
+    joined = " ".join(row.strip() for row in whole).replace("{ ", "{").replace(" }", "}")
+    given = one_line(joined, max(8, width * max(1, height // 5) - 8))
     head = [
         *error,
-        *([] if is_low else [*wrap_words(line((about, Tone.DIM)), width), EMPTY]),
+        *([] if is_low else [line((about, Tone.DIM)), EMPTY]),
         *wrap_words(line(("input ", Tone.TITLE), given), width),
         *([] if is_low else [EMPTY]),
     ]
     yield from head
     trace = traceback_lines(call.failure) if call.failure else []
-    rows = [row for whole in trace for row in _fitted(whole, width)]
-    places = [n for n, row in enumerate(rows) if row.text.startswith("  File")]
-    # Outer frames give way, as the cause is at the end.
-    if places and len(head) + places[-1] + _FRAME > height:
-        first = next((n for n in places if len(head) + len(rows) - n < height), places[-1])
-        rows[:first] = [line(("Traceback (outer frames omitted):", Tone.DIM))] * (not is_low)
-    yield from rows
+    frames: list[list[Line]] = [[]]
+    for row in trace:
+        frames += [[]] * row.text.startswith("  File")
+        frames[-1] += _fitted(row, width)
+    # Outer frames give way, as the cause is at the end; enlarged, the panel has room for them.
+    while len(frames) > 2 and len(head) + sum(map(len, frames)) > height:
+        frames[:2] = [[line(("Traceback (outer frames omitted):", Tone.DIM))]]
+    yield from (row for frame in frames for row in frame)
+    if len(given) < len(joined):
+        yield from (EMPTY, line(("whole input", Tone.TITLE)))
+        yield from (row for text in whole[:_INPUT_LINES] for row in wrap_words(line(text), width))
 
 
 def _fitted(row: Line, width: int) -> list[Line]:
@@ -90,10 +100,16 @@ def _fitted(row: Line, width: int) -> list[Line]:
     text = row.text
     if not text.strip(" ^~"):
         return []
-    if text.startswith("  File") and len(text) > width > 20:
-        short = f"  File …{text[8 - width :]}"
-        return [replace(row, spans=(row.spans[0]._replace(text=short),))]
-    return wrap_words(row, width)
+    if len(text) <= width:
+        return [row]
+    if place := _PLACE.fullmatch(text):
+        short = "{}:{} in {}".format(*place.groups())
+        return [
+            line((f"  {short if len(short) < width - 1 else f'…{short[3 - width :]}'}", Tone.DIM))
+        ]
+    indent = " " * min(4, len(text) - len(text.lstrip()))
+    pieces = wrap_words(line((text.strip(), row.spans[0].tone)), max(8, width - len(indent)))
+    return [line(indent, *piece.spans) for piece in pieces]
 
 
 def _error(call: Call, limit: int) -> str:

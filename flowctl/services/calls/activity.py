@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import Activity, LatestFailure
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
+from flowctl.services.networks import versions
 
 CALLS = 60
 """The number of latest calls that are read."""
@@ -33,32 +34,28 @@ class Subject(NamedTuple):
     plug: str = ""
 
 
-def latest(control: Control, subject: Subject, rows: int, before: Activity | None) -> Activity:
-    """Return the latest calls, and the inputs of the first `rows`; those in `before` are not read again."""
-    calls = _newest(control, subject, CALLS)
-    known: Mapping[str, Value | None] = before.inputs if before else {}
-    inputs = {
-        str(call.id): known[call.id] if call.id in known else _input(control, call)
-        for call in calls[:rows]
-        if call.status in TERMINAL
-    }
+def latest(control: Control, subject: Subject, before: Activity | None = None) -> Activity:
+    """Return the latest calls with their inputs; those in `before` are not read again."""
+    calls, known = _newest(control, subject, CALLS), before.inputs if before else {}
+    inputs = {str(call.id): known[call.id] for call in calls if call.id in known}
+    inputs |= _inputs(control, [call for call in calls if call.id not in known])
     workers = [
         worker
         for name in subject.processors
         for worker in control.store.fleet.workers(subject.network, name)
     ]
-    return Activity(calls, inputs, sorted({worker.agent for worker in workers}))
+    agents = sorted({worker.agent for worker in workers})
+    version = next(iter(versions.list_versions(control, subject.network, limit=1)), None)
+    return Activity(calls, inputs, agents, version)
 
 
 def failures(control: Control, subject: Subject) -> list[LatestFailure]:
     """Return the latest failure of each socket and exception, the newest first; retried ones are left out."""
     calls = replays.not_replayed(control, _newest(control, subject, FAILURES, (CallStatus.FAILED,)))
     kinds = [(call.socket, call.failure.type if call.failure else "") for call in calls]
-    return [
-        LatestFailure(call, _input(control, call), count)
-        for kind, count in [*Counter(kinds).items()][:_GROUPS]
-        for call in [calls[kinds.index(kind)]]
-    ]
+    groups = [(calls[kinds.index(kind)], n) for kind, n in [*Counter(kinds).items()][:_GROUPS]]
+    inputs = _inputs(control, [call for call, _ in groups])
+    return [LatestFailure(call, inputs.get(call.id), count) for call, count in groups]
 
 
 def _newest(
@@ -76,7 +73,9 @@ def _newest(
     return [call for call in calls if subject.plug in ("", call.plug)][:limit]
 
 
-def _input(control: Control, call: Call) -> Value | None:
+def _inputs(control: Control, calls: Sequence[Call]) -> dict[str, Value | None]:
+    """Return the inputs of those calls that have ended; only then are they recorded."""
+    ids = [str(call.id) for call in calls if call.status in TERMINAL]
     with suppress(StateDenied):  # an account may not be allowed to read payloads
-        return control.store.traffic.calls.input(call.id)
-    return None
+        return control.store.traffic.calls.inputs(ids) if ids else {}
+    return dict.fromkeys(ids)

@@ -128,7 +128,12 @@ class PanelledView(DraftedView, Dashboard):
         graph, state = self.tile("graph"), self.tile("state")
         graph.title, graph.note = self.heading(), self.totals()
         state.title = [Span(self.panels.title(target))]
-        self.tile("charts").note = self.panels.chart_span()
+        has_tabs = state in self.places and len(self.tabs(state)) > 1
+        named = [Span(state.title[0].text, Tone.NAME)] * (has_tabs or self.enlarged)
+        for name in (*_OPENS, "code"):
+            self.tile(name).note = named
+        state.note = named * has_tabs
+        self.tile("charts").note = named or self.panels.chart_span()
 
     def totals(self) -> list[Span]:
         """Return the note of the graph's frame."""
@@ -137,6 +142,8 @@ class PanelledView(DraftedView, Dashboard):
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the graph, and update the panels whose data may have changed."""
         super().show(value, stale=stale)
+        # The errors name the number of dead letters, and a slow read must not leave those of another object.
+        self._redraw_panels("errors", *(n for n, f in self.panels.feeds.items() if not f.is_known))
         if not stale:
             self._poll(ticks=1)
 

@@ -35,6 +35,8 @@ from flowctl.tui.graph.state_panel import Keys, Selected, hint_lines, retry_hint
 from flowctl.tui.widgets.code_panel import highlight
 
 _MINUTES = 5.0
+_LEAST_CODE = 4
+"""The least free lines below the facts that are filled with the code."""
 _ROOMY = 50
 """The least width at which the legend of a chart has room for all series."""
 _LOG_LINES, _CODE_LINES = 2_000, 400
@@ -100,8 +102,7 @@ class SelectionPanels:
             feed.poll(self._view, stamps.get(feed, numbers), ticks=ticks)
 
     def _read_calls(self) -> Read:
-        before, rows = self.feeds["calls"].value, self._view.size.height
-        return partial(activity.latest, subject=self.subject, rows=rows, before=before)
+        return partial(activity.latest, subject=self.subject, before=self.feeds["calls"].value)
 
     def _read_errors(self) -> Read:
         return partial(activity.failures, subject=self.subject)
@@ -139,7 +140,7 @@ class SelectionPanels:
         seconds = round((found[0].end - found[0].begin).total_seconds()) if found else 0
         return [Span(f"last {duration(float(seconds))}", Tone.DIM)] if seconds else []
 
-    def _state(self, width: int, _height: int) -> list[Line]:
+    def _state(self, width: int, height: int) -> list[Line]:
         view = self._view
         seen, item, target = view.seen, view.graph_widget.cursor, view.target()
         if seen is None or item is None or target is None:
@@ -155,7 +156,11 @@ class SelectionPanels:
             return wrap_words(line((f"{item.name} is in another network", Tone.DIM)), width)
         known = self.feeds["calls"].value if target == self._target else None
         selected = Selected(target, seen.topology, seen.reading, known, self._key_of)
-        return [*head, *selected.lines(width)]
+        found = [*head, *selected.lines(width)]
+        spare = height - len(found) - 1
+        if spare >= _LEAST_CODE and target == self._target:
+            found += [EMPTY, *_highlighted(_code_of(seen.topology, self.subject))[:spare]]
+        return found
 
     def _charts(self, width: int, height: int) -> list[Line]:
         if found := self.feeds["charts"].value:
@@ -191,7 +196,8 @@ class SelectionPanels:
         return self._log(width, height, re.compile(rf"(?<![\w-])(?:{names})(?![\w-])"))
 
     def _log(self, width: int, height: int, about: re.Pattern[str] | None = None) -> list[Line]:
-        newest = (e for e in reversed(self._book.lines) if not about or about.search(e.source))
+        lines = reversed(self._book.lines)
+        newest = (e for e in lines if not about or about.search(f"{e.source} {e.text}"))
         entries = [*islice(newest, height)][::-1]
         style = Style(names=0 if about else names_width(entries, width))
         found = [row for entry in entries for row in style.line(entry, width)]

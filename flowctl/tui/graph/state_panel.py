@@ -28,7 +28,7 @@ from flowctl.render.basics.boxes import beside, fit
 from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
 from flowctl.render.basics.tones import Tone
 from flowctl.services.monitoring.flow_graphs import SPAN, Reading
-from flowctl.text.formatting import duration, one_line, plural, printable
+from flowctl.text.formatting import clock_time, duration, one_line, plural, printable
 from flowctl.tui.core.targets import Target
 
 Keys = Callable[[str], str]
@@ -157,6 +157,9 @@ class Selected:
             yield label, Span(f"{getattr(numbers, label) or '':}", Tone.WAITING)
         yield "hosts", Span(", ".join(activity.agents) if activity else "", Tone.NAME)
         yield "code", Span(f"network {spec.network}" if spec.network else _source(spec.source))
+        if made := activity.version if activity else None:
+            since = f"{clock_time(made.at, 'minutes')[5:16]} by {made.who}"
+            yield "version", Span(f"{made.network}@{made.version}, {since}")
         yield "description", Span(one_line(spec.description, 200))
         yield "timeout", Span(duration(spec.timeout) if spec.timeout else "")
         yield "rate limit", Span(f"{rate(numbers.rate_limit)}/s" if numbers.rate_limit else "")

@@ -127,7 +127,7 @@ class OverviewView(Dashboard):
         """Give the problems the rows that they need, and the other panels the rest."""
         seen: Overview | None = self.reading.value
         upper = [_START, "problems"] if seen and not seen.flows else ["problems"]
-        most = max(3, area.height // 3 + 1)
+        most = max(3, area.height // 3, min(area.height - 12, 12))
         sizes = [min(most, 2 + self.outlines[name].rows_needed(area.width - 4)) for name in upper]
         *tops, rest = rows(area, *sizes, 1.0)
         names = [name for name in _GRID if name != "hosts" or self._shows_hosts]
