@@ -14,6 +14,7 @@ from flowctl.model.networks.flow import (
     ProcessorSpec,
     SocketSpec,
 )
+from flowctl.model.networks.pages import Pin
 from flowctl.model.networks.schedule import Schedule
 from flowctl.recipe.syntax import kinds, scalars
 from flowctl.recipe.syntax.kinds import (
@@ -35,6 +36,37 @@ _MODULE = Key(
     required=True,
 )
 
+
+def _package_keys(default: str) -> tuple[Key, ...]:
+    """Return the keys that build the environment from the files of the code."""
+    names = ListOf(scalars.PACKAGE_PART)
+    text = (
+        "File that lists the packages to install, or none. auto: the first of uv.lock, poetry.lock, "
+        "pylock.toml, pyproject.toml, requirements.txt and setup.py."
+    )
+    return (
+        Key("dependencies", scalars.DEPENDENCIES, text, default=default),
+        Key("extras", names, "Optional dependencies of the code to install too."),
+        Key("groups", names, "Dependency groups to install too.", default="none, not even dev"),
+    )
+
+
+_ENV_FILE = RecordKind(
+    "a file of environment variables",
+    (
+        Key("path", scalars.FILE, "File in dotenv syntax, relative to the recipe.", True),
+        Key(
+            "secret",
+            scalars.NAMED,
+            "Secret that stores its values.",
+            default="derived from the path",
+        ),
+    ),
+)
+_ENV_FILES = Forms(scalars.ENV_FILES, ListOf(Forms(scalars.ENV_FILE, _ENV_FILE)))
+_ENV_FILE_HELP = (
+    "Files of environment variables in dotenv syntax{}; stored as secrets. env overrides them."
+)
 PROJECT = RecordKind(
     "a project that is uploaded",
     (
@@ -54,6 +86,7 @@ PROJECT = RecordKind(
         Key("exclude", ListOf(scalars.SOME_TEXT), "Further files to leave out, as in .gitignore."),
         Key("path", scalars.INNER_PATH, "Folder of the project that contains the code."),
         _MODULE,
+        *_package_keys("auto"),
     ),
 )
 GIT = RecordKind(
@@ -69,6 +102,7 @@ GIT = RecordKind(
         ),
         Key("path", scalars.INNER_PATH, "Folder of the repository that contains the code."),
         _MODULE,
+        *_package_keys("none; auto with extras or groups"),
     ),
 )
 CODE = RecordKind(
@@ -128,6 +162,8 @@ SOCKET_KEYS = (
 )
 SOCKET = Forms(scalars.SOCKET, RecordKind("a socket", SOCKET_KEYS))
 _type, *_settings = keys(ProcessorSpec)
+_env = next(key for key in _settings if key.name == "env")
+_settings.insert(_settings.index(_env) + 1, Key("env_file", _ENV_FILES, _ENV_FILE_HELP.format("")))
 PROCESSOR = RecordKind(
     "a processor",
     (
@@ -174,11 +210,29 @@ RECIPE = RecordKind(
         ),
         Key("description", scalars.DESCRIPTION, "Description of the network."),
         Key("run_as", scalars.USER, "User of the host for processors that declare none."),
+        Key(
+            "env",
+            _env.kind,
+            "Environment variables of all processors with code; theirs override them.",
+        ),
+        Key("env_file", _ENV_FILES, _ENV_FILE_HELP.format(", for all processors with code")),
+        Key(
+            "variables",
+            MapOf(scalars.VARIABLE, scalars.TEXT),
+            "Values to insert wherever this recipe has ${NAME}; exports contain the result.",
+        ),
         Key("processors", MapOf(scalars.NAMED, PROCESSOR), "Processors, by name."),
         Key("plugs", ListOf(PLUG), "Connections between sockets."),
         Key("agents", MapOf(scalars.HOST, AGENT), "Agents, by name."),
         Key("nodes", MapOf(scalars.HOST, AGENT), "Same as agents."),
         Key("deployments", MapOf(scalars.HOST, DEPLOYMENT), "Pinned deployments, by name."),
+        Key(
+            "pages",
+            MapOf(scalars.NAMED, ListOf(RecordKind("a pinned chart", keys(Pin)))),
+            "Pages for the monitor of the cockpit, by name. Each is a list of charts, such as "
+            "`sales: [{chart: calls}, {value: amount, processor: price}]`; `pages: {}` deletes all.",
+            default="the pages that the network has",
+        ),
     ),
 )
 

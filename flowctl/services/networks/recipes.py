@@ -32,6 +32,8 @@ from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import affected, comments, operating_state, renamed_queues
 from flowctl.services.networks.pinned_containers import check_engines
 from flowctl.services.queues import foreign_queues
+from flowctl.services.sources import env_files
+from flowctl.services.sources.env_files import EnvFiles
 from flowctl.services.sources.planned_code import Origin, PlannedCode
 from flowctl.services.sources.project_code import ProjectCode
 from flowctl.text import texts
@@ -59,6 +61,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """The text, for the lines of problems, if it uses other networks as processors."""
     resumed: frozenset[str] = frozenset()
     """The sockets for which it has `paused: false`, which a spec cannot distinguish from no such key."""
+    has_pages: bool = False
+    """Whether it has the key `pages`; without it, the network keeps its pages."""
     blobs: dict[str, bytes] = {}
     """The files of its projects, which a plan has read and `apply` stores."""
 
@@ -76,6 +80,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     """The work of changed processors, if `with_affected` counted it."""
     warnings: tuple[str, ...] = ()
     """What is valid, but may not be what the user expects."""
+    env_files: EnvFiles | None = None
 
 
 class Saved(msgspec.Struct, frozen=True, kw_only=True):
@@ -145,7 +150,7 @@ def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
     Raises:
         RecipeError: it is invalid.
     """
-    from flowctl.recipe.load.parse import parse, resumed_sockets
+    from flowctl.recipe.load.parse import has_pages, parse, resumed_sockets
 
     cores = usable_cores()
     spec = parse(text, source=source, folder=str(folder), read=source_text, auto_concurrency=cores)
@@ -155,7 +160,11 @@ def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
         spec = with_comments(spec, text)
     uses_networks = any(processor.network for processor in spec.processors)
     return Recipe(
-        spec=spec, source=source, text=text if uses_networks else "", resumed=resumed_sockets(text)
+        spec=spec,
+        source=source,
+        text=text if uses_networks else "",
+        resumed=resumed_sockets(text),
+        has_pages=has_pages(text),
     )
 
 
@@ -179,7 +188,9 @@ def from_values(values: Mapping[str, Any], source: str, folder: Path | None = No
         read=source_text,
         auto_concurrency=usable_cores(),
     )
-    return Recipe(spec=spec, source=source, resumed=parse.resumed_sockets(values))
+    return Recipe(
+        spec=spec, source=source, resumed=parse.resumed_sockets(values), has_pages="pages" in values
+    )
 
 
 def from_spec(spec: NetworkSpec, source: str = "program") -> Recipe:
@@ -244,16 +255,29 @@ def plan(
     code = PlannedCode(control, origin, source_text)
     projects = ProjectCode(control, recipe.spec, recipe.blobs)
     spec, notes = code.fix(recipe.spec, found, projects), list[str]()
+    files = env_files.plan(control, spec, found, is_file=bool(recipe.source))
+    spec = files.spec
     if found and origin is not Origin.EDIT:
         spec, notes = operating_state.keep(control, spec, found, recipe.resumed)
+    if found and origin is Origin.RECIPE and not (recipe.has_pages or spec.pages):
+        spec = msgspec.structs.replace(spec, pages=found.pages)
+    if spec.pages:
+        from flowctl.recipe.load.pages import without_missing
+
+        spec, missing = without_missing(spec)
+        notes += missing
     changes = msgspec.structs.replace(diff(found, spec), names=dict(names))
-    changes = with_edited(changes, spec, dict(projects.changed_files(changes)))
+    edited = files.edited()
+    for name, paths in projects.changed_files(changes):
+        edited[name] = (*edited.get(name, ()), *paths)
+    changes = with_edited(changes, spec, edited)
     return Plan(
         recipe=msgspec.structs.replace(recipe, spec=spec, blobs=projects.blobs),
         revision=revision,
         changes=changes,
         waiting=affected.count_left_behind(control, changes, spec),
-        warnings=(*code.warnings, *projects.warnings, *notes),
+        warnings=(*code.warnings, *projects.warnings, *files.warnings, *notes),
+        env_files=files,
     )
 
 
@@ -307,6 +331,7 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
         network = control.store.flows.apply(
             planned.changes, expect=planned.revision, recipe=planned.recipe.source
         )
+        store_env_files(control, planned)
         if planned.changes.is_empty and not planned.changes.new:
             apply_comments(control, planned, action)
         else:
@@ -331,6 +356,12 @@ def upload(control: Control, planned: Plan) -> None:
     """Store the files of the projects of a plan, in the transaction that carries it out."""
     if planned.recipe.blobs and planned.changes.of("processor"):
         control.store.project_files.add(planned.changes.network, planned.recipe.blobs)
+
+
+def store_env_files(control: Control, planned: Plan) -> None:
+    """Store the changed values of the files of a plan as secrets, once its network exists."""
+    if planned.env_files:
+        planned.env_files.store(control)
 
 
 def apply_comments(control: Control, planned: Plan, action: str) -> bool:
