@@ -2,11 +2,19 @@
 
 from collections.abc import Mapping
 
+import pytest
+from msgspec.structs import replace
 from textual.geometry import Region
 
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Failure, Message, Outgoing
+from flowctl.model.calls.values import Value
+from flowctl.model.states import CallStatus
 from flowctl.render.basics.lines import line
+from flowctl.services.queues import queues
 from flowctl.tui.core.dashboard import Dashboard, Sheet, Tile, columns
 from flowctl.tui.core.view_history import ViewPlace
+from tests import stores
 from tests.screen import Home, Screen
 
 
@@ -48,3 +56,52 @@ def test_focus_tabs_and_enlarging(home: Home) -> None:
         assert view.focused_tile.name == "one"
 
     home.play(play)
+
+
+TRACE = 'Traceback (most recent call last):\n  File "shop.py", line 5, in do\n    PRICES[item]\nKeyError: 1'
+DEAD = "shop.store.do.dead"
+
+
+@pytest.fixture
+def failing(home: Home) -> Home:
+    """`store` has two dead letters."""
+    queues.ensure(home.control, [DEAD, "shop.store.do"])
+    for name in ("a" * 32, "b" * 32):
+        failure = Failure(type="KeyError", message="1", traceback=TRACE)
+        commit = stores.finished_commit(
+            name, network="shop", socket="store.do", status=CallStatus.FAILED, failure=failure
+        )
+        home.control.store.traffic.recorder.commit([replace(commit, given=keep(Value(b'"mug"')))])
+        letter = Message(id=name, run_id=name, body=b'"mug"', origin="shop.store.do")
+        home.control.broker.publish([Outgoing(queue=DEAD, message=letter)])
+    return home
+
+
+@pytest.mark.parametrize(
+    ("size", "keys"), [((120, 40), ()), ((80, 24), ("m",)), ((80, 24), ("enter",))]
+)
+def test_failing_card_shows_its_cause_and_one_key_retries(
+    failing: Home, size: tuple[int, int], keys: tuple[str, ...]
+) -> None:
+    async def play(screen: Screen) -> None:
+        await screen.press("3")
+        await screen.until_shows("2 dead letters ─╮")
+        await screen.press("right", "right", *keys)
+        for text in ("PRICES[item]", 'input "mug"', "Q retry all 2"):
+            await screen.until_shows(text)
+        await screen.press("Q")
+        await screen.until_shows("2 messages sent back")
+
+    failing.play(play, size=size)
+    assert not queues.count_waiting(failing.control, [DEAD])
+
+
+def test_page_of_a_dead_letter_shows_its_traceback(failing: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await screen.type(f":peek q/{DEAD}")
+        await screen.press("enter")
+        await screen.until_shows("2 messages")
+        await screen.press("enter")
+        await screen.until_shows("PRICES[item]")
+
+    failing.play(play)

@@ -11,9 +11,11 @@ from tests.screen import Screen, home
 def test_the_overview_leads_to_the_graph(tmp_path: Path) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("1")
-        await screen.until_shows("to build one in the graph")
+        await screen.until_shows("build a network in the graph")
         view = screen.main_screen.view
         assert isinstance(view, OverviewView)
+        for step in ("flowctl demo", "flowctl up -d", "3, then A"):
+            await screen.until_shows(step)
         for _ in range(20):
             if view.outline.item and view.outline.item.view == "graph":
                 break

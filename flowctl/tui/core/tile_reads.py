@@ -11,7 +11,7 @@ from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import FeedReading, Read, read_once
 from flowctl.tui.core.view import View
 
-QUIET = 15
+QUIET = 10
 """Readings of the view after which data is read again although nothing indicates a change."""
 
 

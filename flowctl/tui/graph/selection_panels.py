@@ -14,6 +14,7 @@ from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Topology
 from flowctl.render.basics import charts
 from flowctl.render.basics.boxes import centered
+from flowctl.render.basics.highlighting import highlight
 from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.activity import call_lines, failure_lines
@@ -32,7 +33,6 @@ from flowctl.tui.core.tile_reads import TileFeed
 from flowctl.tui.graph import drafted_graph, trial_notes
 from flowctl.tui.graph.drafted_view import DraftedView
 from flowctl.tui.graph.state_panel import Keys, Selected, hint_lines, retry_hint
-from flowctl.tui.widgets.code_panel import highlight
 
 _MINUTES = 5.0
 _LEAST_CODE = 4
