@@ -51,7 +51,7 @@ class Graph(PanelledView):
         ("169 waiting ▲", "messages in the queue of a plug, which grows (▼ shrinks)"),
         ("dotted, dashed", "error plug; plug that leads back"),
         ("+ ~ -", "added, changed, removed by the draft"),
-        ("= ! > |", "trial: result, failure, running, printed"),
+        ("= ! >", "trial: result, failure, running"),
     )
 
     @staticmethod
