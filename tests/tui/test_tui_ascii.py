@@ -52,7 +52,7 @@ def test_gauges_are_ascii_and_read_only_users_are_offered_no_changes(home: Home)
 
 def test_overview_shows_problems_first_and_truncates_no_number(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.until_shows(" problems | ")
+        await screen.until_shows("throughput")
         (row,) = (line for line in screen.content() if line.startswith("  orders "))
         assert row.endswith(" wait") or " dead" in row
 

@@ -32,28 +32,32 @@ def here(screen: Screen) -> str:
 
 def test_each_overview_line_keeps_the_cursor_on_refresh(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        shown = await outline(screen)
-        names = [shown.items[n].name for n in shown.stops]
-        assert names.count("h3") == 2, "a host with a problem is on two lines"
-        for at in range(len(names)):
+        await outline(screen)
+        view, seen = screen.main_screen.view, list[str]()
+        assert isinstance(view, OverviewView)
+        for at in range(sum(len(shown.links) for shown in view.outlines.values())):
             await screen.press("j" if at else "g")
-            screen.main_screen.view.display_reading()
-            assert shown.at == at
+            before = view.focused_tile, view.outline.at
+            view.display_reading()
+            assert (view.focused_tile, view.outline.at) == before
+            seen.append(here(screen))
+        assert seen.count("h3") == 2, "a host with a problem is on two lines"
 
     busy.play(play, size=(120, 50))
 
 
 def test_the_cursor_stays_on_a_host_that_becomes_a_problem(busy: Home) -> None:
     async def play(screen: Screen) -> None:
+        await outline(screen)
+        await screen.press("G", "k")
         shown = await outline(screen)
-        await screen.press("G", "k", "k")
         assert shown.item
         chosen, before = shown.item.key, shown.at
         assert here(screen) == "h2"
         stores.beat(busy.control.store, "h2", status=AgentStatus.SUSPECT)
         await screen.read_again()
         assert "agent h2 is suspect" in screen.text
-        assert (shown.item.key, shown.at) == (chosen, before + 1)
+        assert (shown.item.key, shown.at) == (chosen, before)
 
     busy.play(play, size=(120, 50))
 

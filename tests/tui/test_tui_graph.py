@@ -74,18 +74,14 @@ def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
         await screen.press("2")
         await screen.until_shows("1 network")
         await screen.press("3")
-        await screen.until_shows("─ parse  ")
+        await screen.until(lambda: view(screen).graph_widget.cursor, "a cursor")
         assert "network shop graph" in screen.lines()[0]
-        await screen.press("right")
-        await screen.until_shows("parse > store")
-        await screen.press("right")
-        await screen.until_shows("shop  store")
-        await screen.press("left")
-        await screen.until_shows("parse > store")
-        await screen.press("G")
-        await screen.until_shows("shop  mail")
-        await screen.press("g")
-        await screen.until_shows("─ parse  ")
+        for key, name in (
+            ("right", "parse → store"), ("right", "store"), ("left", "parse → store"),
+            ("G", "mail"), ("g", "parse"),
+        ):  # fmt: skip
+            await screen.press(key)
+            await screen.until_shows(f"── {name} ─╮")
 
     play(home, act)
 
@@ -147,7 +143,7 @@ def test_enter_goes_into_a_processor_and_escape_out(ref: Home) -> None:
         assert shown == {"merge.do", "enrich_a.do", "enrich_b.do", "score.do", "audit.do"}
         assert view(screen).target().kind == "socket"  # type: ignore[union-attr]
         await screen.press("escape")
-        await screen.until_shows("ref  ")
+        await screen.until_shows("╭─ ref ─")
         assert view(screen).graph_widget.cursor == Item("merge")
 
     play(ref, act)
@@ -209,7 +205,7 @@ def test_keys_jump_to_problems_and_the_bottleneck(ref: Home) -> None:
 
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
-        await screen.until_shows("b score limits the flow")
+        await screen.until_shows("score limits the flow")
         await screen.press("b")
         assert shown.graph_widget.cursor == Item("score")
         await screen.until_shows("no executor runs, 5 wait")
@@ -273,6 +269,7 @@ def test_rendered_screen_parses_back_to_the_graph(
 ) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
+        await screen.press("=")
         for _ in range(6):
             if not shown.graph_widget.sketch.fits:  # type: ignore[union-attr]
                 await screen.press("left_curly_bracket")

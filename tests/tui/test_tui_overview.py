@@ -19,7 +19,8 @@ async def at_overview(screen: Screen) -> None:
     await screen.press("1")
     await screen.until(lambda: screen.main_screen.view.word == "overview", "the overview")
     await screen.ready()
-    await screen.until_shows(" problems | ")
+    await screen.until_shows(" problems")
+    await screen.until_shows("throughput")
 
 
 def here(screen: Screen) -> str:
@@ -41,8 +42,8 @@ def test_problems_come_first_with_their_reason(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
         lines = screen.lines()
-        assert lines[2].startswith("! ")
-        text = "\n".join(lines[2:12])
+        assert lines[3].startswith("│ ✗ ")
+        text = "\n".join(lines[3:14])
         assert "agent h3 is suspect" in text
         assert (
             "orders/mail is in error, concurrency 0 of 1: mail.deploy1 on h2: ImportError: no module smtp"
@@ -52,7 +53,7 @@ def test_problems_come_first_with_their_reason(busy: Home) -> None:
         assert (
             "of orders/enrich failed in the last minute, the last with ValueError: no price" in text
         )
-        assert screen.text.index("! orders/mail") < screen.text.index("· 1,204 messages waiting")
+        assert screen.text.index("✗ orders/mail") < screen.text.index("▲ ")
 
     busy.play(play, size=(120, 50))
 
@@ -61,10 +62,10 @@ def test_problems_come_first_with_their_reason(busy: Home) -> None:
 def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
-        assert ("Q requeues them" in screen.text) is not readonly
+        assert ("Q retries them" in screen.text) is not readonly
         await screen.press("0")
         await screen.until_shows("dead letters")
-        assert ("Q requeues them" in screen.text) is not readonly
+        assert ("Q retries them" in screen.text) is not readonly
         await screen.press("escape", "5")
         await screen.until_shows("6 processors")
         await screen.press("?")
@@ -77,11 +78,9 @@ def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool
 def test_overflow_is_indicated(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
-        assert "\nScheduler" not in screen.text
-        assert "↓ more" in screen.heading
-        await screen.press("G")
-        await screen.until_shows("\nScheduler")
-        assert "more" not in screen.heading
+        assert "┃" in screen.lines()[3]
+        await screen.press("=")
+        await screen.until_shows("1,204 messages waiting")
 
     busy.play(play, size=(80, 24))
 
@@ -111,13 +110,12 @@ def test_n_jumps_to_the_next_problem_and_b_to_the_bottleneck(busy: Home) -> None
 def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
-        for title in ("Calls", "Networks", "Fullest queues", "Hosts", "Scheduler"):
-            assert f"\n{title}" in screen.text, title
-        assert "ended" in screen.text
-        assert "108/s" in screen.text
-        assert "s1 is the leader, term 1" in screen.text
-        ended = next(line for line in screen.lines() if line.startswith("  ended"))
-        assert set("▁▂▃▄▅▆▇█").intersection(ended)
+        for title in ("throughput", "networks", "queues", "hosts"):
+            assert f"╭─ {title} ─" in screen.text, title
+        assert "lease" not in screen.text
+        host = next(line for line in screen.lines() if "CPU  71%" in line)
+        assert set("▁▂▃▄▅▆▇█").intersection(host.partition("CPU")[2].partition("mem")[0])
+        await screen.until_shows("■ calls")
 
     busy.play(play, size=(120, 50))
 
@@ -125,8 +123,8 @@ def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
 @pytest.mark.parametrize(
     ("key", "word"),
     [
-        ("processor orders/mail", "workers"), ("queue orders.mail.send.dead", "describe"),
-        ("agent h1", "workers"), ("network orders", "processors"), ("scheduler s1", "describe"),
+        ("processor orders/mail", "graph"), ("queue orders.mail.send.dead", "graph"),
+        ("agent h1", "workers"), ("network orders", "processors"),
     ],
 )  # fmt: skip
 def test_every_line_opens_a_view_and_returns(busy: Home, key: str, word: str) -> None:
@@ -149,7 +147,7 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
         first = await screen.until(lambda: here(screen), "a line under the cursor")
         await screen.press("G")
         last = here(screen)
-        assert last == "scheduler s1"
+        assert last == "agent h3"
         await screen.press("k", "up", "pageup", "left_parenthesis", "g")
         assert here(screen) == first
         await screen.press("pagedown", "right_parenthesis", "down", "end", "home")
@@ -160,7 +158,7 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
         assert "h3" not in screen.text
         await screen.press("plus", "plus")
         await screen.until_shows("1→3")
-        await screen.press("escape", "escape")
+        await screen.press("escape", "escape", "g")
         await screen.until_shows("agent h3")
         await screen.press("Y")
         await screen.until_shows("copied: flowctl status")
@@ -184,7 +182,7 @@ def test_empty_cluster_shows_how_to_get_started(home: Home) -> None:
         await at_overview(screen)
         assert "no active scheduler: no workers are placed, no schedules run" in screen.text
         assert "no running agent" in screen.text
-        assert "none; start one with `flowctl up -d`" in screen.text
-        assert "no data" in screen.text
+        assert "no hosts; start one with flowctl up -d" in screen.text
+        await screen.until_shows("no data")
 
     home.play(play, size=(100, 40))

@@ -23,8 +23,5 @@ def read(control: Control, network: str = "") -> Overview:
         processors=tuple(seen.processors),
         cpu={agent.name: metrics.recent_cpu(control, agent.name, _POINTS) for agent in seen.agents},
         queues=tuple(sorted(queues, key=lambda queue: -queue.held)),
-        calls=metrics.recent(control, "cluster", "all", "calls", _POINTS),
-        failed=metrics.recent(control, "cluster", "all", "failed", _POINTS),
-        minutes=metrics.RECENT,
         broker=seen.queues is not None,
     )

@@ -150,6 +150,13 @@ class Calls(Repository):
         return restore(*rows[0]) if rows else None
 
     @reading
+    def inputs(self, ids: Sequence[str]) -> dict[str, Value | None]:
+        """Return the inputs of some calls by ID, as `input` does."""
+        read = [CallRow.id, CallRow.input, CallRow.input_type]
+        rows = select(self.database, read, CallRow.id.in_(list(ids)))
+        return {name: restore(body, content_type) for name, body, content_type in rows}
+
+    @reading
     def replays(self, ids: Sequence[str]) -> list[Call]:
         """Return the calls that repeat one of these, oldest first."""
         found: list[Call] = []

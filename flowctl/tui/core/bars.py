@@ -46,7 +46,7 @@ def message_lines(notice: Notice, width: int) -> list[Line]:
 
 _HINTED = {
     "failure.retry": "retry", "call.retry": "retry", "message.requeue": "retry",
-    "queue.requeue": "retry", "version.restore": "restore",
+    "queue.requeue": "retry", "processor.retry": "retry", "version.restore": "restore",
     "library.insert": "add to the network", "source.run": "run this commit",
     "look.open": "open", "look.failures": "failures", "look.messages": "messages",
     "stage.more": "scale", "draft.code": "edit", "look.edit": "edit", "graph.try": "try",

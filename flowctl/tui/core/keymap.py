@@ -49,6 +49,7 @@ _NEWER = frozenset(
         "library.save",
         "networks.versions",
         "processors.versions",
+        "processor.retry",
         "panel.next",
         "panel.previous",
         "panel.enlarge",
