@@ -50,7 +50,7 @@ class SplitView(Widget, inherit_bindings=False):
         self.word = ""
         """The name of the view; empty if none is open."""
         self.views: list[View] = []
-        self._closed = False
+        self._dismissed = False
         """Whether the user has closed it: lists then have no details below them either."""
         self._pending: tuple[object, list[ViewPlace]] | None = None
         self._timer: Timer | None = None
@@ -88,7 +88,7 @@ class SplitView(Widget, inherit_bindings=False):
         if isinstance(view := self.main_screen.view, Dashboard):
             view.show_only(next(iter(view.places or view.tiles)))
         else:
-            self._closed = True
+            self._dismissed = True
         self.word = ""
         self.follow()
 
@@ -118,7 +118,7 @@ class SplitView(Widget, inherit_bindings=False):
     def _list_height(self, height: int) -> int:
         """Return the height of a list that has details below it; 0 if it has none."""
         view = self.main_screen.view
-        if self.word or self._closed or height < _TALL or not isinstance(view, ListView):
+        if self.word or self._dismissed or height < _TALL or not isinstance(view, ListView):
             return 0
         return min(max(8, len(view.grid.board.rows) + 3), height // 2) * (view.kind in _DETAILED)
 
