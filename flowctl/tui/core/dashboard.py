@@ -28,6 +28,8 @@ from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.canvas import Scrollable
 
 _BETWEEN = " · "
+_AT_REST = 2
+"""Readings without a change after which a dashboard is at rest."""
 
 
 class Sheet(Scrollable):
@@ -90,10 +92,18 @@ class Dashboard(View):
         self._recent: list[str] = []
         """Names of the tiles that were in front, the latest first."""
         self._laid_out: object = None
+        self._unchanged = 0
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
         """Return the places of the tiles, with their frames, in the order of Tab; use `rows` and `columns`."""
         raise NotImplementedError
+
+    def pace(self, *, has_changed: bool, at_rest: float = 0.0) -> None:
+        """Read only every `at_rest` seconds after some readings without a change, and as usual after one."""
+        self._unchanged = 0 if has_changed else self._unchanged + 1
+        self.period = at_rest if self._unchanged >= _AT_REST else type(self).period
+        if self._feed:
+            self._feed.period = self.period
 
     def tiles_changed(self) -> None:
         """React to another focus, or to other visible tiles."""

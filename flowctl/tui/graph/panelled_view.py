@@ -24,8 +24,6 @@ PAUSE = 0.12
 MEDIUM, LARGE = (110, 26), (170, 42)
 """The least columns and rows for three panels, and for the live log and the hosts."""
 _LEAST_PANEL, _LEAST_GRAPH, _LOWEST = 8, 7, 9
-_AT_REST = 3
-"""Equal readings after which a network is at rest."""
 _FEW = 8
 """Networks with more processors may take more of the screen."""
 _OPENS = {"charts": "stats", "calls": "calls", "errors": "errors", "log": "logs"}
@@ -48,7 +46,6 @@ class PanelledView(DraftedView, Dashboard):
         self._covered: Tile | None = None
         """The tab that was in front before a failing card was selected."""
         self._pause: Timer | None = None
-        self._unchanged = 0
 
     # Layout
 
@@ -147,19 +144,13 @@ class PanelledView(DraftedView, Dashboard):
         before = self.seen
         super().show(value, stale=stale)
         is_same = before and (before.reading, before.topology) == (value.reading, value.topology)
-        self._pace(self._unchanged + 1 if is_same else 0)
+        # A large network costs more to read.
+        at_rest = min(5.0, 2.0 + len(value.topology.processors) / 100)
+        self.pace(has_changed=not is_same, at_rest=at_rest)
         # The errors name the number of dead letters, and a slow read must not leave those of another object.
         self._redraw_panels("errors", *(n for n, f in self.panels.feeds.items() if not f.is_known))
         if not stale:
             self._poll(ticks=1)
-
-    def _pace(self, unchanged: int) -> None:
-        """Read a network less often while nothing in it changes; a large one costs more."""
-        many = len(self.seen.topology.processors) if self.seen else 0
-        self._unchanged = unchanged
-        self.period = 1.0 if unchanged < _AT_REST else min(5.0, 2.0 + many / 100)
-        if self._feed:
-            self._feed.period = self.period
 
     def tiles_changed(self) -> None:
         """Read the data of panels that became visible."""
@@ -176,7 +167,7 @@ class PanelledView(DraftedView, Dashboard):
 
     def read_again(self) -> None:
         """Read the graph again, and then the panels."""
-        self._pace(0)
+        self.pace(has_changed=True)
         super().read_again()
         for feed in self.panels.feeds.values():
             feed.expire()

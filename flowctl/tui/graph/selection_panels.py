@@ -146,12 +146,13 @@ class SelectionPanels:
         if seen is None or item is None or target is None:
             keys = [(self._key_of(name), words) for name, words in _BEGIN]
             return [row for key in keys if key[0] for row in hint_lines([key], width)]
+        name = Span(f"{item.name}  ", Tone.STRONG)
         if view.trial:
-            return wrap_words(Line(tuple(trial_notes.describe_item(view.trial, item))), width)
+            return wrap_words(line(name, *trial_notes.describe_item(view.trial, item)), width)
         head = []
         if view.draft and (mark := view.graph_widget.notes.get(item)):
             words = drafted_graph.describe_item(view.draft, item)
-            head = [*wrap_words(line((mark.text, mark.tone), "  ", words), width), EMPTY]
+            head = [*wrap_words(line(name, mark, "  ", words), width), EMPTY]
         if target.kind == "network":
             return wrap_words(line((f"{item.name} is in another network", Tone.DIM)), width)
         known = self.feeds["calls"].value if target == self._target else None

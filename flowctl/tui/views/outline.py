@@ -26,6 +26,7 @@ class Outline(Scrollable):
         self._content, self._below = content, below
         self.links: list[Item] = []
         self._rows: list[tuple[Item, Line]] = []
+        self._width = 0
         self.at = self.top = 0
         """`at`: index of the selected link; `top`: first visible line."""
         self.remembered = ""
@@ -49,11 +50,13 @@ class Outline(Scrollable):
 
     def rows_needed(self, width: int) -> int:
         """Return the number of lines that the items take in a width."""
+        if width == self._width:
+            return max(1, len(self._rows))
         return max(1, sum(len(_wrapped(item.line, width)) for item in self._content(width)))
 
     def update(self, *, stale: bool) -> None:
         """Show the present items; keep the cursor on the same one."""
-        width = self.size.width or _HIDDEN
+        width = self._width = self.size.width or _HIDDEN
         items = self._content(width)
         before, here = [item.key for item in self.links], self.item.key if self.item else ""
         self.links = [item for item in items if item.leads]

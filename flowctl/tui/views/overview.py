@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -66,7 +67,8 @@ class OverviewView(Dashboard):
         self.set_tiles(*(Tile(*item) for item in self.outlines.items()))
         self._charts = TileFeed(self._read_charts, self._draw, every=3)
         self._searched = self._host = ""
-        self._is_stale = False
+        self._shown: tuple[Overview | None, bool] = None, False
+        """The data without its times, and whether it is stale."""
 
     @property
     def outline(self) -> Outline:
@@ -91,16 +93,18 @@ class OverviewView(Dashboard):
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the panels."""
-        self._is_stale = stale
-        self._draw()
+        before, self._shown = self._shown, (replace(value, at=None, leader=None), stale)
+        self.pace(has_changed=before != self._shown, at_rest=2 * type(self).period)
+        if before != self._shown:
+            self._draw()
         if not stale:
             self._poll(ticks=1)
 
     def _draw(self) -> None:
         if self.reading.value is not None:
-            self.lay_out()
             for outline in self.outlines.values():
-                outline.update(stale=self._is_stale)
+                outline.update(stale=self._shown[1])
+            self.lay_out()
             self._entitle(self.reading.value)
             if not self.focused_name:
                 self.do_edge(-1)
@@ -183,6 +187,7 @@ class OverviewView(Dashboard):
         problems.title += [Span(" /"), Span(self._searched, Tone.MATCH)] * bool(self._searched)
         key = self.key_of("look.open") if seen.findings else ""
         problems.note = [Span(key, Tone.KEY), Span(" shows the cause", Tone.DIM)] * bool(key)
+        self.tile("networks").title = [Span(plural(len(seen.flows), "network"))]
         running = sum(flow.running_concurrency for flow in seen.flows)
         up = sum(agent.status is AgentStatus.RUNNING for agent in seen.agents)
         notes = {
