@@ -85,6 +85,21 @@ def test_edits_are_undone_and_control_characters_are_not_sent(home: Home) -> Non
     assert texts == [code]
 
 
+def test_the_mouse_moves_the_cursor_and_presses_keys(home: Home) -> None:
+    texts: list[str] = []
+
+    async def play(shown: Screen) -> None:
+        shown.main_screen.open_panel(CodePanel(Page("Code", "A = 1\nB = 2", texts.append)))
+        await shown.until_shows("B = 2")
+        await shown.pilot.click(offset=(shown.lines()[2].index("= 2"), 2))
+        await shown.press("+")
+        await shown.pilot.click(offset=(2, 29))
+        await shown.until(lambda: texts, "the saved text")
+
+    home.play(play)
+    assert texts == ["A = 1\nB += 2"]
+
+
 def test_typing_in_long_code_analyses_only_the_function_that_changes() -> None:
     rows = [f"def f{n // 2}(x):" if n % 2 == 0 else "    return x" for n in range(2000)]
     highlight(rows)

@@ -11,7 +11,7 @@ from flowctl.model.networks.source import Source, is_commit
 from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.table import Field, Table, build
 from flowctl.render.basics.tones import Tone
-from flowctl.text.formatting import age, printable
+from flowctl.text.formatting import printable
 
 Running = Mapping[str, Sequence[str]]
 """The agents that run each commit."""
@@ -37,11 +37,14 @@ def commit_table(
     fields = (
         Field("name", lambda commit: commit.id[:8], title="COMMIT"),
         Field("status", status, lambda value, _now: str(value)),
-        Field("refs", lambda commit: " ".join((*commit.tags, *commit.branches)), lambda value, _now: str(value), title="TAG, BRANCH"),
-        Field("subject"),
-        Field("at", show=age, title="AGE"),
-    )  # fmt: skip
+        Field("message", _message),
+    )
     return build("commits", fields, commits, now, name=lambda commit: commit.id)
+
+
+def _message(commit: Commit) -> str:
+    names = ", ".join((*commit.tags, *commit.branches))
+    return f"({names}) {commit.subject}" if names else commit.subject
 
 
 def running_lines(source: Source, running: Running) -> list[Line]:

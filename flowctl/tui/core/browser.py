@@ -30,7 +30,7 @@ class Browser(Dashboard):
         """Put the texts to the right of list and summary, or below them."""
         if area.width < _NARROW:
             top, rest = rows(area, 1.0, 1.2)
-            first, second = columns(top, 1.2, 1.0)
+            first, second = columns(top, 1.5, 1.0)
         else:
             left, rest = columns(area, 1.0, 1.1)
             first, second = rows(left, 1.2, 1.0)
