@@ -25,6 +25,7 @@ from agentd.containers import images, interpreter
 from agentd.containers.packages import install
 from agentd.execution.variables import secret_value
 from agentd.machine.inputs import BuiltEnvironment
+from agentd.provisioning import projects
 from agentd.provisioning.allowed_sources import check_assignment
 from agentd.provisioning.builds import (
     BuildLog,
@@ -55,6 +56,8 @@ _DIGEST = re.compile("[0-9a-f]{24}")
 """The beginning of all names that agents give in the cache, which may be a folder with other content."""
 KEEP_UNUSED = 7 * 24 * 3600.0
 """Seconds for which an unused environment is kept."""
+KEEP_UNUSED_UPLOAD = 3 * 3600.0
+"""The same for the files of a project: each edit makes another checkout, and fetching one again is quick."""
 _SHEBANG_BYTES = 1 << 20
 
 
@@ -153,7 +156,9 @@ def prune(
             os.utime(record, (now, now))
         if record.stat().st_mtime >= before:
             use = _read_use(record)
-            needed |= {use.venv, use.commit, use.mirror, use.image, use.python}
+            needed |= {use.venv, use.mirror, use.image, use.python}
+            if record.stat().st_mtime >= _cutoff(use.commit, before):
+                needed.add(use.commit)
         else:
             record.unlink(missing_ok=True)
     removed = images.remove_unused(cache, needed, before)
@@ -361,8 +366,13 @@ def _prune_folder(room: Path, needed: set[str], before: float, clock: Clock) -> 
     for folder in sorted(room.iterdir()):
         is_own = _DIGEST.match(folder.name) and ".tmp-" not in folder.name
         if is_own and folder.is_dir() and folder.name not in needed:
-            removed += _remove(folder, before, clock)
+            removed += _remove(folder, _cutoff(folder.name, before), clock)
     return removed
+
+
+def _cutoff(name: str, before: float) -> float:
+    """Return the time since which a folder must have been used to stay; `before` is that of most folders."""
+    return before + (KEEP_UNUSED - KEEP_UNUSED_UPLOAD) * name.endswith(projects.SUFFIX)
 
 
 def _remove(folder: Path, before: float, clock: Clock) -> list[str]:

@@ -14,6 +14,8 @@ from flowctl.model.networks import snapshots
 from flowctl.model.networks.flow import Source
 from flowctl.model.networks.snapshots import ReadBlobs, StoredFile
 
+SUFFIX = "-project"
+"""Ends the name of each checkout of a project."""
 _latest: dict[str, Path] = {}
 """The last checkout of each project, from which the next one takes the files that did not change."""
 
@@ -25,7 +27,7 @@ def check_out(source: Source, read: ReadBlobs, cache: Path, log: BuildLog, clock
         BuildFailed: it cannot be read, or is invalid.
     """
     # To flush the disk takes seconds on a busy host. Instead, no checkout is used after a reboot.
-    name = snapshots.digest_of(f"{source.snapshot} {boot_id()}".encode())[:40]
+    name = snapshots.digest_of(f"{source.snapshot} {boot_id()}".encode())[:40] + SUFFIX
     folder, previous = cache / "checkouts" / name, _latest.get(source.project)
 
     def write(work: Path) -> None:

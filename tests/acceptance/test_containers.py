@@ -211,6 +211,11 @@ def test_code_of_a_folder_and_packages_are_mounted(shop: Shop, tmp_path: Path) -
     packages = [f"tinypkg @ file://{wheels.wheel(tmp_path / 'wheels')}"]
     shop.apply("--wait", source=source, sockets={"show": "show"}, requirements=packages)
     assert shop.flowctl("call", "price.show", "3").strip() == "54"
+    (tmp_path / "rates.txt").write_text("5")
+    (tmp_path / "requirements.txt").write_text("--no-index\n--find-links wheels\ntinypkg\n")
+    project = {"project": str(tmp_path), "module": "prices"}
+    shop.apply("--wait", source=project, sockets={"show": "show"})
+    assert shop.flowctl("call", "price.show", "3").strip() == "57"
 
 
 @pytest.mark.parametrize(

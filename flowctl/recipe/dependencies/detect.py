@@ -27,9 +27,12 @@ def required_python(source: Source, read: Read) -> str:
     found = Dependencies(read, "")
     for folder in _folders(source) if source.dependencies else ():
         with _errors_of(file := pyproject.file_in(folder)):
-            if text := pyproject.required_python(found.table(file)):
+            text = pyproject.required_python(found.table(file))
+            if text := text or found.table(f"{folder}/pylock.toml".removeprefix("./")).get(
+                "requires-python", ""
+            ):
                 pyproject.allows(text, "3")
-                return text
+                return str(text)
     return ""
 
 

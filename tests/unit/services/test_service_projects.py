@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from agentd.environments import build
+from agentd.environments import build, prune
 from agentd.execution.variables import executor_variables
 from agentd.machine.inputs import BuiltEnvironment
 from flowctl.errors import BuildFailed, InvalidInput, Refused
@@ -124,6 +124,17 @@ def test_files_are_deleted_with_the_last_version_that_has_them(me: Control, proj
     stored = set(sql(me, "SELECT digest FROM project_blob"))
     assert stored >= latest.keys()
     assert snapshots.digest_of(b"def f(): return 0\n") not in stored
+
+
+def test_a_host_removes_replaced_checkouts_after_hours(me: Control, project: Path) -> None:
+    apply(me, project)
+    old = built(me)
+    write(project, {TASKS: "def f(): return 2\n"})
+    apply(me, project)
+    new, yesterday = built(me), me.clock.now().timestamp() - 24 * 3600
+    for item in me.settings.paths.cache.glob("*/*"):
+        os.utime(item, (yesterday, yesterday))
+    assert prune({new.key}, settings=me.settings) == [Path(old.paths[0]).name]
 
 
 def test_earlier_daemons_read_a_path_source_that_they_cannot_run(
