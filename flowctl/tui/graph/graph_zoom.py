@@ -143,10 +143,18 @@ def _large(request: GraphRequest, *, few: bool) -> Iterator[PictureOptions]:
     chosen = _LINE.get(request.zoom)
     for line in (False, True) if chosen is None and few else [bool(chosen)]:
         for orient in [request.orient] if request.orient else list(Orient) if few else [Orient.LR]:
-            short = Level.SHORT if orient is Orient.LR else Level.RATE
+            # A vertical drawing gives up detail to fit the width, so that it scrolls only up and down.
+            width = request.width if orient is Orient.TB else 0
+            short = None if width else Level.SHORT
             level = request.level or (Level.NONE if request.zoom is Zoom.BOXES else short)
             yield PictureOptions(
-                orient=orient, ascii=request.ascii, live=True, line=line, level=level, columns=21
+                width=width,
+                orient=orient,
+                ascii=request.ascii,
+                live=True,
+                line=line,
+                level=level,
+                columns=21,
             )
 
 
