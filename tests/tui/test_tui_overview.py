@@ -110,7 +110,7 @@ def test_n_jumps_to_the_next_problem_and_b_to_the_bottleneck(busy: Home) -> None
 def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
-        for title in ("throughput", "networks", "queues", "hosts"):
+        for title in ("throughput", "2 networks", "queues", "hosts"):
             assert f"╭─ {title} ─" in screen.text, title
         assert "lease" not in screen.text
         host = next(line for line in screen.lines() if "CPU  71%" in line)
