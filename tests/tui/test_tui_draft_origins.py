@@ -61,8 +61,8 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
         await opened_sales(shown)
         save_in_editor(shown, lambda page: page.replace("return order", "return 1"))
         await shown.press("e")
-        await shown.until_shows("Apply this plan?")
-        assert "managed by sales.yaml: change it there, too" in shown.text
+        await shown.until_shows("Apply this draft?")
+        assert "managed by sales.yaml: W saves the draft there" in shown.text
 
     managed.play(play, size=(80, 24))
 
@@ -101,6 +101,7 @@ def test_a_version_has_the_edits_of_its_draft_as_comment(home: Home) -> None:
         await shown.press("enter")
         await shown.until_shows("~ was store")
         await shown.press("+", "+", "enter")
+        await confirm_draft(shown)
         await shown.until_shows("store renamed to depot")
 
     home.play(play)
