@@ -63,6 +63,8 @@ class CockpitOptions:
     """The token of this person, whose rights the cockpit has; None: the servers limit the account."""
     report: str = ""
     """What is shown instead of a cluster: an incident report."""
+    tour: bool = False
+    """Whether the tour of `flowctl demo` is offered."""
 
 
 class Cockpit(App[None], inherit_bindings=False):
@@ -219,7 +221,7 @@ class Cockpit(App[None], inherit_bindings=False):
 
     def get_default_screen(self) -> MainScreen:
         """Return the main screen with the first view."""
-        return MainScreen(self, ViewPlace(VIEWS[0].word))
+        return MainScreen(self, ViewPlace(VIEWS[0].word), tour=self.options.tour)
 
     def on_load(self) -> None:
         """Restore the terminal on SIGTERM, too."""

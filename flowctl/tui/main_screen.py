@@ -25,6 +25,7 @@ from flowctl.tui.commands.helping import no_use, tabs
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.commands.plugin_runner import PluginRunner
 from flowctl.tui.commands.split_view import Panes, SplitView
+from flowctl.tui.commands.tour import Tour
 from flowctl.tui.core import bars, header
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.background_reads import ThreadPool
@@ -65,7 +66,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     _before_panel: Notice | None = None
     """The message that was shown when the panel opened; only newer ones may cover the panel."""
 
-    def __init__(self, cockpit: Application, first: ViewPlace) -> None:
+    def __init__(self, cockpit: Application, first: ViewPlace, *, tour: bool = False) -> None:
         super().__init__()
         self.cockpit = cockpit
         use_partial_compositor(self)
@@ -102,6 +103,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.network, self._full = "", False
         self.notices: list[Notice] = []
         self._view: View | None = None
+        self.tour = Tour(self) if tour else None
 
     def _drafts(self) -> DraftStore:
         """Return the drafts of the user; other persons in a browser must not leave files here."""
@@ -132,6 +134,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         yield self.top
         with self.panes:
             yield self.split_view
+        if self.tour is not None:
+            yield self.tour
         yield self.bottom
         yield self.prompt
         yield self.offers
@@ -142,6 +146,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         self.network = self.cockpit.settings.network
         self.navigation.show(self.history.here)
         self.alert_notifier.tick()
+        if self.tour is not None:
+            self.tour.offer()
         if self.cockpit.ticks:
             self.set_interval(1.0, self.tick)
 
@@ -155,6 +161,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         if not view.link().fresh and view.reading.at is not None:
             view.display_reading()
         self.alert_notifier.tick()
+        if self.tour is not None:
+            self.tour.tick()
         self.repaint_bars()
 
     # Views
@@ -198,6 +206,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         view.paint_frame()
         keys = self._hints()
         self.bottom.paint([bars.bottom(self.stage.spans() or view.staged_spans(), keys, width)])
+        if self.tour is not None:
+            self.tour.follow()
         self._paint_message()
         self.split_view.follow()
 
@@ -235,7 +245,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
         )
         covered = self.offers.display or (self.panel is not None and notice is self._before_panel)
         lines = bars.message_lines(notice, width - 4) if notice and not covered else []
-        self.message.show_at(2, height - 1 - len(lines), lines)
+        bars_below = 1 + (len(self.tour.lines) if self.tour is not None else 0)
+        self.message.show_at(2, height - bars_below - len(lines), lines)
 
     def show_message(self, text: str, tone: Tone = Tone.PLAIN, command: str = "") -> None:
         """Show a message for some seconds, and add it to the list of messages."""

@@ -156,7 +156,7 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
     with service.running(partial(print_message, session.flags)) as settings:
         session.settings = settings
         options = {"command": f":graph {service.NETWORK}", "theme": theme, "ascii": None}
-        _open(session, options, mouse=True)
+        _open(session, options | {"tour": True}, mouse=True)
     print_message(session.flags, "next: flowctl init writes a project of your own")
 
 

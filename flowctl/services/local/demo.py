@@ -7,12 +7,15 @@ import math
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import cache
 from importlib.resources import files
 from pathlib import Path
+from typing import NamedTuple
 
 from flowctl.config.settings import Settings
 from flowctl.errors import FlowError
 from flowctl.model.calls.messages import Payload
+from flowctl.model.networks.naming import dead_queue, socket_queue
 from flowctl.model.states import ProcessorStatus
 from flowctl.services import waiting
 from flowctl.services.calls import calls
@@ -20,6 +23,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control, open_control
 from flowctl.services.local import run_recipe
 from flowctl.services.networks import recipes, sockets
+from flowctl.services.queues import queues
 from flowctl.system.polling import poll
 
 NETWORK = "shop"
@@ -30,6 +34,14 @@ _FIRST_ORDER = 4700
 _ITEMS = ("tea", "cup", "tea", "pot", "cup")
 _FAILS_EVERY = 17
 _START_TIMEOUT = 90.0
+
+
+class Progress(NamedTuple):
+    """Which faults of the demo the user has removed."""
+
+    is_scaled: bool = False
+    is_repaired: bool = False
+    is_retried: bool = False
 
 
 @contextmanager
@@ -68,6 +80,24 @@ def order(number: int) -> dict[str, object]:
     """
     item = "mug" if number % _FAILS_EVERY == 3 else _ITEMS[number % len(_ITEMS)]
     return {"id": _FIRST_ORDER + number, "item": item, "count": 1 + number % 3}
+
+
+def progress(control: Control) -> Progress:
+    """Return which faults the user has removed; deleting a processor removes its fault."""
+    specs = {item.name: item.spec for item in control.store.flows.processors(NETWORK)}
+    stock, price = specs.get("stock"), specs.get("price")
+    is_repaired = price is None or price.source.code != _first_code()
+    dead = dead_queue(socket_queue(NETWORK, "price", "price"))
+    return Progress(
+        is_scaled=stock is None or stock.concurrency > 1,
+        is_repaired=is_repaired,
+        is_retried=is_repaired and not queues.count_waiting(control, [dead]),
+    )
+
+
+@cache
+def _first_code() -> str:
+    return next(spec.source.code for spec in recipe().spec.processors if spec.name == "price")
 
 
 def _readiness(control: Control) -> waiting.ConditionState:
