@@ -92,7 +92,7 @@ def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
         await screen.until_shows("1 line only")
         assert "line 99" not in screen.text
         await screen.press("ampersand")
-        await screen.until_shows("with 3 lines of context")
+        await screen.until_shows("with context")
         assert "line 97" in screen.text
         assert "line 96" not in screen.text
         assert screen.main_screen.view.command().endswith("--grep 'line 100' -C 3")

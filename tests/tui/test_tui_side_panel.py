@@ -89,7 +89,7 @@ def test_lists_have_details_below_them_on_a_tall_screen(busy: Home) -> None:
 
 def test_calls_and_messages_have_their_own_side_panel_pages(busy: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("|", "9")
+        await screen.press("9", "|")
         await until_beside(screen, "call ")
         await screen.type(":queues /mail.send.dead")
         await screen.press("enter")

@@ -106,7 +106,7 @@ def test_keys_are_bound_by_ids_that_the_cockpit_lists(home: Home) -> None:
     ("plugin", "view", "kind"),
     [
         ('key="B"\non="processor"\ndangerous=true', "processors", "processor"),
-        ('key="K"\non="network"\ndangerous=true', "flows", "network"),
+        ('key="K"\non="network"\ndangerous=true', "networks", "network"),
         ('key="A"\nin="graph"\non="processor"\ndangerous=true', "graph", "processor"),
         ('key="v"\nin="processors"', "processors", "processor"),
     ],

@@ -149,6 +149,7 @@ def _place(state: State, room: int) -> list[Label]:
         for up, crumb in reversed(list(enumerate(reversed(state.trail))))
     ]
     folded = [Label("…", Tone.DIM, 1)] if parents else []
+    found: list[Label] = []
     for start, crumbs in (
         (program, [*cluster, *network, *parents]),
         (program, [*cluster, *chosen, *parents]),

@@ -129,7 +129,7 @@ class Logs(SearchableView):
         if self._searched:
             found += [Span("  /"), Span(self._searched, Tone.MATCH)]
             found.append(Span(f" {plural(self.scroll.matches, 'line')}", Tone.DIM))
-            only = {Show.ALL: "", Show.ONLY: " only", Show.AROUND: " with 3 lines of context"}
+            only = {Show.ALL: "", Show.ONLY: " only", Show.AROUND: " with context"}
             found.append(Span(only[line_filter.show], Tone.WARN))
         return found
 
