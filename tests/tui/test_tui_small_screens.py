@@ -22,6 +22,7 @@ from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.tui.graph.graph_rendering import Scene, compose
 from flowctl.tui.graph.graph_zoom import GraphRequest, RenderedGraph, Zoom, rows_needed, sketch
+from tests.screen import Home, Screen, shop
 from tests.stores import NOON
 
 ROOM = GraphRequest(width=80, height=20)
@@ -91,3 +92,16 @@ def test_a_drawing_loses_no_detail_in_the_rows_that_it_needs(width: int, most: i
     assert len(tight.drawing.picture.cards["price-items"]) == len(
         roomy.drawing.picture.cards["price-items"]
     )
+
+
+def test_seven_processors_in_a_chain_show_their_state(home: Home) -> None:
+    names = [*STEPS, "report"]
+    plugs = [f"{one}.do -> {two}.do" for one, two in pairwise(names)]
+    home.apply({**shop(names), "network": "chain", "plugs": plugs})
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run("graph chain")
+        await screen.until(lambda: screen.text.count("○ no workers") >= 7, "the state of all")
+        assert [name for name in names if f" {name} " not in screen.text] == []
+
+    home.play(play, size=(80, 24))
