@@ -24,6 +24,8 @@ PAUSE = 0.12
 MEDIUM, LARGE = (110, 26), (170, 42)
 """The least columns and rows for three panels, and for the live log and the hosts."""
 _LEAST_PANEL, _LEAST_GRAPH, _LOWEST = 8, 7, 9
+_HANDFUL, _SQUEEZED_PANEL = 5, 6
+"""On a small screen, the panel gives up rows for more processors, so that all show their state."""
 _FEW = 8
 """Networks with more processors may take more of the screen."""
 _OPENS = {"charts": "stats", "calls": "calls", "errors": "errors", "log": "logs"}
@@ -72,6 +74,8 @@ class PanelledView(DraftedView, Dashboard):
         is_large = self.seen is not None and len(self.seen.topology.processors) > _FEW
         most = min(area.height - _LEAST_PANEL, round(area.height * (0.7 if is_large else 0.55)))
         most = area.height - _LEAST_PANEL if self.trial or area.height < MEDIUM[1] else most
+        if area.height < MEDIUM[1] and self.seen and len(self.seen.topology.processors) > _HANDFUL:
+            most = area.height - _SQUEEZED_PANEL
         return max(_LEAST_GRAPH, self.graph_widget.rows_needed(area.width - 4, most - 2) + 2)
 
     # Following the selection
