@@ -10,6 +10,7 @@ from pathlib import Path
 
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import load_runners
+from agentd.runtime.log_records import show_log_records
 from agentd.runtime.process import die_with
 from flowctl.config.settings import load
 from flowctl.errors import FlowError
@@ -26,6 +27,9 @@ def main(arguments: list[str]) -> int:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         order = read(file.read_bytes(), LocalRunOrder)
+        show_log_records()
+        for own in ("agentd", "call", "flowctl"):
+            logging.getLogger(own).setLevel(logging.WARNING)
         if not order.capture:
             _show_output()
         with open_control(load(), name="flowctl run --local") as control:

@@ -18,6 +18,15 @@ LINE = 8192
 """A longer line is sent in pieces."""
 
 
+class _Logged(threading.local):
+    """The record of `logging` that this thread handles; what it prints meanwhile has its level as the stream."""
+
+    level, is_printed = "", False
+
+
+logged = _Logged()
+
+
 class Capture:
     """The output of one call; half of the limit is sent at once, the last half at its end."""
 
@@ -109,7 +118,8 @@ class Stream(io.TextIOBase):
         if sys.is_finalizing():  # a daemon thread may have been stopped while it held the lock
             os.write(self.fileno(), text.encode("utf-8", "backslashreplace"))
         else:
-            self._console.capture.write(self._stream, text)
+            logged.is_printed = True
+            self._console.capture.write(logged.level or self._stream, text)
         return len(text)
 
     def flush(self) -> None:

@@ -12,43 +12,20 @@ from collections.abc import Iterable
 from typing import NewType
 
 from flowctl import clock
+from flowctl.portable.derived_ids import ERA, keyed_id
+from flowctl.portable.derived_ids import derived_id as derived_id
+from flowctl.portable.derived_ids import descendant_id as descendant_id
+from flowctl.portable.derived_ids import is_id as is_id
 
 CallId = NewType("CallId", str)
 """One execution of a socket; `message_id` on the wire, primary key of the call's record."""
 RunId = NewType("RunId", str)
 """All calls that descend from one send; `correlation_id` on the wire."""
 
-_ERA = 5
-"""Digits of the time; they repeat every nineteen hours, which only costs some space."""
-_NAMESPACE = uuid.UUID("6f1d3c0e-52f5-5c1b-9d0a-1f2f0c7a9b11")
-
 
 def new_id() -> str:
     """Return a new ID: 32 lower-case hexadecimal digits, random except for the first five."""
-    return f"{clock.era() % 16**_ERA:0{_ERA}x}{uuid.uuid4().hex[_ERA:]}"
-
-
-def is_id(text: str) -> bool:
-    """Return whether a text has the format of these IDs.
-
-    >>> is_id(new_id()), is_id("parse")
-    (True, False)
-    """
-    return len(text) == 32 and set(text) <= set("0123456789abcdef")
-
-
-def derived_id(*parts: str) -> str:
-    """Return the ID derived from these parts, always the same."""
-    return uuid.uuid5(_NAMESPACE, "\x1f".join(parts)).hex
-
-
-def descendant_id(ancestor: str, *parts: str) -> str:
-    """Return the ID derived from these parts, with the time digits of its parent.
-
-    Other programs may choose any text as an ID; those derived from it have no time digits.
-    """
-    found = derived_id(*parts)
-    return ancestor[:_ERA] + found[_ERA:] if is_id(ancestor) else found
+    return f"{clock.era() % 16**ERA:0{ERA}x}{uuid.uuid4().hex[ERA:]}"
 
 
 def alone(call_id: str) -> str:
@@ -81,7 +58,7 @@ def fire_call_id(socket: str, due: str) -> CallId:
 
 def keyed_call_id(socket: str, key: str) -> CallId:
     """Return the ID of a send with an idempotency key."""
-    return CallId(derived_id("key", socket, key))
+    return CallId(keyed_id(socket, key))
 
 
 def call_ids(scope: str, key: str, positions: Iterable[int]) -> list[CallId]:

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import gzip
 import logging
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from os import environ
@@ -22,8 +21,8 @@ import msgspec
 
 from flowctl.config import tls
 from flowctl.errors import Unavailable
-from flowctl.model.ids import derived_id, is_id
 from flowctl.model.states import CallStatus
+from flowctl.portable.derived_ids import derived_id, span_id, trace_of
 from schedulerd.monitoring.event_sinks import reason_of
 
 log = logging.getLogger(__name__)
@@ -31,9 +30,6 @@ log = logging.getLogger(__name__)
 MOST_SPANS = 2000
 """Spans in one request."""
 _PREFIX = "OTEL_EXPORTER_OTLP_"
-_TRACEPARENT = re.compile(
-    r"[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})"
-)
 _CONSUMER, _ERROR = 5, 2
 """Numbers of the kind and the status of a span."""
 _REJECTED = frozenset({400, 413, 422})
@@ -87,18 +83,16 @@ def export(url: str, documents: Sequence[dict[str, Any]]) -> None:
 def span_of(document: Mapping[str, Any]) -> Span | None:
     """Return the span of an attempt at a call, or None if its trace is not sampled."""
     call, run, attempt = document["name"], document["run"], document["attempt"]
-    trace_id, parent = run if is_id(run) else derived_id("trace", run), ""
-    if found := _TRACEPARENT.fullmatch(document.get("traceparent", "")):
-        trace_id, parent, flags = found.groups()
-        if not int(flags, 16) & 1:
-            return None
+    trace_id, parent, is_sampled = trace_of(run, document.get("traceparent", ""))
+    if not is_sampled:
+        return None
     if document["parent"]:
-        parent = _span_id(document["parent"])
+        parent = span_id(document["parent"])
     is_repeated = document["status"] == CallStatus.RETRYING
     ended = _nanoseconds(document["at"])
     span: Span = {
         "traceId": trace_id,
-        "spanId": _span_id(derived_id(call, str(attempt)) if is_repeated else call),
+        "spanId": span_id(derived_id(call, str(attempt)) if is_repeated else call),
         "parentSpanId": parent,
         "name": document["socket"],
         "kind": _CONSUMER,
@@ -119,11 +113,6 @@ def span_of(document: Mapping[str, Any]) -> Span | None:
     if document["status"] != CallStatus.FINISHED:
         span["status"] = {"code": _ERROR, "message": document["error"]}
     return span
-
-
-def _span_id(call: str) -> str:
-    # The last digits of an ID are random; the first ones are its time.
-    return (call if is_id(call) else derived_id("span", call))[-16:]
 
 
 def _nanoseconds(text: str) -> int:

@@ -119,4 +119,6 @@ def call_head(call: ActiveCall) -> dict[str, Any]:
         },
         **route.extras,
     }
+    if message.traceparent:
+        head["traceparent"] = message.traceparent
     return {**head, "parts": call.parts} if call.parts else head

@@ -7,12 +7,16 @@ import signal
 from collections.abc import Sequence
 from typing import Any
 
+import msgspec
+
 from agentd.execution.frames import Frame, Kind
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.emitted_events import emission
 from agentd.worker.call.routing import CallEnd, CallOutput
+from agentd.worker.call.sent_calls import Sends
 from agentd.worker.call.transcript import Transcript
 from agentd.worker.intake.cancellations import CANCELLED
+from flowctl import decoding
 from flowctl.clock import Clock
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
@@ -55,9 +59,19 @@ def from_done_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
         outcome.printed = _flush_output(item, is_killed=False)
     if "content_type" in head:
         outcome.routes = head.get("routes")
+        if "sends" in head:
+            _add_sends(outcome, head["sends"])
         if head.get("generator"):
             outcome.scatter, outcome.outputs = True, item.outputs or []
     return outcome
+
+
+def _add_sends(outcome: CallEnd, reported: object) -> None:
+    """Add what a function sent; its code can write any frame, which must not end the worker."""
+    try:
+        outcome.sends = decoding.convert(reported, Sends)
+    except msgspec.ValidationError as error:
+        outcome.failure = Failure(type="send", message=f"the executor sent invalid calls: {error}")
 
 
 def from_crash(item: ActiveCall, status: int, clock: Clock) -> CallEnd:

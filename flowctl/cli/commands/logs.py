@@ -146,5 +146,6 @@ def _print_lines(flags: Flags, found: Sequence[service.Line | None], *, follow: 
 
 
 def _text(line: service.Line, width: int) -> str:
-    level = "" if line.level in ("info", "print") else f"{line.level}: "
+    is_known = line.level.upper() in line.text if line.from_code else line.level == "info"
+    level = "" if is_known or line.level == "print" else f"{line.level}: "
     return f"{clock_time(line.at)}  {line.source:<{width}}  {level}{harmless(line.text)}\n"

@@ -26,6 +26,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """Names of the outbound plugs on the way to a gather."""
     generators: dict[str, str] = {}
     """The IDs of the sockets whose values the inbound plugs gather, by name."""
+    queues: dict[str, str] = {}
+    """The queues of all sockets of the network, by name: functions may send to them."""
     secrets: tuple[Secret, ...] = ()
     """The secrets of the processor that have a value."""
     workers: int = 1

@@ -7,6 +7,7 @@ were lost or go to a processor that does not record them.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Sequence
 
 from flowctl.errors import NotFound, Refused
@@ -33,7 +34,7 @@ class RunProgress:
     """Follows one run, given as for `calls.run`.
 
     Without `is_awaited`, as for the overlap of schedules, obstacles are no errors, and a value that waits in a
-    join counts as ended.
+    join counts as ended, as does a call that a function sent with a delay.
     """
 
     def __init__(self, control: Control, name: str, *, is_awaited: bool = True) -> None:
@@ -59,7 +60,7 @@ class RunProgress:
             if not self._is_awaited:
                 raise
             return self._without_record(unrecorded)
-        if unfinished := sum(map(self._is_unfinished, found)):
+        if unfinished := self._count_unfinished(found):
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
         missing = _missing_calls(found)
@@ -93,6 +94,18 @@ class RunProgress:
     def _done_state(self, failure: Failure | None) -> ConditionState:
         reason = f"; a call did not run: {failure.type}: {failure.message}" if failure else ""
         return ConditionState(True, f"run {self._name} is done{reason}")
+
+    def _count_unfinished(self, found: Sequence[Call]) -> int:
+        sent: defaultdict[str, list[str]] = defaultdict(list)
+        for call in found:
+            if call.status is CallStatus.QUEUED and call.parent and not call.plug:
+                sent[socket_queue(call.network, *call.socket.split(".", 1))].append(call.id)
+        count, timers = sum(map(self._is_unfinished, found)), self._control.store.timers
+        if not self._is_awaited:
+            return count - sum(len(timers.find_delayed(*item)) for item in sent.items())
+        if sent:
+            self._check_consumers(set(sent))
+        return count
 
     def _is_unfinished(self, call: Call) -> bool:
         if call.status is CallStatus.WAITING and call.started_at is None:

@@ -38,6 +38,8 @@ _PAUSE = 0.5
 _DAEMONS = ("agentd", "schedulerd")
 _EARLIEST = datetime.min.replace(tzinfo=UTC)
 _AT = attrgetter("at")
+_CODE_LEVELS = ("debug", "info", "warning", "error", "critical")
+"""The streams of executors for what the code logs."""
 _OWN = frozenset({"at", "level", "logger", "message", "traceback"})
 
 
@@ -50,6 +52,8 @@ class Line(Struct, frozen=True, kw_only=True):
     level: str
     text: str
     call_id: str = ""
+    from_code: bool = False
+    """The code of a processor printed or logged it, so it may contain payloads."""
 
 
 def in_order(lines: Iterable[Line]) -> list[Line]:
@@ -244,9 +248,10 @@ def _print_of(record: dict[str, object], at: datetime, source: str) -> Line:
     return Line(
         at=at,
         source=str(record.get("socket") or source),
-        level="print",
+        level=str(record["stream"]) if record["stream"] in _CODE_LEVELS else "print",
         text=without_sequences(str(record["message"])),
         call_id=str(record.get("call") or ""),
+        from_code=True,
     )
 
 
@@ -285,7 +290,7 @@ def _printed_lines(control: Control, log_filter: Filter) -> Iterator[Line]:
 def _output(call: Call) -> list[Line]:
     at = call.finished_at or _EARLIEST
     return [
-        Line(at=at, source=call.socket, level="print", text=text, call_id=call.id)
+        Line(at=at, source=call.socket, level="print", text=text, call_id=call.id, from_code=True)
         for text in final_text(call.output).splitlines()
     ]
 

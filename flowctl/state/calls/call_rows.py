@@ -41,17 +41,23 @@ _CONVERSIONS = tuple(
 )
 _KEPT = {"id", "at"}
 _OPEN = ", ".join(f"'{status}'" for status in CallStatus if status not in TERMINAL)
+_IS_OPEN = f"call.status IN ({_OPEN}) OR {CALL_IS_UNRUN}"
+_IS_UNRECEIVED = "call.status = 'queued' AND call.received_at IS NULL"
 
 
-def _replace_open(names: Sequence[str]) -> str:
+def _replace(names: Sequence[str], condition: str) -> str:
     values = ", ".join(f"{name} = excluded.{name}" for name in names if name not in _KEPT)
-    return f"ON CONFLICT (id) DO UPDATE SET {values} WHERE (call.status IN ({_OPEN}) OR {CALL_IS_UNRUN})"
+    # A call that a function sent has a record before it is received, perhaps days before.
+    at = f"CASE WHEN {_IS_UNRECEIVED} THEN excluded.at ELSE call.at END"
+    return f"ON CONFLICT (id) DO UPDATE SET {values}, at = {at} WHERE ({condition})"
 
 
 _IS_CURRENT = "(excluded.status <> 'retrying' OR excluded.attempt >= call.attempt)"
-PROGRESS = _replace_open(COLUMNS)
+FIRST = _replace(COLUMNS, CALL_IS_UNRUN)
+"""A record replaces only that of a call that ended without a worker."""
+PROGRESS = _replace(COLUMNS, _IS_OPEN)
 """A record replaces that of an open call."""
-OUTCOME = f"{_replace_open(WITH_INPUT)} AND {_IS_CURRENT}"
+OUTCOME = f"{_replace(WITH_INPUT, _IS_OPEN)} AND {_IS_CURRENT}"
 """An outcome replaces the record of an open call; a late retry does not replace a later attempt."""
 OUTCOME_WITHOUT_INPUT = f"{PROGRESS} AND {_IS_CURRENT}"
 

@@ -57,7 +57,8 @@ def _of_network(
     known = {processor.name: processor for processor in processors}
     secrets = _secrets(database, network, processors)
     commits = _running_commits(database, network, processors)
-    made = []
+    queues = select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network)
+    made, all_queues = [], dict(queues)
     for deployment in deployments:
         own = {socket.name for socket in sockets if socket.processor == deployment.processor}
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in own)
@@ -78,6 +79,7 @@ def _of_network(
                     socket for socket in targets if (socket.network, socket.name) in ends
                 ),
                 generators={name: id_ for name, id_ in generators.items() if name in gathers},
+                queues=all_queues,
                 secrets=tuple(
                     secret
                     for secret in secrets

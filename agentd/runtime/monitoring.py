@@ -1,0 +1,65 @@
+"""Connects calls with the SDKs of Sentry and OpenTelemetry, if the user's code has imported them."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
+from typing import Any
+
+from .interrupts import interrupts
+from .tasks import MAKE
+
+SENTRY, OPENTELEMETRY = "sentry_sdk", "opentelemetry.trace"
+_FLUSH_SECONDS = 2.0
+
+
+@contextmanager
+def monitored(call: dict[str, Any]) -> Iterator[None]:
+    """Run a call in a separate scope of Sentry, which gets its exception, and below its span."""
+    context = MAKE["context"](call)
+    with _span(context, call.get("traceparent", "")), _sentry_scope() as scope:
+        for name in ("network", "socket", "call_id", "run_id", "attempt") if scope else ():
+            scope.set_tag(f"flowctl.{name}", vars(context).get(name))
+        try:
+            yield
+        except BaseException as error:
+            report(error)
+            raise
+
+
+def report(error: BaseException) -> None:
+    """Pass an exception to Sentry, unless it is a `Retry` or a cancellation."""
+    if SENTRY not in sys.modules:
+        return
+    from flowctl.portable.attempts import Retry
+
+    if not isinstance(error, Exception):  # an async function is cancelled at its timeout
+        error = interrupts.error or error
+    if isinstance(error, (Exception, SystemExit)) and not isinstance(error, Retry):
+        with suppress(Exception):  # it must not replace the failure of the call
+            sys.modules[SENTRY].capture_exception(error)
+
+
+def flush() -> None:
+    """Wait until Sentry has sent its events: this process may end without `atexit` handlers."""
+    with suppress(Exception):
+        sys.modules[SENTRY].flush(_FLUSH_SECONDS)
+
+
+def _sentry_scope() -> Any:
+    sdk = sys.modules.get(SENTRY)
+    return (getattr(sdk, "isolation_scope", None) or getattr(sdk, "push_scope", nullcontext))()
+
+
+def _span(context: Any, traceparent: str) -> Any:
+    """Make the span that the scheduler exports for a call the current one."""
+    trace: Any = sys.modules.get(OPENTELEMETRY)
+    if not hasattr(trace, "use_span"):
+        return nullcontext()
+    from flowctl.portable.derived_ids import span_id, trace_of
+
+    trace_id, _, is_sampled = trace_of(context.run_id, traceparent)
+    ids = int(trace_id, 16), int(span_id(context.call_id), 16)
+    parent = trace.SpanContext(*ids, is_remote=True, trace_flags=trace.TraceFlags(is_sampled))
+    return trace.use_span(trace.NonRecordingSpan(parent))

@@ -1,0 +1,99 @@
+"""The calls that a function sends: they are collected, and reach the worker with its result."""
+
+from __future__ import annotations
+
+import os
+import threading
+from typing import Any, NoReturn
+
+from flowctl.portable import sending
+
+from .values import encode
+
+MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
+"""Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
+_NO_WAITING = (
+    "a task cannot wait for another call or read its state: its sends take effect when it returns. "
+    "Call the plain function, let the other task send the next step, or connect them with a plug"
+)
+
+
+class SentCall:
+    """The handle that `send` returns in a function: it has only the `id`."""
+
+    def __init__(self, call_id: str) -> None:
+        self.id = call_id
+
+    def __repr__(self) -> str:
+        return f"Handle({self.id!r})"
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(name) if name.startswith("_") else RuntimeError(_NO_WAITING)
+
+
+class Sends(sending.Dispatcher):
+    """The dispatcher of one processor's code; any thread of the running call may use it."""
+
+    def __init__(self, setup: dict[str, Any]) -> None:
+        self.running: dict[str, Any] | None = None
+        """The head of the running call; its entry `sends` gets socket, key, delay and body of each."""
+        self.tasks: list[Any] = []
+        """The `Task` objects of this processor; their apps are this network, whatever its present name."""
+        self._place: dict[str, str] = setup.get("place") or {}
+        self._pid, self._lock = os.getpid(), threading.Lock()
+
+    def send(self, request: sending.Request) -> SentCall:
+        """Add a message to the outcome of the running call."""
+        from flowctl.portable.derived_ids import sent_id  # their imports take time
+        from flowctl.portable.durations import to_delay
+
+        call = self.running
+        if call is None or os.getpid() != self._pid:
+            sending.refuse_outside_call(request)
+        socket, delay = self._socket(request.task), to_delay(request.delay)
+        body = encode(request.arguments)
+        size, key = len(body.encode()), request.key
+        if size > LARGEST:
+            raise ValueError(
+                f"{request.task.name}(): the arguments have {size:,} bytes, the limit is "
+                f"{LARGEST >> 20} MiB; store the data elsewhere and send its location"
+            )
+        with self._lock:
+            index = len(call.get("sends", ()))
+            total = call.get("sent_bytes", 0) + size + len(key.encode())
+            if index >= MOST_SENDS or total > MOST_BYTES:
+                raise ValueError(
+                    f"one call can send {MOST_SENDS:,} messages with {MOST_BYTES >> 20} MiB in total; "
+                    "send batches to a task that sends their items"
+                )
+            call["sent_bytes"] = total
+            call.setdefault("sends", []).append((socket, key, delay, body))
+        return SentCall(sent_id(call["id"], index, f"{self._place['network']}.{socket}", key))
+
+    def call(self, request: sending.Request) -> NoReturn:
+        """Refuse to wait; nothing is sent."""
+        raise RuntimeError(f"{request.task.name}.call(): {_NO_WAITING}")
+
+    async def acall(self, request: sending.Request) -> NoReturn:
+        """Refuse to wait; nothing is sent."""
+        self.call(request)
+
+    def handle(self, _task: Any, call_id: str) -> SentCall:
+        """Return a handle that has only the ID."""
+        return SentCall(call_id)
+
+    def _socket(self, task: Any) -> str:
+        """Return the name of a task's socket in this network."""
+        place = self._place
+        if not place:
+            raise RuntimeError("this worker is too old to send; run `flowctl restart` for it")
+        own = {place["home"], *(other.app.name for other in self.tasks)}
+        if task.app.name not in own:
+            raise RuntimeError(
+                f'cannot send to {task.app.name}/{task.socket}: a task of "{place["home"]}" '
+                "sends only within its network; connect the networks with a plug"
+            )
+        prefix, declared = place["prefix"], self.tasks[0].processor if self.tasks else ""
+        if prefix and declared and place["processor"].endswith(f"-{declared}"):
+            prefix = place["processor"][: -len(declared)]  # longer in the copy of a copy
+        return f"{prefix}{task.socket}"

@@ -1,0 +1,57 @@
+"""IDs that follow from others, so that workers, executors and the scheduler find the same ones."""
+
+from __future__ import annotations
+
+import re
+import uuid
+
+ERA = 5
+"""Digits of the time in an ID; they repeat every nineteen hours, which only costs some space."""
+_NAMESPACE = uuid.UUID("6f1d3c0e-52f5-5c1b-9d0a-1f2f0c7a9b11")
+_TRACEPARENT = r"[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9a-f]{16})-([0-9a-f]{2})"
+
+
+def is_id(text: str) -> bool:
+    """Return whether a text has the format of these IDs.
+
+    >>> is_id(derived_id("parse")), is_id("parse")
+    (True, False)
+    """
+    return len(text) == 32 and set(text) <= set("0123456789abcdef")
+
+
+def derived_id(*parts: str) -> str:
+    """Return the ID derived from these parts, always the same."""
+    return uuid.uuid5(_NAMESPACE, "\x1f".join(parts)).hex
+
+
+def descendant_id(ancestor: str, *parts: str) -> str:
+    """Return the ID derived from these parts, with the time digits of its parent.
+
+    Other programs may choose any text as an ID; those derived from it have no time digits.
+    """
+    found = derived_id(*parts)
+    return ancestor[:ERA] + found[ERA:] if is_id(ancestor) else found
+
+
+def keyed_id(queue: str, key: str) -> str:
+    """Return the ID of a send with an idempotency key."""
+    return derived_id("key", queue, key)
+
+
+def sent_id(parent: str, index: int, queue: str, key: str) -> str:
+    """Return the ID of the call number `index` that the function of the call `parent` sends."""
+    return keyed_id(queue, key) if key else descendant_id(parent, "sent", parent, queue, str(index))
+
+
+def trace_of(run: str, traceparent: str) -> tuple[str, str, bool]:
+    """Return the ID of the trace of a run, the span of its sender (may be empty), and whether it is sampled."""
+    if found := re.fullmatch(_TRACEPARENT, traceparent):
+        return found[1], found[2], bool(int(found[3], 16) & 1)
+    return run if is_id(run) else derived_id("trace", run), "", True
+
+
+def span_id(call: str) -> str:
+    """Return the ID of the span of a call."""
+    # The last digits of an ID are random; the first ones are its time.
+    return (call if is_id(call) else derived_id("span", call))[-16:]

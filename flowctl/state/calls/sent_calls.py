@@ -1,0 +1,42 @@
+"""Records the calls that functions sent as queued, in the commit of their senders.
+
+So they count in their run at once, and a key that is on record is not sent a second time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import structs
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.commits import Finished
+from flowctl.state.calls.call_rows import FIRST, write_calls
+from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import update
+from flowctl.state.db.traffic_tables import CallRow
+
+_DELAYED = "SELECT message_id FROM timer WHERE message_id = {0}"
+
+
+def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
+    """Record the `sent` calls of these outcomes, and remove from the outcomes those that were sent before."""
+    first: dict[str, Call] = {}
+    for sender in senders:
+        for call in sender.sent:
+            first.setdefault(call.id, call)
+    # A client's send with a key and a delay has no record, and must not be overtaken.
+    keyed = [(o.message.id,) for sender in senders for o in sender.outgoing if o.message.keyed]
+    for (call_id,) in look_up(database, _DELAYED, keyed):
+        first.pop(call_id, None)
+    written = write_calls(database, first.values(), FIRST)
+    for sender in senders:
+        repeats = {c.id for c in sender.sent if c.id not in written or first[c.id] is not c}
+        if not repeats:
+            continue
+        sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
+        sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
+        sender.call = structs.replace(sender.call, outputs=sender.call.outputs - len(repeats))
+        if sender.record:
+            update(database, CallRow, [CallRow.id == sender.call.id], outputs=sender.call.outputs)

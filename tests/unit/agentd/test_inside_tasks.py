@@ -1,0 +1,201 @@
+"""What surrounds a function in its executor: hooks, sends, `logging`, Sentry and OpenTelemetry."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import site
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from typing import Any
+
+import pytest
+
+from agentd.execution.frames import Kind
+from schedulerd.monitoring.otlp import span_of
+from tests.executors import Bench, printed_text
+from tests.inbox import TIMEOUT
+
+pytestmark = pytest.mark.process
+
+HEAD = "import asyncio, logging, os\nfrom flowctl import App, Retry\napp = App('shop')\n"
+PLACE = {"network": "shop", "processor": "tasks", "home": "shop", "prefix": ""}
+HOOKS = """
+@app.on_start
+async def start():
+    app.loop = asyncio.get_running_loop()
+
+@app.on_stop
+async def stop():
+    print("stopped", app.loop is asyncio.get_running_loop())
+
+@app.on_stop
+def broken_stop():
+    1 / 0
+
+@app.around_call
+def outer(context):
+    print("outer", context.call_id)
+    try:
+        yield
+    except KeyError:
+        raise Retry(after="2s")
+    finally:
+        print("/outer")
+
+@app.around_call
+async def inner(context):
+    print("inner")
+    try:
+        yield
+    except Exception:
+        print("caught")
+
+@app.task
+def plain(key: str) -> int:
+    return {"a": 1}[key]
+
+@app.task
+async def coroutine(key: str) -> int:
+    assert app.loop is asyncio.get_running_loop()
+    return plain(key)
+
+@app.task
+def generator(key: str):
+    yield plain(key)
+
+@app.task
+async def async_generator(key: str):
+    yield plain(key)
+"""
+
+
+def output_until_exit(bench: Bench) -> str:
+    bench.send(Kind.STOP)
+    text = ""
+    try:
+        while True:
+            text += bench.next().body.decode()
+    except EOFError:
+        return text
+
+
+def test_hooks_surround_each_kind_of_task_and_cannot_hide_its_failure(load: Any) -> None:
+    names = ("plain", "coroutine", "generator", "async_generator")
+    bench = load(HEAD + HOOKS, *names)
+    for name in names:
+        frames = bench.call(name, "a")
+        assert (frames[-1].kind, printed_text(frames)) == (Kind.DONE, "outer c1\ninner\n/outer\n")
+        frames = bench.call(name, "b")
+        assert printed_text(frames) == "outer c1\ninner\ncaught\n/outer\n"
+        assert (frames[-1].head["type"], frames[-1].head["retry_after"]) == ("Retry", 2)
+    text = output_until_exit(bench)
+    assert text.endswith("ZeroDivisionError: division by zero\nstopped True\n")
+
+
+@pytest.mark.parametrize("code", ["f.send()", "app.on_start(f.send)", "app.before_import(f.send)"])
+def test_a_send_outside_of_a_call_breaks_the_executor(benches: Any, code: str) -> None:
+    frame = benches(code=f"{HEAD}@app.task\ndef f(): ...\n{code}", tasks=["f"]).next()
+    assert frame.kind is Kind.BROKEN
+    assert frame.head["message"].startswith("f() was sent outside of a call")
+
+
+SENDS = """
+@app.task
+def other(text: str = "") -> None: ...
+
+@app.task
+def run(code: str) -> None:
+    exec(code)
+
+def in_child():
+    from concurrent.futures import ProcessPoolExecutor
+    with ProcessPoolExecutor(1) as pool:
+        pool.submit(run, "other.send()").result()
+"""
+
+
+def test_waiting_and_sends_beyond_the_limits_are_refused(load: Any) -> None:
+    bench = load(HEAD + SENDS, "run", place=PLACE)
+    for code, expected in {
+        "other.call()": "cannot wait",
+        "asyncio.run(other.acall())": "cannot wait",
+        "other.send().result()": "cannot wait",
+        "in_child()": "outside of a call",
+        "other.options(delay=-1).send()": "must not be negative",
+        "other.send('x' * (16 << 20))": "the limit is 16 MiB",
+        "[other.send('x' * (13 << 20)) for _ in range(5)]": "64 MiB in total",
+        "[other.send() for _ in range(10_001)]": "10,000 messages",
+    }.items():
+        assert expected in bench.failure("run", code)["message"]
+    (done,) = bench.call("run", "other.options(delay='1m', key='k').send('a')")
+    assert done.head["sends"] == [["tasks.other", "k", 60, '{"text":"a"}']]
+
+
+def test_the_copy_of_a_network_sends_to_its_copies(load: Any) -> None:
+    place = {"network": "mall", "processor": "a-b-tasks", "home": "street", "prefix": "a-"}
+    (done,) = load(HEAD + SENDS, "run", place=place).call("run", "other.send()")
+    assert done.head["sends"][0][0] == "a-b-tasks.other"
+
+
+@pytest.mark.parametrize(
+    ("setup", "expected"),
+    [
+        ("", [("info", "INFO shop: one\n"), ("error", "ERROR shop: two\n")]),
+        ("logging.basicConfig(format='%(message)s')", [("info", "one\n"), ("error", "two\n")]),
+        ("logging.basicConfig(filename='log', level='ERROR')", [("error", "ERROR shop: two\n")]),
+    ],
+)
+def test_records_are_shown_once_with_their_level(load: Any, setup: str, expected: object) -> None:
+    code = "log = logging.getLogger('shop')\ndef f(): log.debug('zero'); log.info('one'); log.error('two')"
+    *frames, _ = load(f"import logging\n{setup}\n{code}", "f").call("f")
+    assert [(frame.head["stream"], frame.body.decode()) for frame in frames] == expected
+
+
+def test_sentry_receives_failures_but_no_retries(load: Any) -> None:
+    events: list[dict[str, Any]] = []
+
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            body = gzip.decompress(self.rfile.read(int(self.headers["Content-Length"])))
+            events.extend(
+                item for item in map(json.loads, body.splitlines()) if "exception" in item
+            )
+            self.send_response_only(200)
+            self.end_headers()
+
+    with HTTPServer(("127.0.0.1", 0), Receiver) as server:
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        dsn = f"http://key@127.0.0.1:{server.server_port}/1"
+        # Without its default integrations, the SDK does not flush at the exit.
+        code = f"import sentry_sdk\nsentry_sdk.init({dsn!r}, default_integrations=False, auto_enabling_integrations=False, _experiments={{'transport_compression_algo': 'gzip'}})\n"
+        bench = load(code + HEAD + SENDS, "run", paths=site.getsitepackages())
+        bench.failure("run", "sentry_sdk.set_tag('left', 'over'); raise Retry()")
+        bench.failure("run", "1 / 0")
+        output_until_exit(bench)
+        bench.launched.process.wait(TIMEOUT)
+        server.shutdown()
+    (event,) = events
+    assert event["exception"]["values"][0]["type"] == "ZeroDivisionError"
+    assert (event["tags"]["flowctl.call_id"], "left" in event["tags"]) == ("c1", False)
+
+
+SPANS = """
+from opentelemetry.sdk.trace import TracerProvider
+tracer = TracerProvider().get_tracer("shop")
+
+async def f():
+    with tracer.start_as_current_span("work") as span:
+        return span.is_recording() and [f"{span.context.trace_id:032x}", f"{span.parent.span_id:016x}"]
+"""
+
+
+def test_spans_of_the_code_are_children_of_the_exported_span(load: Any) -> None:
+    bench = load(SPANS, "f", paths=site.getsitepackages())
+    document = dict.fromkeys(("parent", "socket", "plug", "worker", "agent"), "") | {
+        "name": "c1", "run": "r1", "attempt": 1, "status": "finished", "duration": 0, "at": "2030-01-01T00:00Z",
+    }  # fmt: skip
+    for traceparent in ("", f"00-{'a' * 32}-{'b' * 16}-01", f"00-{'a' * 32}-{'b' * 16}-00"):
+        span = span_of(document | {"traceparent": traceparent})
+        expected = [span["traceId"], span["spanId"]] if span else False
+        assert bench.result("f", traceparent=traceparent) == expected
