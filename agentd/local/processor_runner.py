@@ -43,6 +43,7 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
+from flowctl.portable import sending
 from flowctl.services.control import Control, current_user
 
 NAME = "local"
@@ -130,12 +131,13 @@ class ProcessorRunner:
     def _execute(self, item: ActiveCall) -> CallEnd:
         if isinstance(self.source, Python):
             self.source.reset()  # another processor may have run in between
+        sends = self.source.sends if isinstance(self.source, Python) else sending.Refusing()
         ear, limit = RecordingWire(), self._time_left(item)
         source: Any = self.source
         if self.post_mortem:
             source = DebuggedSource(source)
         interrupts.error = None
-        with _interrupt_after(limit, ear):
+        with sending.installed(sends), _interrupt_after(limit, ear):
             main.answer(ear, self.screen, source, call_head(item), item.input.body)
         if isinstance(interrupts.error, CallCancelled):
             raise KeyboardInterrupt
@@ -157,7 +159,8 @@ class ProcessorRunner:
     def stop(self) -> None:
         """End its program, container or background tasks in order."""
         self.switcher.show(self.context)
-        self.source.stop()
+        with sending.installed(sending.Refusing()):
+            self.source.stop()
 
     def _time_left(self, item: ActiveCall) -> float:
         """Return how many seconds a call may take; 0 for any."""
@@ -312,8 +315,9 @@ def _load(
     setup = setup_of(assignment, identity)
     is_command = assignment.processor.spec.source.kind is SourceKind.COMMAND
     try:
-        source = Command(setup) if is_command else Python(setup)
-        described = source.describe(setup["tasks"])
+        with sending.installed(sending.Refusing()):
+            source = Command(setup) if is_command else Python(setup)
+            described = source.describe(setup["tasks"])
     except (Exception, SystemExit) as error:
         sys.stderr.write(failures.failure_of(error)["traceback"])
         failure = failures.failure_of(error)

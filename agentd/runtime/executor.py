@@ -28,3 +28,5 @@ if __name__ == "__main__":
     sys.exit(load("main").main())
 elif __name__ == "__mp_main__":  # a process that multiprocessing started for the user's code
     load("authoring").provide_flowctl()
+    _sending = importlib.import_module("flowctl.portable.sending")
+    _sending.install(_sending.Refusing())

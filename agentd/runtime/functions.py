@@ -14,6 +14,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from .failures import explain
+from .monitoring import OPENTELEMETRY, SENTRY, flush, monitored
 from .outputs import PLAIN, Emitter
 from .state import State, note_changes
 from .tasks import MAKE, Task
@@ -35,15 +36,17 @@ class Python:
     """Whether coroutines of a failed call did not end, so that the process must run no other call."""
 
     def __init__(self, setup: dict[str, Any]) -> None:
+        from .sends import Sends  # it needs `flowctl.portable`, which is not importable earlier
+
         note_changes()
+        self.sends = Sends(setup)
+        """The dispatcher that must be installed while calls run."""
         self._overrides: dict[str, str] = setup.get("overrides") or {}
         self._limit = int(setup.get("frame_cap") or 0)
         self._name, _, self._class = str(setup.get("module") or "").partition(":")
         self._texts: dict[str, Any] = {}
         """The entries of `linecache` for code without a file."""
         self._is_typed = bool(setup.get("typed"))
-        if self._is_typed:  # first: it adds `App` to an installed flowctl that is older
-            importlib.import_module("flowctl.portable")
         self._tasks: dict[str, Task] = {}
         self._loop: EventLoop | None = None
         self._state: State | None = None
@@ -61,7 +64,8 @@ class Python:
             if type(value).__module__ == _APPS and type(value).__name__ == "App":
                 value.hooks.prepare_import(self._wait)
         tasks = [self._show(name) for name in names]
-        for app in dict.fromkeys(task.app for task in self._tasks.values() if task.app):
+        self.sends.tasks = [task.declared for task in self._tasks.values() if task.declared]
+        for app in dict.fromkeys(task.app for task in self.sends.tasks):
             app.hooks.start(self._wait)
             self._started.append(app)
         if self._loop is not None:
@@ -71,12 +75,17 @@ class Python:
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Run one call, and undo what it did to the state of the process."""
-        has_failed = True
+        has_failed, self.sends.running = True, call
         try:
-            outcome = self._run(wire, call, body)
-            has_failed = False
+            if SENTRY in sys.modules or OPENTELEMETRY in sys.modules:
+                with monitored(call):
+                    outcome = self._run(wire, call, body)
+            else:
+                outcome = self._run(wire, call, body)
+            has_failed, outcome.sends = False, call.get("sends")
             return outcome
         finally:
+            self.sends.running = None
             if self._loop is not None and not self._loop.end_call(has_failed=has_failed):
                 self._loop, self.is_spent = None, True
             if self._state is not None:
@@ -122,6 +131,7 @@ class Python:
             self._started.pop().hooks.stop(self._wait)
         if self._loop is not None:
             self._loop.stop()
+        flush()
 
     def _load(self, setup: dict[str, Any]) -> types.ModuleType:
         if setup["kind"] != "code":

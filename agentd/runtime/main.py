@@ -11,11 +11,13 @@ import time
 from json.encoder import encode_basestring as _quote
 from typing import TYPE_CHECKING, Any
 
+from . import monitoring
 from .authoring import provide_flowctl
 from .console import Console
 from .failures import failure_of
 from .functions import Python
 from .interrupts import interrupts
+from .log_records import show_log_records
 from .orderly_exit import THREAD_SECONDS, flush_files_at_exit, limit_wait_for_threads
 from .process import die_with, lift, limit_resources
 from .values import JSON, Outcome, encode
@@ -45,7 +47,15 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
     sys.path[:0] = setup.get("paths") or []
     provide_flowctl()
     sys.argv[:] = [setup.get("module") or "processor"]
-    return Python(setup)
+    from flowctl.portable import (
+        sending,  # first: it adds `App` to an installed flowctl that is older
+    )
+
+    show_log_records()
+    sending.install(sending.Refusing())
+    source = Python(setup)
+    sending.install(source.sends)
+    return source
 
 
 def _prepend(variable: str, folder: str) -> None:
@@ -80,15 +90,16 @@ def answer(
         wire.send(FAILED, encode(dict(outcome, exits=True) if source.is_spent else outcome))
         return
     is_plain = outcome.content_type == JSON and outcome.routes is None and not outcome.generator
-    if is_plain and "short" in call:
+    if is_plain and "short" in call and not outcome.sends:
         wire.send(DONE, f'{{"duration":{int(duration * 1e6 + 0.5)}e-6}}', outcome.body)
         return
     generator = "true" if outcome.generator else "false"
     routes = "null" if outcome.routes is None else encode(outcome.routes)
+    sends = f',"sends":{encode(outcome.sends)}' if outcome.sends else ""
     # Not by `encode`: that would take a tenth of the time of a small call.
     head = (
         f'{{"id":{_quote(call_id)},"content_type":{_quote(outcome.content_type)},'
-        f'"duration":{duration:.6f},"generator":{generator},"routes":{routes}}}'
+        f'"duration":{duration:.6f},"generator":{generator},"routes":{routes}{sends}}}'
     )
     wire.send(DONE, head, outcome.body)
 
@@ -106,6 +117,8 @@ def serve(wire: Wire) -> int:
         source = open_source(frame[1])
         tasks = source.describe(frame[1].get("tasks") or ())
     except BaseException as error:
+        monitoring.report(error)
+        monitoring.flush()
         console.capture.finish()
         wire.send(BROKEN, encode(failure_of(error)))
         return 3

@@ -27,8 +27,8 @@ class Task:
 
     result_schema = ""
     """The JSON Schema of the result, if the task is typed."""
-    app: Any = None
-    """The `App` that declared it, if any."""
+    declared: Any = None
+    """The `flowctl.Task`, if an app declared it."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self.function, parameters = function, _parameters(function)

@@ -31,8 +31,7 @@ class TypedTask(Task):
             self._signature = declared.signature if declared else Signature(function, 0, OFFERED)
         except Mismatch as error:
             raise Fault("task", f"{getattr(function, '__name__', function)}(): {error}") from None
-        self._declared, self._wait = declared, wait
-        self.app = declared.app if declared else None
+        self.declared, self._wait = declared, wait
         self.offers = () if declared else self.offers
         parameters, converters = self._signature.parameters, self._signature.converters
         self.arguments = [
@@ -52,7 +51,7 @@ class TypedTask(Task):
             args, kwargs = signature.load(self._by_name(value, form), **offered)
         except Mismatch as error:
             raise Fault("schema", str(error)) from None
-        declared = self._declared
+        declared = self.declared
         if declared and (declared.takes_context or declared.app.hooks.around_call):
             result = run_task(declared, _context(form), args, kwargs, self._wait)
         else:

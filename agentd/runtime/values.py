@@ -19,7 +19,7 @@ class Fault(Exception):
 class Outcome:
     """The result of a call that did not fail."""
 
-    __slots__ = ("body", "content_type", "generator", "routes")
+    __slots__ = ("body", "content_type", "generator", "routes", "sends")
 
     def __init__(
         self,
@@ -30,6 +30,7 @@ class Outcome:
     ) -> None:
         self.content_type, self.body = content_type, body
         self.generator, self.routes = generator, routes
+        self.sends: list[Any] | None = None
 
 
 def _refuse_constant(name: str) -> NoReturn:

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Iterator
+from contextlib import contextmanager
 from importlib import import_module
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
 
 class Request(NamedTuple):
@@ -48,6 +50,26 @@ class Dispatcher(ABC):
         """Close the connections of an app."""
 
 
+def refuse_outside_call(request: Request) -> NoReturn:
+    """Raise the error for a send while no call runs in this process."""
+    raise RuntimeError(
+        f"{request.task.name}() was sent outside of a call: while a module is imported, in a hook of the "
+        "executor, or in a child process; send from a task, or from a thread that it joins"
+    )
+
+
+class Refusing(Dispatcher):
+    """The dispatcher of code that must not send."""
+
+    def send(self, request: Request) -> NoReturn:
+        """Raise RuntimeError."""
+        refuse_outside_call(request)
+
+    def handle(self, task: Any, call_id: str) -> NoReturn:
+        """Raise RuntimeError."""
+        raise RuntimeError(f"{task.name}.handle({call_id!r}): this code cannot reach the cluster")
+
+
 _installed: Dispatcher | None = None
 
 
@@ -56,6 +78,16 @@ def install(dispatcher: Dispatcher | None) -> Dispatcher | None:
     global _installed
     previous, _installed = _installed, dispatcher
     return previous
+
+
+@contextmanager
+def installed(dispatcher: Dispatcher) -> Iterator[None]:
+    """Install a dispatcher for a `with` block."""
+    previous = install(dispatcher)
+    try:
+        yield
+    finally:
+        install(previous)
 
 
 def dispatcher() -> Dispatcher:

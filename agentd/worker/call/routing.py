@@ -17,7 +17,8 @@ from typing import Any
 import msgspec
 
 from agentd.worker.call.retries import next_attempt
-from flowctl.errors import TooLarge
+from agentd.worker.call.sent_calls import Sends, sent_calls
+from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
@@ -65,6 +66,8 @@ class CallEnd(msgspec.Struct):
     """The scatters that the outputs still belong to; None: those of the message."""
     retry_after: float = 0.0
     """Seconds before the next attempt, as requested by the exception."""
+    sends: Sends = ()
+    """The calls that the function sent; they take effect only if it succeeds."""
 
 
 @dataclass(frozen=True)
@@ -90,6 +93,8 @@ class CallRoute:
     """The ID of the socket whose values the inbound plug gathers."""
     extras: Mapping[str, Any] = field(default_factory=dict)
     """Additional fields of each CALL frame, by the type of the processor."""
+    queues: Mapping[str, str] = field(default_factory=dict)
+    """The queues to which the function may send, by socket."""
 
     @cached_property
     def plug_names(self) -> list[str]:
@@ -103,7 +108,10 @@ def route_outcome(
     """Return what is committed for a call that ended; `jitter` in [0, 1) randomises a retry."""
     if outcome.failure is None:
         finished = _route_success(route, message, outcome, received_at)
-        outcome.failure = _too_large(finished.outgoing) if finished.outgoing else None
+        if outcome.sends:
+            outcome.failure = _add_sends(finished, route, message, outcome)
+        if finished.outgoing and outcome.failure is None:
+            outcome.failure = _too_large(finished.outgoing)
         if outcome.failure is None:
             return finished
     if outcome.failure.type == "cancelled":
@@ -115,6 +123,20 @@ def route_outcome(
     if delay is None:
         return _route_failure(route, message, outcome, received_at)
     return _route_retry(route, message, outcome, received_at, delay)
+
+
+def _add_sends(
+    finished: Finished, route: CallRoute, message: Message, outcome: CallEnd
+) -> Failure | None:
+    """Add the calls that the function sent to a commit; return a failure if one has no target."""
+    try:
+        found = sent_calls(message, outcome.sends, route.network, route.queues, outcome.finished_at)
+    except InvalidInput as error:
+        return Failure(type="send", message=error.message)
+    finished.sent = tuple(call for call, _ in found)
+    finished.outgoing += tuple(outgoing for _, outgoing in found)
+    finished.call = msgspec.structs.replace(finished.call, outputs=len(finished.outgoing))
+    return None
 
 
 def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:

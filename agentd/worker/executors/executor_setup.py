@@ -49,6 +49,13 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "packages": identity.packages,
         "tasks": tasks,
         "typed": spec.typed,
+        "place": {
+            "network": identity.network,
+            "processor": spec.name,
+            # Where a network is used as a processor, its code runs in copies with longer names.
+            "home": spec.original.network if spec.original else identity.network,
+            "prefix": f"{spec.original.user}-" if spec.original else "",
+        },
         "overrides": {
             socket.task.name: socket.task.code
             for socket in assignment.sockets

@@ -144,6 +144,7 @@ class Triage:
             waits=_waits(assignment, socket),
             generator=assignment.generators.get(inbound.spec.gather, "") if inbound else "",
             extras=call_extras(assignment.processor.spec, socket, outbound),
+            queues=assignment.queues,
         )
 
 

@@ -21,6 +21,8 @@ class Finished(Struct, kw_only=True):
     call: Call
     result: Value | None = None
     outgoing: tuple[Outgoing, ...] = ()
+    sent: tuple[Call, ...] = ()
+    """The records of those in `outgoing` that the function sent; the commit removes repeats from both."""
     events: tuple[Event, ...] = ()
     given: StoredInput = StoredInput()
     """The input of the call."""

@@ -30,7 +30,7 @@ class Failure(Struct, frozen=True, kw_only=True):
 
     type: str
     """The name of the exception, or one of `timeout`, `killed`, `memory`, `malformed`, `cancelled`,
-    `result`, `output`, `schema`, `expired`, `purged`, `removed`."""
+    `result`, `output`, `send`, `schema`, `expired`, `purged`, `removed`."""
     message: str
     traceback: str = ""
     socket: str = ""

@@ -34,7 +34,7 @@ QUEUED = "the call waits in its queue"
 NO_RECORD = "nothing is on record: the call waits in its queue, or its record is gone"
 """The same for a call from elsewhere, which may have ended long ago or never existed."""
 _SENTENCES = {
-    CallStatus.QUEUED: "the call was sent again and waits in its queue",
+    CallStatus.QUEUED: "the call was sent again, or by a function, and waits for a worker",
     CallStatus.RETRYING: "the call is retrying: it waits for its next attempt",
     CallStatus.JOINED: "its value was used by a call of another run",
 }

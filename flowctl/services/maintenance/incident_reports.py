@@ -195,7 +195,7 @@ class _Report:
                 found += self._other_logs(log_filter)
         texts: dict[str, list[str]] = defaultdict(list)
         for line in logs.in_order(found):
-            if line.level != "print" or self._request.payloads:
+            if self._request.payloads or not (line.from_code or line.level == "print"):
                 texts[line.source].append(_record(line, self._redactor))
         for source, lines in texts.items():
             folder = "logs/workers" if logs.network_of(source) else "logs"
@@ -245,7 +245,8 @@ def _record(line: Line, redactor: Redactor) -> str:
     # Not after encoding: escaped quotes would hide what surrounds a secret.
     record = {"at": line.at, "level": line.level, "message": redactor.text(line.text)}
     if line.call_id:
-        record |= {"stream": "stdout", "socket": line.source, "call": line.call_id}
+        stream = "stdout" if line.level == "print" else line.level
+        record |= {"stream": stream, "socket": line.source, "call": line.call_id}
     return msgspec.json.encode(record).decode() + "\n"
 
 

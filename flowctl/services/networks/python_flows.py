@@ -15,6 +15,7 @@ from flowctl.authoring import recipe_of
 from flowctl.authoring.apps import home_of, place_of_app, recipe_of_app
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.naming import nearest
+from flowctl.portable import sending
 from flowctl.portable.app import App
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
@@ -39,7 +40,7 @@ def load(place: str) -> Recipe:
     if not (module_name and colon and name):
         remedy = "write module:app or module:Class"
         raise InvalidInput(f'"{place}" does not name a class or an App', remedy=remedy)
-    with _importing_from(Path.cwd(), Path.cwd() / "src"):
+    with _importing_from(Path.cwd(), Path.cwd() / "src"), sending.installed(sending.Refusing()):
         module = _import_module(module_name.removesuffix(".py").replace("/", "."))
         found = getattr(module, name, None)
         if isinstance(found, App | type):

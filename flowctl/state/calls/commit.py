@@ -32,6 +32,7 @@ from flowctl.state.calls.call_rows import (
 )
 from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.outbox import forget, load_unsent, put
+from flowctl.state.calls.sent_calls import record_sent_calls
 from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.deferred_writes import DeferredWrites
@@ -111,7 +112,7 @@ def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -
     """Return whether an attempt is worth its time; the result of the commit does not depend on it."""
     messages = len(sent)
     for outcome in batch:
-        if not outcome.record or (outcome.pointer and len(batch) > 1):
+        if outcome.sent or not outcome.record or (outcome.pointer and len(batch) > 1):
             return False
         messages += len(outcome.outgoing)
     return messages <= MAX_ONE_STATEMENT
@@ -160,6 +161,8 @@ def _write_outcomes(
         tracked = {id_: outcome for id_, outcome in tracked.items() if id_ in won}
         winners = list(tracked.values())
         new = [outcome for outcome in winners if outcome.call.id in written]
+    if senders := [outcome for outcome in (*new, *untracked) if outcome.sent]:
+        record_sent_calls(database, senders)
     _write_results(database, winners)
     write_events(database, _events(database, new, rows))
     outgoing = [

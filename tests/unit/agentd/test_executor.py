@@ -37,8 +37,8 @@ def test_executor_needs_only_a_bare_old_python(file: Path) -> None:
         if isinstance(node, ast.Import):
             imported |= {alias.name.partition(".")[0] for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and not node.level:
-            imported.add((node.module or "").partition(".")[0])
-    imported -= {"flowctl"} if file.name == "typed.py" else set()  # only `flowctl.portable`
+            name = node.module or ""  # `flowctl.portable` comes with the executor
+            imported |= set() if name.startswith("flowctl.portable") else {name.partition(".")[0]}
     assert imported <= {*sys.stdlib_module_names, "annotationlib"}  # that one since Python 3.14
 
 
@@ -369,7 +369,7 @@ def test_modules_are_imported_from_the_given_paths_not_from_flowctl(
         "    def __init__(self): self.n = 0\n"
         "    def rows(self, x): self.n += 1; return [x, self.n]\n"
         "def seen(x):\n"
-        "    for name in ('agentd', 'flowctl.errors', 'msgspec', 'machine', 'executor'):\n"
+        "    for name in ('agentd', 'flowctl.clock', 'msgspec', 'machine', 'executor'):\n"
         "        try: __import__(name)\n"
         "        except ImportError: continue\n"
         "        return name\n"
@@ -526,7 +526,8 @@ def f(x):
     frames = bench.call("f", 1)
     assert printed_text(frames) == "out 1\nfrom a thread\nbytes\n"
     stderr = printed_text(frames, "stderr")
-    assert stderr.startswith("halflogged\n")
+    assert stderr.startswith("half")
+    assert printed_text(frames, "warning") == "WARNING mine: logged\n"
     assert "UserWarning: warned" in stderr
     assert json.loads(frames[-1].body) is False
 
