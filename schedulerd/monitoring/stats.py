@@ -7,16 +7,15 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from flowctl.broker.base import Depth
-from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.naming import DEAD
-from flowctl.model.states import AgentStatus, CallStatus
+from flowctl.model.states import AgentStatus
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.services.control import Control
 from schedulerd.monitoring.call_counter import CallCounter
@@ -46,7 +45,7 @@ class Sampler:
         """Measure everything and store what changed; return the number of stored values."""
         seen = self._snapshots.current()
         self._call_counter.run()
-        measured = fleet_values(seen.fleet) | queue_values(seen.depths) | self._calls(now)
+        measured = fleet_values(seen.fleet) | queue_values(seen.depths)
         measured |= network_values(seen.model.owners, seen.depths)
         moment = self._control.clock.monotonic()
         fresh = {key: value for key, value in measured.items() if self._is_news(key, value, moment)}
@@ -63,13 +62,6 @@ class Sampler:
     def _is_news(self, key: Series, value: float, moment: float) -> bool:
         last = self._last.get(key)
         return last is None or last[0] != value or moment - last[1] >= STALE
-
-    def _calls(self, now: datetime) -> dict[Series, float]:
-        """Count the calls of the last minute, and the failed ones among them."""
-        count, since = self._control.store.traffic.calls.count, now - timedelta(minutes=1)
-        every = count(CallFilter(since=since))
-        failed = count(CallFilter(since=since, status=(CallStatus.FAILED,))) if every else 0
-        return {("cluster", "all", "calls"): every, ("cluster", "all", "failed"): failed}
 
 
 def queue_values(depths: Mapping[str, Depth]) -> dict[Series, float]:

@@ -212,18 +212,15 @@ def _durations(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:
     return {f"p{rank}": values for rank, values in zip(_RANKS, columns, strict=True)}
 
 
-def recent(control: Control, kind: str, name: str, metric: str, points: int) -> Values:
-    """Return a level in the last `RECENT` minutes, for a sparkline; empty without samples."""
+def recent_cpu(control: Control, agent: str, points: int) -> Values:
+    """Return the CPU usage of a host in the last `RECENT` minutes, in percent; empty without samples."""
     end = control.clock.now()
     begin = end - timedelta(minutes=RECENT)
-    samples = control.store.scheduling.samples(kind, name, metric, begin - timedelta(seconds=_HELD))
+    samples = control.store.scheduling.samples(
+        "agent", agent, "cpu", begin - timedelta(seconds=_HELD)
+    )
     values = [TimedValue(sample.at.timestamp(), sample.value) for sample in samples]
     return resample(values, Steps(begin.timestamp(), end.timestamp(), points)) if values else ()
-
-
-def recent_cpu(control: Control, agent: str, points: int) -> Values:
-    """Return the recent CPU usage of a host in percent; empty without measurements."""
-    return recent(control, "agent", agent, "cpu", points)
 
 
 def resample(values: Sequence[TimedValue], steps: Steps, held: float = float("inf")) -> Values:

@@ -166,7 +166,6 @@ class ChartGrid(Dashboard):
 
     def do_pin(self) -> None:
         """Pin the selected chart to a page."""
-        raise NotImplementedError
 
     def choose_page(self, network: str, known: pages.Pages, pin: Pin) -> None:
         """Pin a chart to the page that the user selects or names."""

@@ -16,7 +16,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.cluster import stats
 from flowctl.services.control import Control
 from flowctl.services.monitoring import chart_pages
-from flowctl.services.networks import pages
+from flowctl.services.networks import networks, pages
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.chart_grid import ChartGrid
@@ -236,7 +236,7 @@ def _read(
     network: str, page: str, metric: str, visible: slice, minutes: float, control: Control
 ) -> _Reading:
     """Return the pages of a network, or of the first one, with the visible charts of one of them."""
-    network = network or next((found.name for found in control.store.flows.networks()), "")
+    network = network or next((found.name for found in networks.list_networks(control)), "")
     if not network:
         return _Reading("", {_ALL: ()}, {})
     every = {_ALL: chart_pages.of_network(control, network, metric), **pages.of(control, network)}

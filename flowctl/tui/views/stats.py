@@ -12,7 +12,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.cluster import stats
 from flowctl.services.control import Control
 from flowctl.services.monitoring import chart_pages
-from flowctl.services.networks import pages
+from flowctl.services.networks import networks, pages
 from flowctl.tui.core import chart_grid
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
@@ -96,7 +96,7 @@ def _read(control: Control, about: Target, minutes: float, chosen: str) -> _Read
     charts = chart_pages.of_object(control, about.kind, address, minutes)
     if not (found := chart_pages.pin_of(control, about.kind, address)):
         return _Reading(charts)
-    names = [network.name for network in control.store.flows.networks()]
+    names = [network.name for network in networks.list_networks(control)]
     network = found[0] or chosen or (names[0] if len(names) == 1 else "")
     return _Reading(
         charts, found[1], network, pages.of(control, network) if network in names else {}
