@@ -60,7 +60,7 @@ def test_failure_traceback_and_input_are_on_the_first_page_of_a_call(ran: Home) 
 
 def test_calls_are_listed_filtered_and_opened(ran: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.press("9")
+        await screen.press("9", "\\")  # without the details below the list
         await screen.until_shows("3 calls")
         await screen.press("/", *"status=failed", "enter")
         await screen.until_shows("ValueError: no address")

@@ -39,7 +39,7 @@ def test_a_tree_folds_and_unfolds(home: Home) -> None:
         assert "no agent has 2 free slots" in screen.text
         assert "parse.rows" not in screen.text
 
-    home.play(play)
+    home.play(play, size=(110, 30))
 
 
 def test_folded_nodes_stay_folded_after_returning(home: Home) -> None:

@@ -62,7 +62,7 @@ def test_keys_are_applied_in_order_through_several_views(
         await screen.press("2", "enter", "G", "d")
         assert screen.main_screen.view.word == "networks"
         store.answers.set()
-        await screen.until_shows("> processor shop/store describe")
+        await screen.until_shows("▸ processor shop/store describe")
 
     play(act)
 
