@@ -96,7 +96,7 @@ def actions(terminal: Tmux, flow: NetworkSpec, begun: float) -> int:
 def test_the_first_flow_is_built_applied_and_called(cluster: Cluster, tmp_path: Path) -> None:
     flow = first_flow()
     with open_terminal(cluster, tmp_path, (80, 24)) as terminal:
-        terminal.until("0 networks", "connected")
+        terminal.until("getting started", "connected")
         begun = time.monotonic()
         terminal.type("3")
         terminal.until("no networks yet")
@@ -121,7 +121,7 @@ def test_the_first_flow_is_built_applied_and_called(cluster: Cluster, tmp_path: 
 def test_the_first_flow_is_built_with_the_mouse(cluster: Cluster, tmp_path: Path) -> None:
     flow = first_flow()
     with open_terminal(cluster, tmp_path, (120, 40)) as terminal:
-        terminal.until("0 networks", "connected")
+        terminal.until("getting started", "connected")
         begun = time.monotonic()
         terminal.click("flowctl")
         terminal.click("Build and watch a network")
