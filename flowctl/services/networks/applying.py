@@ -188,7 +188,7 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
             yield f"secret {secret} has no value: flowctl secret set {secret}"
     for change in planned.changes.changes:
         if change.edited and not (
-            isinstance(change.after, ProcessorSpec) and change.after.uses_project_keys
+            isinstance(change.after, ProcessorSpec) and change.after.source.snapshot
         ):
             yield f"changed on disk since {change.name} loaded it: {first_of(change.edited)}"
 

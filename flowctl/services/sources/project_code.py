@@ -21,6 +21,7 @@ from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.load.tasks import module_files, text_of
 from flowctl.services.control import Control
 from flowctl.text import texts
+from flowctl.text.formatting import printable
 
 _LISTED = 20
 """Changed files that a plan names for each processor."""
@@ -199,7 +200,7 @@ class ProjectCode:
                 with suppress(Denied, NotFound):
                     paths = snapshots.changed_files(self.entries(old), self.entries(new))
                     more = [f"and {len(paths) - _LISTED:,} more"] if paths[_LISTED:] else []
-                    yield change.name, (*paths[:_LISTED], *more)
+                    yield change.name, (*map(printable, paths[:_LISTED]), *more)
 
 
 def stored_blobs(control: Control, spec: NetworkSpec) -> Blobs:

@@ -150,7 +150,8 @@ class ProcessorSpecColumn(JsonColumn):
             return spec
         snapshot, _, path = spec.source.path.removeprefix(_PROJECT).partition("/")
         source = replace(spec.source, kind=SourceKind.PROJECT, snapshot=snapshot, path=path)
-        return replace(spec, source=source)
+        # They drop the fields that they do not know.
+        return replace(spec, source=replace(source, project=source.project or "/unknown"))
 
 
 class BytesColumn(BlobField):
