@@ -7,6 +7,7 @@ from pathlib import Path
 from flowctl.graph.cursor import Item
 from flowctl.services.cluster import processors
 from flowctl.services.networks import recipes
+from tests.editors import confirm_draft
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph, view
 
@@ -54,6 +55,7 @@ def test_a_processor_is_renamed_in_the_draft(home: Home) -> None:
         await shown.until_shows("draft: 1 renamed")
         assert processors.find(home.control, "shop/store")
         await shown.press("enter")
+        await confirm_draft(shown)
         await shown.until_shows("store renamed to depot")
         await shown.until_gone("draft: ")
 

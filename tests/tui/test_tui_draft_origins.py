@@ -63,6 +63,12 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
         await shown.press("e")
         await shown.until_shows("Apply this draft?")
         assert "managed by sales.yaml: W saves the draft there" in shown.text
+        await shown.press("escape", "5")
+        await shown.until(lambda: shown.main_screen.view.word == "processors", "the list")
+        await shown.ready()
+        save_in_editor(shown, lambda page: page.replace("return 1", "return 2"))
+        await shown.press("/", *"price", "enter", "e")
+        await shown.until_shows("managed by sales.yaml: change it there, too")
 
     managed.play(play, size=(80, 24))
 

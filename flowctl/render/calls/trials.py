@@ -34,14 +34,14 @@ def count_calls(calls: Sequence[CallRecords]) -> int:
 
 def call_tree(calls: Sequence[CallRecords], width: int = 0) -> list[Line]:
     """Return the calls of a run, each below its sender, with their values; these are wrapped to a `width`."""
-    known = {records.call.id: records for records in calls}
+    known: dict[str, CallRecords] = {records.call.id: records for records in calls}
     senders = {records.call.parent for records in calls}
     found = []
     for branch in branches([records.call for records in calls]):
         found.append(_head(branch.rails(), branch.item))
         before = branch.rails_below(has_children=branch.item.id in senders)
         room = max(20, width - len(before) - _TITLE) if width else 0
-        sender = known.get(branch.item.parent) if branch.item.parent else None
+        sender = known.get(branch.item.parent)
         for title, rows, tone in _values(known[branch.item.id], sender):
             pieces = [piece for row in rows for piece in _wrap(line((row, tone)), room)]
             found += [

@@ -20,7 +20,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.trials import failures
 from flowctl.services.control import Control
 from flowctl.services.editing import drafts
-from flowctl.services.networks import network_edits, recipe_files, recipes
+from flowctl.services.networks import network_edits, networks, recipe_files, recipes
 from flowctl.services.networks.network_edits import Edit
 from flowctl.services.networks.recipes import Plan
 from flowctl.text.formatting import first_of
@@ -48,6 +48,8 @@ class NetworkEditor:
         self._screen, self._action_runner = screen, action_runner
         self._read: Draft | None = None
         """An empty draft of the network that was read last for an edit outside of its graph."""
+        self._read_manager = ""
+        """The recipe file of that network."""
 
     @property
     def view(self) -> Graph:
@@ -84,9 +86,9 @@ class NetworkEditor:
         """Read a network for an edit outside of its graph; `find` returns its name and a name for `then`."""
         screen, view = self._screen, self._screen.view
 
-        def go_on(spec: NetworkSpec, revision: int, name: str) -> None:
+        def go_on(spec: NetworkSpec, revision: int, manager: str, name: str) -> None:
             if screen.view is view:
-                self._read = drafted.begin(spec, revision)
+                self._read, self._read_manager = drafted.begin(spec, revision), manager
                 drafts.follow(screen.drafts, spec, revision)
                 self.attempt(lambda: then(spec.name, name))
 
@@ -94,9 +96,10 @@ class NetworkEditor:
             network, name = find(control)
             try:
                 spec, revision = recipes.present(control, network)
+                manager = recipe_files.source_file(networks.topology(control, network).network)
             except NotFound:
-                spec, revision = NetworkSpec(name=network), 0
-            screen.call_later(go_on, spec, revision, name)
+                spec, revision, manager = NetworkSpec(name=network), 0, ""
+            screen.call_later(go_on, spec, revision, manager, name)
 
         screen.threads.submit(read, lambda error: screen.report(_reason(error), Tone.WARN))
 
@@ -327,6 +330,9 @@ class NetworkEditor:
             notes.append(line(("the last trial of this draft failed", Tone.BAD)))
         if self.is_in_graph and self._manager():
             notes.append(line((self._file_warning(), Tone.WARN)))
+        elif not self.is_in_graph and self._read_manager:
+            words = f"managed by {Path(self._read_manager).name}: change it there, too"
+            notes.append(line((words, Tone.WARN)))
         kept = line(("If you do not apply it, it stays in the graph as a draft.", Tone.DIM))
         screen.confirm(
             [*notes, *plan_lines(planned), *more, kept], apply, guard, "Apply this draft?"
