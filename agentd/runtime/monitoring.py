@@ -48,8 +48,8 @@ def flush() -> None:
 
 
 def _sentry_scope() -> Any:
-    sdk = sys.modules.get(SENTRY)
-    return (getattr(sdk, "isolation_scope", None) or getattr(sdk, "push_scope", nullcontext))()
+    sdk: Any = sys.modules.get(SENTRY)
+    return getattr(sdk, "isolation_scope", nullcontext)()  # since version 2
 
 
 def _span(context: Any, traceparent: str) -> Any:

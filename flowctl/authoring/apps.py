@@ -29,6 +29,7 @@ def recipe_of_app(app: App, project: str) -> Values:
     if not (app.tasks or app.processors):
         remedy = 'name the modules that declare them: App(..., include=["shop.billing"])'
         raise InvalidInput(f"{place_of_app(app)} has no tasks", remedy=remedy)
+    _check_hooks(app)
     names = dict.fromkeys([*(task.processor for task in app.tasks.values()), *app.processors])
     members = [_member(app, name, project) for name in names]
     options = {key: value for key, value in app.recipe_keys.items() if key in _NETWORK_KEYS}
@@ -52,6 +53,17 @@ def place_of_app(app: App) -> str:
     module = sys.modules.get(app.module)
     name = home_of(app)[1] if getattr(module, "__file__", None) else app.module
     return f"{name}:{_attribute(app.module, app) or 'app'}"
+
+
+def _check_hooks(app: App) -> None:
+    """Refuse hooks in modules that `apply` imports, but executors do not."""
+    unloaded = set(app.include) - {app.module, *(task.__module__ for task in app.tasks.values())}
+    for hook in (*app.hooks.on_start, *app.hooks.on_stop, *app.hooks.around_call):
+        if (module := getattr(hook, "__module__", "")) in unloaded:
+            raise InvalidInput(
+                f"executors would not load the hooks in {module}, since it has no tasks",
+                remedy=f"move them to {app.module}, or import it there instead of in `include`",
+            )
 
 
 def _member(app: App, name: str, project: str) -> Member:

@@ -58,10 +58,13 @@ def find(control: Control, name: str) -> QueuedCall:
         NotFound: there is none.
     """
     try:
-        return QueuedCall(call=calls.find(control, name))
+        call = calls.find(control, name)
     except NotFound:
         if not is_id(name):
             raise
+    else:  # a call that a function sent is on record during its delay
+        timer = _timer_of(control, call.id) if call.status is CallStatus.QUEUED else None
+        return _find_delayed(control, timer) if timer else QueuedCall(call=call)
     # In the order in which a message moves: timer, outbox, queue, record. So none is missed on its way.
     if timer := _timer_of(control, name):
         return _find_delayed(control, timer)

@@ -123,6 +123,13 @@ def test_an_app_is_the_network_of_its_recipe(project: Path) -> None:
         ("@app.task\ndef f(): ...\n@app.task(name='f')\ndef g(): ...", 'are both named "f"'),
         ("@app.task\ndef f(): ...\napp.processor('pdf', memory='1G')", '"pdf" has no tasks'),
         ("@app.task\ndef f(x): ...\napp.plug('a.b', f, argument='y')", 'unknown argument "y"'),
+        ("app.before_import(lambda: 1 / 0)", "hook of store.tasks:app failed: ZeroDivisionError"),
+        ("@app.around_call\ndef f(): yield", "must be callable as f(context)"),
+        ("@app.on_start\ndef f(): yield", "must not yield"),
+        (
+            "import json\napp.include = ['json']\napp.around_call(json.loads)\napp.task(len)",
+            "would not load the hooks in json",
+        ),
     ],
 )
 def test_a_wrong_declaration_is_refused_with_its_cause(code: str, complaint: str) -> None:

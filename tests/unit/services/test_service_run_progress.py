@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 
 import pytest
+from msgspec.structs import replace
 
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, Track
@@ -107,3 +108,13 @@ def test_calls_that_are_never_recorded_are_not_awaited(control: Control) -> None
         [finished_commit("b", parent="a", plug=PLUG, socket="store.save")]
     )
     assert RunProgress(control, "run").check().done
+
+
+def test_a_delayed_call_of_a_function_is_awaited_but_does_not_overlap(control: Control) -> None:
+    child = replace(outgoing("b", "shop.store.save"), delay=3600)
+    record = finished_commit("b", parent="a", status=CallStatus.QUEUED).call
+    sender = finished_commit("a", child)
+    sender.sent = (replace(record, socket="store.save", plug=""),)
+    control.store.traffic.recorder.commit([sender])
+    assert sentence_after_a_while(control) == "1 of 2 calls not finished"
+    assert RunProgress(control, "run", is_awaited=False).check().done
