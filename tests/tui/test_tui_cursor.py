@@ -35,7 +35,7 @@ def test_each_overview_line_keeps_the_cursor_on_refresh(busy: Home) -> None:
         await outline(screen)
         view, seen = screen.main_screen.view, list[str]()
         assert isinstance(view, OverviewView)
-        for at in range(sum(len(shown.links) for shown in view.outlines.values())):
+        for at in range(len(view._links())):
             await screen.press("j" if at else "g")
             before = view.focused_tile, view.outline.at
             view.display_reading()
@@ -67,7 +67,7 @@ def test_a_view_that_is_left_before_it_is_drawn_keeps_its_cursor(busy: Home, key
     async def play(screen: Screen) -> None:
         await screen.press("2", key)
         first = await screen.until(lambda: here(screen), "an object under the cursor")
-        await screen.press("G")
+        await screen.press("j" if key == "1" else "G")
         chosen = here(screen)
         assert chosen != first
         await screen.press("4")

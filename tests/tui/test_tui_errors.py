@@ -41,7 +41,8 @@ def test_failures_are_grouped_and_opened(failed: Home) -> None:
         await screen.press("/", *"KeyError", "enter", "enter")
         await screen.until_shows("3 calls")
         await screen.press("escape")
-        await screen.until_shows("1 of 3 errors  /KeyError")
+        await screen.until_shows("1 of 3 errors")
+        assert "/KeyError" in screen.heading
         await screen.press("escape", "/", *"mail", "enter", "enter")
         await screen.until_shows("1 message")
         assert "shop.mail.do.dead" in screen.text

@@ -31,9 +31,9 @@ def _trend(value: Any, _now: datetime) -> str:
 HOSTS = (
     Field("name", lambda row: row.agent.name),
     Field("status", lambda row: row.agent.status),
-    Field("cpu_percent", lambda row: row.agent.resources.cpu_percent, _bar(6), title="CPU"),
-    Field("memory_percent", show=_bar(4), title="MEMORY"),
-    Field("disk_percent", show=_bar(4), title="DISK"),
+    Field("cpu_percent", lambda row: row.agent.resources.cpu_percent, _bar(5), title="CPU"),
+    Field("memory_percent", show=_bar(3), title="MEMORY"),
+    Field("disk_percent", show=_bar(3), title="DISK"),
     Field("load", lambda row: row.agent.resources.load, lambda v, _: f"{v:.1f}", right=True),
     Field("sentence", lambda row: row.agent.sentence, short(60),
           title="ACTIVITY"),
