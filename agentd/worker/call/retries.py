@@ -46,5 +46,5 @@ def next_attempt(
     elif rule.on and not is_covered(failure.type, classes or classes_of(failure.type), rule.on):
         return None
     delay = Backoff(rule.backoff, rule.cap).delay(message.attempt)
-    delay = min(rule.cap, delay + min(_JITTER * delay, _MAX_JITTER) * jitter)
-    return max(delay, min(retry_after, _LONGEST_WAIT))
+    jittered = min(rule.cap, delay + min(_JITTER * delay, _MAX_JITTER) * jitter)
+    return max(jittered, min(retry_after, _LONGEST_WAIT))

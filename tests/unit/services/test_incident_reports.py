@@ -45,6 +45,7 @@ LOG = """\
 Authorization: Bearer {bearer}
 {{"at": "{at}", "level": "info", "message": "answer {{\\"api_key\\": \\"{quoted}\\"}} for \\"{failed}\\""}}
 {{"at": "{at}", "level": "info", "stream": "stdout", "socket": "mail.do", "call": "c1", "message": "{printed}"}}
+{{"at": "{at}", "level": "info", "stream": "warning", "message": "logged {printed}"}}
 """
 
 
