@@ -1,4 +1,4 @@
-"""The first flow of README.md, built in the graph of the cockpit: with keys alone, and with the mouse.
+"""A flow of two steps, built in the graph of the cockpit: with keys alone, and with the mouse.
 
 For comparison, its recipe is typed and applied in a shell.
 """
@@ -19,7 +19,7 @@ import pytest
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.recipe.load.parse import parse
 from tests.cluster import Cluster
-from tests.terminal import ROOT, Tmux
+from tests.terminal import Tmux
 
 pytestmark = [
     pytest.mark.process,
@@ -35,16 +35,35 @@ MOST_CLICKS = 10
 """Maximum number of clicks for the whole flow; names and code are typed."""
 CALL = """call price.total '{"item": "tea", "count": 2}'"""
 RESULT = '{"item":"tea","count":2,"amount":8}'
+RECIPE = """\
+version: 1
+network: shop
+processors:
+  price:
+    source:
+      code: |
+        PRICES = {"tea": 4, "cup": 9}
 
-
-def first_recipe() -> str:
-    """Return the first recipe of README.md."""
-    return (ROOT / "README.md").read_text().partition("```yaml\n")[2].partition("```")[0]
+        def total(order):
+            print("pricing", order["item"])
+            return {**order, "amount": PRICES[order["item"]] * order["count"]}
+    sockets:
+      total: total
+  till:
+    source:
+      code: |
+        def receipt(order):
+            return f"{order['count']} x {order['item']}: {order['amount']} EUR"
+    sockets:
+      receipt: receipt
+plugs:
+  - price.total -> till.receipt
+"""
 
 
 def first_flow() -> NetworkSpec:
-    """Return the network of this recipe."""
-    return parse(first_recipe())
+    """Return the network that the tests build."""
+    return parse(RECIPE)
 
 
 @pytest.fixture
@@ -143,7 +162,7 @@ def test_the_first_flow_is_built_with_the_mouse(cluster: Cluster, tmp_path: Path
 
 
 def test_typing_the_recipe_takes_more_keys(cluster: Cluster, tmp_path: Path) -> None:
-    flow, text = first_flow(), first_recipe()
+    flow, text = first_flow(), RECIPE
     folder = shlex.quote(str(tmp_path))
     path = shlex.quote(str(Path(sys.executable).parent))
     shell = f"PATH={path}:$PATH sh -c 'cd {folder} && exec sh'"
