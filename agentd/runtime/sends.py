@@ -12,6 +12,7 @@ from .values import encode
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
 """Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
+_READS = ("result", "status", "progress", "done", "call", "trace", "cancel")
 _NO_WAITING = (
     "a task cannot wait for another call or read its state: its sends take effect when it returns. "
     "Call the plain function, let the other task send the next step, or connect them with a plug"
@@ -28,7 +29,8 @@ class SentCall:
         return f"Handle({self.id!r})"
 
     def __getattr__(self, name: str) -> NoReturn:
-        raise AttributeError(name) if name.startswith("_") else RuntimeError(_NO_WAITING)
+        is_of_handle = name in _READS or (name.startswith("a") and name[1:] in _READS)
+        raise RuntimeError(_NO_WAITING) if is_of_handle else AttributeError(name)
 
 
 class Sends(sending.Dispatcher):

@@ -121,6 +121,8 @@ def test_waiting_and_sends_beyond_the_limits_are_refused(load: Any) -> None:
         "other.call()": "cannot wait",
         "asyncio.run(other.acall())": "cannot wait",
         "other.send().result()": "cannot wait",
+        "other.send().astatus": "cannot wait",
+        "assert hasattr(other.send(), 'plugs'), 'no route'": "no route",
         "in_child()": "outside of a call",
         "other.options(delay=-1).send()": "must not be negative",
         "other.send('x' * (16 << 20))": "the limit is 16 MiB",
