@@ -173,7 +173,7 @@ class Graph(PanelledView):
         """Show the network, and the selected zoom and part."""
         seen, drawn = self.seen, self.graph_widget.sketch
         if seen is None or drawn is None or not seen.topology.network.name:
-            return [Span("no networks yet" if seen else "graph")]
+            return [Span("There are no networks yet" if seen else "graph")]
         found = [Span(seen.topology.network.name)]
         if self.recipe:
             found.append(Span(f" from {one_line(self.recipe, 20)}", Tone.DIM))
