@@ -52,9 +52,11 @@ def test_gauges_are_ascii_and_read_only_users_are_offered_no_changes(home: Home)
 
 def test_overview_shows_problems_first_and_truncates_no_number(home: Home) -> None:
     async def play(screen: Screen) -> None:
-        await screen.until_shows("throughput")
-        (row,) = (line for line in screen.content() if line.startswith("  orders "))
-        assert row.endswith(" wait") or " dead" in row
+        await screen.until_shows("6 problems,")
+        await screen.press("|")
+        await screen.until_shows("│ orders ")
+        (row,) = (line for line in screen.content() if line.startswith(" orders "))
+        assert row.endswith(" 3 dead")
 
     sample_cluster.fill(home.control)
     home.play(play, size=(63, 24))
