@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from flowctl.authoring import Route
-    from flowctl.client import Flow, Handle, funnel, parallel, pipeline, segment
+    from flowctl.client import Flow, Handle, LocalFlow, funnel, parallel, pipeline, segment
     from flowctl.errors import CallFailed, FlowError, TimedOut
     from flowctl.portable.app import App, Context, Task
     from flowctl.portable.attempts import Fail, Retry
@@ -23,6 +23,7 @@ __all__ = [
     "Flow",
     "FlowError",
     "Handle",
+    "LocalFlow",
     "Retry",
     "Route",
     "Task",
@@ -42,6 +43,7 @@ _PLACES = {
     "Flow": "flowctl.client",
     "FlowError": "flowctl.errors",
     "Handle": "flowctl.client",
+    "LocalFlow": "flowctl.client",
     "Retry": "flowctl.portable.attempts",
     "Route": "flowctl.authoring",
     "Task": "flowctl.portable.app",

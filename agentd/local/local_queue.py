@@ -18,7 +18,8 @@ from agentd.worker.call.joins import complete
 from agentd.worker.call.routing import running_record
 from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
 from agentd.worker.intake.admission import Admission, Decisions
-from agentd.worker.intake.triage import local_delivery
+from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.naming import dead_queue
@@ -38,50 +39,79 @@ class LocalQueue:
         self, control: Control, runners: Iterable[ProcessorRunner], order: LocalRunOrder
     ) -> None:
         self._control = control
-        self._runners = {queue: runner for runner in runners for queue in runner.triage.queues()}
-        self._admissions = {
-            runner.assignment.processor.name: self._make_admission(runner)
-            for runner in self._runners.values()
-        }
-        self._ended: list[Commit] = []
-        self._dead = {
-            dead_queue(socket.queue)
-            for runner in self._runners.values()
-            for socket in runner.assignment.sockets
-        }
-        self._waiting: deque[Outgoing] = deque(order.begin)
-        self._later: list[tuple[float, int, Outgoing]] = []
-        self._numbers = count(1)
-        self._now = self._admission_time = 0.0
-        self._dead_letters = self._calls = 0
         self._order = order
-        self._end = control.clock.monotonic() + order.seconds if order.seconds else inf
-        for runner in self._runners.values():
-            runner.end = self._end
+        self._runners: dict[str, ProcessorRunner] = {}
+        self._admissions: dict[str, Admission] = {}
+        self._ended: list[Commit] = []
+        self._dead: set[str] = set()
+        self._waiting: deque[Outgoing] = deque()
+        self._later: list[tuple[float, int, Outgoing]] = []
+        self.cancellations = Cancellations()
+        self._keyed: set[Key] = set()
+        self._numbers = count(1)
+        self.now = self._admission_time = 0.0
+        """Simulated seconds."""
+        self.sent: list[Outgoing] | None = None
+        """If it is a list, it gets each message but retries."""
+        self._dead_letters = self._calls = 0
         self._late = f"stopped after {order.seconds:g} s, the time limit"
+        self.serve(runners)
+        self.add(order.begin)
+
+    def serve(self, runners: Iterable[ProcessorRunner]) -> None:
+        """Add processors; the time limit begins."""
+        seconds = self._order.seconds
+        self._end = self._control.clock.monotonic() + seconds if seconds else inf
+        for runner in runners:
+            runner.end, queues = self._end, runner.triage.queues()
+            self._runners |= dict.fromkeys(queues, runner)
+            self._admissions |= dict.fromkeys(queues, self._make_admission(runner))
+            self._dead |= {dead_queue(socket.queue) for socket in runner.assignment.sockets}
+
+    def add(self, messages: Iterable[Outgoing]) -> None:
+        """Add messages, except repeats of a key."""
+        for outgoing in messages:
+            message = outgoing.message
+            if message.keyed and outgoing.queue not in self._dead:
+                if key_of(message) in self._keyed:
+                    continue
+                self._keyed.add(key_of(message))
+            if self.sent is not None and message.attempt == 1:
+                self.sent.append(outgoing)
+            if outgoing.delay > 0:
+                due = self.now + outgoing.delay
+                heapq.heappush(self._later, (due, next(self._numbers), outgoing))
+            else:
+                self._waiting.append(outgoing)
+
+    @property
+    def next_due(self) -> float:
+        """The simulated time of the next message; infinity if there is none."""
+        return self.now if self._waiting else self._later[0][0] if self._later else inf
 
     def _make_admission(self, runner: ProcessorRunner) -> Admission:
         admission = Admission(self, self._control.clock)
         admission.assign(runner.assignment)
-        admission.tasks = runner.tasks
+        admission.tasks, admission.cancellations = runner.tasks, self.cancellations
         return admission
 
-    def run(self) -> None:
-        """Run everything that waits, and everything that follows from it, within the limits."""
+    def run(self, until: float = inf) -> None:
+        """Run what is due up to a simulated time, and everything that follows from it, within the limits."""
         most = 1 if self._order.capture else BATCH
-        while (self._waiting or self._later) and not self._limit():
+        while (self._waiting or self._later) and self.next_due <= until and not self._limit():
+            if not self._waiting:
+                due, _, outgoing = heapq.heappop(self._later)
+                self.now = max(self.now, due)
+                self._waiting.append(outgoing)
             while self._waiting and len(self._ended) < most:
                 self._deliver(self._waiting.popleft())
             self._commit()
-            if not self._waiting and self._later:
-                self._now, _, outgoing = heapq.heappop(self._later)
-                self._waiting.append(outgoing)
 
     def ending(self) -> Ending:
         """Return the result of the run."""
         stopped = self._limit() if self._waiting or self._later else ""
         is_late = stopped == self._late
-        return Ending(dead=self._dead_letters, waited=self._now, stopped=stopped, is_late=is_late)
+        return Ending(dead=self._dead_letters, waited=self.now, stopped=stopped, is_late=is_late)
 
     def _limit(self) -> str:
         """Return which limit of the run was reached, or an empty text."""
@@ -96,7 +126,7 @@ class LocalQueue:
         if runner is None:
             self._dead_letters += outgoing.queue in self._dead
             return
-        admission = self._admissions[runner.assignment.processor.name]
+        admission = self._admissions[outgoing.queue]
         calls = list(runner.triage.sort([local_delivery(outgoing)], {}).calls.values())
         while calls or admission.waiting or admission.held:
             self._admission_time += admission.next_start(self._admission_time) + _MIN_SKIP
@@ -145,10 +175,4 @@ class LocalQueue:
         outgoing = [message for finished in batch for message in finished.outgoing]
         outgoing += [step for steps in committed.next_steps.values() for step in steps]
         self._control.store.traffic.outbox.mark_sent(outgoing)
-        for message in outgoing:
-            if message.delay > 0:
-                heapq.heappush(
-                    self._later, (self._now + message.delay, next(self._numbers), message)
-                )
-            else:
-                self._waiting.append(message)
+        self.add(outgoing)

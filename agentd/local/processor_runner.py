@@ -7,6 +7,7 @@ import os
 import pdb
 import signal
 import sys
+import threading
 import types
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -22,6 +23,7 @@ from agentd.execution.identity import Identity
 from agentd.execution.variables import executor_variables
 from agentd.local.contained import ContainedCode
 from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, packages_of
+from agentd.local.shared_process import SharedPython, SharedSwitcher
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning.interpreters import own_interpreter
 from agentd.runtime import failures, main, values
@@ -45,6 +47,7 @@ from flowctl.model.networks.flow import Processor, SourceKind, Task
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.portable import sending
 from flowctl.services.control import Control, current_user
+from flowctl.services.local.imported_code import is_imported
 
 NAME = "local"
 """The name used for worker and agent in records."""
@@ -104,7 +107,7 @@ class ProcessorRunner:
 
     assignment: Assignment
     triage: Triage
-    switcher: ModuleSwitcher
+    switcher: ModuleSwitcher | SharedSwitcher
     context: ProcessorContext | None
     source: Python | Command | ContainedCode
     control: Control
@@ -202,23 +205,33 @@ class DebuggedSource:
             raise
 
 
-def load_runners(control: Control, order: LocalRunOrder) -> list[ProcessorRunner]:
-    """Return a runner for each processor of the network, with its code loaded.
+def load_runners(
+    control: Control, order: LocalRunOrder, shared: SharedSwitcher | None = None
+) -> Iterator[ProcessorRunner]:
+    """Yield a runner for each processor of the network, with its code loaded; `shared` is for a test.
 
     Raises:
         BuildFailed: code or packages of a processor cannot be fetched.
         Refused: the code of a processor cannot be loaded.
     """
-    switcher, store = ModuleSwitcher(), control.store
+    switcher, store = shared or ModuleSwitcher(), control.store
     processors = store.flows.processors(order.network)
     deployments = [_deployment(control, processor) for processor in processors]
     assignments = store.fleet.assignments_of(deployments)
     # Before any code is loaded: afterwards the variables that installers need are gone.
-    built = [build(item, settings=control.settings, clock=control.clock) for item in assignments]
-    return [
-        _runner(control, order, switcher, assignment, environment)
-        for assignment, environment in zip(assignments, built, strict=True)
-    ]
+    built = [_build(control, item, is_shared=bool(shared)) for item in assignments]
+    for assignment, environment in zip(assignments, built, strict=True):
+        yield _runner(control, order, switcher, assignment, environment)
+
+
+def _build(control: Control, assignment: Assignment, *, is_shared: bool) -> BuiltEnvironment:
+    """Build an environment, unless that of the test has all that the processor needs."""
+    spec = assignment.processor.spec
+    has_needs = spec.source.has_checkout or spec.requirements or spec.python or spec.container.image
+    if has_needs or not is_shared:
+        return build(assignment, settings=control.settings, clock=control.clock)
+    paths = (spec.source.path,) if spec.source.kind is SourceKind.PATH else ()
+    return BuiltEnvironment(python=own_interpreter().path, paths=paths)
 
 
 def _deployment(control: Control, processor: Processor) -> Deployment:
@@ -241,7 +254,7 @@ def _deployment(control: Control, processor: Processor) -> Deployment:
 def _runner(
     control: Control,
     order: LocalRunOrder,
-    switcher: ModuleSwitcher,
+    switcher: ModuleSwitcher | SharedSwitcher,
     assignment: Assignment,
     environment: BuiltEnvironment,
 ) -> ProcessorRunner:
@@ -253,8 +266,12 @@ def _runner(
     if spec.run_as and spec.run_as != current_user().partition("@")[0]:
         sys.stderr.write(f"processor {spec.name} runs as you in local runs, not as {spec.run_as}\n")
     context = None if _needs_process(identity) else _context(assignment, identity)
+    is_shared = isinstance(switcher, SharedSwitcher)
+    if context and is_shared:
+        private = (*context.sources, str(scratch_of(identity)))
+        context.sources = () if is_imported(spec.source) else private
     switcher.show(context)
-    source, tasks = _load(assignment, identity, control)
+    source, tasks = _load(assignment, identity, control, SharedPython if is_shared else Python)
     return ProcessorRunner(
         assignment=assignment,
         triage=triage,
@@ -307,7 +324,7 @@ def _identity(control: Control, assignment: Assignment, environment: BuiltEnviro
 
 
 def _load(
-    assignment: Assignment, identity: Identity, control: Control
+    assignment: Assignment, identity: Identity, control: Control, python: type[Python]
 ) -> tuple[Python | Command | ContainedCode, tuple[Task, ...]]:
     if _needs_process(identity):
         contained = ContainedCode(assignment, identity, control.clock)
@@ -316,7 +333,7 @@ def _load(
     is_command = assignment.processor.spec.source.kind is SourceKind.COMMAND
     try:
         with sending.installed(sending.Refusing()):
-            source = Command(setup) if is_command else Python(setup)
+            source = Command(setup) if is_command else python(setup)
             described = source.describe(setup["tasks"])
     except (Exception, SystemExit) as error:
         sys.stderr.write(failures.failure_of(error)["traceback"])
@@ -332,7 +349,7 @@ def _interrupt(wire: Wire, number: int, frame: types.FrameType | None) -> None:
     """Handle SIGTERM, and the alarm of a timeout unless a debugger is open."""
     if number == signal.SIGTERM:
         interrupts.interrupt(CallCancelled(), frame, wire)
-    elif sys.gettrace() is not None:
+    elif sys.gettrace() is not None and "coverage" not in repr(sys.gettrace()):
         return
     elif interrupts.error is None:
         interrupts.interrupt(timeout_error(), frame, wire)
@@ -342,15 +359,17 @@ def _interrupt(wire: Wire, number: int, frame: types.FrameType | None) -> None:
 
 @contextmanager
 def _interrupt_after(seconds: float, wire: Wire) -> Iterator[None]:
-    """Interrupt a call at SIGTERM, or after `seconds` (0: never)."""
+    """Interrupt a call at SIGTERM, or after `seconds` (0: never); only the main thread has signals."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
     numbers = (signal.SIGTERM, signal.SIGALRM) if seconds else (signal.SIGTERM,)
     before = [signal.signal(number, partial(_interrupt, wire)) for number in numbers]
-    if seconds:
-        signal.setitimer(signal.ITIMER_REAL, seconds, GRACE)
+    timer = signal.setitimer(signal.ITIMER_REAL, seconds, GRACE) if seconds else (0.0, 0.0)
     try:
         yield
     finally:
         if seconds:
-            signal.setitimer(signal.ITIMER_REAL, 0)
+            signal.setitimer(signal.ITIMER_REAL, *timer)  # a test may have its own
         for number, handler in zip(numbers, before, strict=True):
             signal.signal(number, handler)

@@ -21,7 +21,7 @@ _PORTABLE = {
     **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.attempts"),
 }
 """The module of each public name that works here as it does everywhere."""
-_CLIENT = ("Flow", "Handle", "LocalRun", "Pattern", "Processor", "Socket", "Trace")
+_CLIENT = ("Flow", "Handle", "LocalFlow", "LocalRun", "Pattern", "Processor", "Socket", "Trace")
 _CANVASES = ("funnel", "parallel", "pipeline", "segment")
 
 

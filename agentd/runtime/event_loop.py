@@ -26,11 +26,12 @@ _MOST_SHOWN = 10
 class EventLoop:
     """Runs the coroutines of calls; `owner` is the module or instance that has the functions."""
 
-    def __init__(self, owner: object) -> None:
-        self._owner = owner
+    def __init__(self, owner: object, *, is_shared: bool = False) -> None:
+        self._owner, self._is_shared = owner, is_shared
         self._loop = asyncio.new_event_loop()
         self._loop.set_task_factory(self._create_task)
-        asyncio.set_event_loop(self._loop)
+        if not is_shared:
+            asyncio.set_event_loop(self._loop)
         self._main: Any = None
         """The task of the running call."""
         self._earlier: set[Any] = set()
@@ -79,9 +80,11 @@ class EventLoop:
             self._parents.clear()
 
     def stop(self) -> None:
-        """Cancel all tasks, as `asyncio.run` does; the loop stays open for `atexit` handlers."""
+        """Cancel all tasks, as `asyncio.run` does; an executor's loop stays open for `atexit` handlers."""
         if not self.is_closed:
             self._end(lambda: asyncio.all_tasks(self._loop))
+        if self._is_shared:
+            self._loop.close()
 
     def _create_task(self, loop: Any, coroutine: Any, **options: Any) -> Any:
         task = asyncio.Task(coroutine, loop=loop, **options)

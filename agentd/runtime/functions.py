@@ -34,11 +34,14 @@ class Python:
 
     is_spent = False
     """Whether coroutines of a failed call did not end, so that the process must run no other call."""
+    is_shared = False
+    """Whether the process is that of a test, whose state and event loop must be left alone."""
 
     def __init__(self, setup: dict[str, Any]) -> None:
         from .sends import Sends  # it needs `flowctl.portable`, which is not importable earlier
 
-        note_changes()
+        if not self.is_shared:
+            note_changes()
         self.sends = Sends(setup)
         """The dispatcher that must be installed while calls run."""
         self._overrides: dict[str, str] = setup.get("overrides") or {}
@@ -70,7 +73,7 @@ class Python:
             self._started.append(app)
         if self._loop is not None:
             self._loop.end_call(has_failed=False)
-        self._state = State()
+        self._state = None if self.is_shared else State()
         return tasks
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
@@ -204,7 +207,7 @@ class Python:
             "module": module.__name__ if ":" in name else self._name,
             "arguments": task.arguments,
             **({"result": task.result_schema} if task.result_schema else {}),
-            "source": source_of(task.function),
+            "source": "" if self.is_shared else source_of(task.function),
         }
 
     def _unfold(self, result: Any, emitter: Emitter) -> tuple[Any, bool]:
@@ -218,7 +221,7 @@ class Python:
         if self._loop is None or self._loop.is_closed:
             from .event_loop import EventLoop  # asyncio takes time to load
 
-            self._loop = EventLoop(self._owner)
+            self._loop = EventLoop(self._owner, is_shared=self.is_shared)
         return self._loop.run(_await(awaitable))
 
 

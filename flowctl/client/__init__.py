@@ -21,12 +21,14 @@ uses, so both do the same; `docs/guides/python.md` shows all of it.
 from flowctl.client.flow import Flow
 from flowctl.client.handles import Handle, Trace
 from flowctl.client.local import LocalRun
+from flowctl.client.local_flow import LocalFlow
 from flowctl.client.patterns import Pattern, funnel, parallel, pipeline, segment
 from flowctl.client.sockets import Processor, Socket
 
 __all__ = [
     "Flow",
     "Handle",
+    "LocalFlow",
     "LocalRun",
     "Pattern",
     "Processor",

@@ -10,7 +10,7 @@ from typing import Self
 
 from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
-from flowctl.client.local import LocalRun, run_local
+from flowctl.client.local import LocalRun, read, read_one, run_local
 from flowctl.client.patterns import Pattern
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
@@ -21,7 +21,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.app import App
 from flowctl.services.calls import canvases
 from flowctl.services.cluster import processors
-from flowctl.services.networks import applying, recipes, sockets
+from flowctl.services.networks import applying, sockets
 from flowctl.services.networks.recipes import Recipe
 
 
@@ -143,7 +143,7 @@ class Flow:
             Refused: the code does not exist or, with `wait`, a processor cannot start; the message has the reason.
         """
         control = self._session.control.with_comment(comment)
-        found = _read(recipe)
+        found = read(recipe)
         for parsed in found:
             self._refuse_other(parsed)
         timeout = timeout_seconds(timeout)
@@ -166,9 +166,10 @@ class Flow:
         *,
         timeout: Duration = 0.0,
     ) -> LocalRun:
-        """Run a recipe in one process, without daemons, until no calls are left; return the results.
+        """Run a recipe in this process, without daemons, until no calls are left; return the results.
 
-        The same as `flowctl run --local`, for tests and programs. `inputs` are values by socket. Without
+        Functions run with the modules that this process can import, and so with its mocks. Only in the main thread
+        does `timeout` interrupt a running call. `inputs` are values by socket. Without
         inputs, every source, data processor and schedule is called once, with None.
 
         >>> from pathlib import Path
@@ -199,10 +200,7 @@ class Flow:
             Refused: the code of a processor cannot be loaded.
             TimedOut: the run did not end within `timeout` seconds.
         """
-        found = _read(recipe)
-        if len(found) != 1:
-            raise InvalidInput(f"{recipe} contains {len(found)} recipes", remedy="name one of them")
-        return run_local(found[0], inputs, timeout_seconds(timeout))
+        return run_local(read_one(recipe), inputs, timeout_seconds(timeout))
 
     def _refuse_other(self, recipe: Recipe) -> None:
         mine = self._session.settings.network
@@ -211,16 +209,6 @@ class Flow:
                 f"{recipe.source} is for network {recipe.spec.name}, this flow is {mine}",
                 remedy="apply it with a Flow of that name, or of none",
             )
-
-
-def _read(recipe: str | PathLike[str] | NetworkSpec | App | type) -> list[Recipe]:
-    if isinstance(recipe, NetworkSpec):
-        return [recipes.from_spec(recipe)]
-    from flowctl.services.networks import python_flows
-
-    if isinstance(recipe, App | type):
-        return [python_flows.recipe(recipe)]
-    return python_flows.read(str(recipe))
 
 
 def _warn(sentences: Iterable[str]) -> None:

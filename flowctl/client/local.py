@@ -1,20 +1,24 @@
-"""Run a recipe in one process, without daemons: `flowctl run --local` for programs and tests."""
+"""Run a recipe in this process, without daemons, for programs and tests."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import closing
 from dataclasses import dataclass
+from os import PathLike
 from typing import Any
 
 from flowctl.client.values import payload, value_of
 from flowctl.config.settings import load
-from flowctl.errors import CallFailed
+from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Call
-from flowctl.model.local_run import SocketInputs
+from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.portable.app import App
 from flowctl.services.calls import calls
-from flowctl.services.control import open_control
-from flowctl.services.local import local, run_recipe
-from flowctl.services.networks import embedded_recipes
+from flowctl.services.control import Control, open_control
+from flowctl.services.local import imported_code, local, run_recipe
+from flowctl.services.networks import embedded_recipes, recipes
 from flowctl.services.networks.recipes import Recipe
 
 
@@ -50,6 +54,37 @@ def _refuse(call: Call) -> None:
         raise
 
 
+def read(recipe: str | PathLike[str] | NetworkSpec | App | type) -> list[Recipe]:
+    """Return the recipes in a file or folder, or that of a Python object."""
+    if isinstance(recipe, NetworkSpec):
+        return [recipes.from_spec(recipe)]
+    from flowctl.services.networks import python_flows
+
+    if isinstance(recipe, App | type):
+        return [python_flows.recipe(recipe)]
+    return python_flows.read(str(recipe))
+
+
+def read_one(recipe: str | PathLike[str] | NetworkSpec | App | type) -> Recipe:
+    """Return the same as `read`, which must be one recipe."""
+    found = read(recipe)
+    if len(found) != 1:
+        raise InvalidInput(f"{recipe} contains {len(found)} recipes", remedy="name one of them")
+    return found[0]
+
+
+def _serve(control: Control, order: LocalRunOrder) -> Ending:
+    from agentd.local.shared_flow import SharedFlow
+
+    with closing(SharedFlow(control, order)) as flow:
+        flow.load(order.network)
+        deadline = control.clock.monotonic() + order.seconds
+        flow.run()
+        if order.seconds and (control.clock.monotonic() >= deadline or flow.queue.ending().is_late):
+            raise TimedOut(f"the flow did not end within {order.seconds:g} s")
+        return flow.queue.ending()
+
+
 def run_local(
     recipe: Recipe, inputs: Mapping[str, Iterable[object]], timeout: float = 0.0
 ) -> LocalRun:
@@ -65,7 +100,9 @@ def run_local(
         run_recipe.private_home() as settings,
         run_recipe.private_control(settings, "Flow.run_local") as control,
     ):
-        results, _ = local.execute(control, recipe, given, timeout=timeout)
+        results, _ = local.execute(
+            control, imported_code.in_place(recipe), given, timeout=timeout, serve=_serve
+        )
     return LocalRun(
         results={
             socket: [value_of(result) for result in found]

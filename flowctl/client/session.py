@@ -32,12 +32,12 @@ class _Known(NamedTuple):
 class ClientSession(ProcessBound):
     """The connections of a `Flow`, opened and closed with it. A forked process opens new ones."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, control: Control | None = None) -> None:
         super().__init__()
         self.settings = settings
         self._lock = Lock()
         self._opened = ExitStack()
-        self._control: Control | None = None
+        self._control = control
         self._requester: Requester | None = None
         self._known: dict[str, _Known] = {}
 

@@ -66,11 +66,12 @@ def execute(
     timeout: float = 0.0,
     post_mortem: bool = False,
     capture: Capture | None = None,
+    serve: Callable[[Control, LocalRunOrder], Ending] | None = None,
 ) -> tuple[RunResults, Ending]:
     """Run a recipe in one process; return its results and the final messages of the process.
 
     A run with `capture` that exceeds a limit or is cancelled returns what is recorded so far. Its time
-    limit begins when the code is loaded.
+    limit begins when the code is loaded. `serve` runs the flow in place of a new process.
 
     Raises:
         Refused: the code of a processor cannot be loaded, or a secret has no value.
@@ -83,7 +84,11 @@ def execute(
     order = LocalRunOrder(network=recipe.spec.name, begin=begin, post_mortem=post_mortem)
     if capture:
         order = replace(order, capture=True, seconds=timeout, calls=capture.calls)
-    ending = _serve(control, order, timeout, capture)
+    ending = (
+        serve(control, replace(order, seconds=timeout))
+        if serve
+        else _serve(control, order, timeout, capture)
+    )
     if ending.trouble:
         raise Refused(ending.trouble, remedy=ending.remedy)
     count = control.store.traffic.calls.run_count(run_id)

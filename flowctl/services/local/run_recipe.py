@@ -52,6 +52,8 @@ _MOVED = frozenset(
     )
 ) | {"CREDENTIALS_DIRECTORY"}
 """Environment variables that are about the shared instance, not about a private one."""
+_empty_state: list[bytes] = []
+"""The first database that this process made: tests need many, and a copy is faster than migrations."""
 
 
 class Progress(Struct, frozen=True, kw_only=True):
@@ -107,8 +109,15 @@ def inner_plugs(spec: NetworkSpec) -> tuple[PlugSpec, ...]:
 def private_control(settings: Settings, name: str) -> Iterator[Control]:
     """Create the state of a private home, and open it for a `with` block."""
     settings.paths.make()
+    file = settings.paths.data / "state.db"
+    if not file.exists():
+        if _empty_state:
+            file.write_bytes(_empty_state[0])
+        else:
+            with open_control(settings, name=name) as control:
+                control.store.migrate()
+            _empty_state.append(file.read_bytes())
     with open_control(settings, name=name) as control:
-        control.store.migrate()
         yield control
 
 

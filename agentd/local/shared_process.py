@@ -1,0 +1,119 @@
+"""Runs code in the process of a test: with its modules, mocks and variables, which stay as they were."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any
+
+from agentd.local.module_isolation import ProcessorContext
+from agentd.runtime.functions import Python
+from agentd.runtime.values import Outcome
+from agentd.runtime.wire import Wire
+
+log = logging.getLogger("flowctl")
+
+
+class SharedPython(Python):
+    """Keeps the exceptions of calls, and finds functions that are replaced between calls."""
+
+    is_shared = True
+
+    def __init__(self, setup: dict[str, Any]) -> None:
+        super().__init__(setup)
+        self.errors: dict[str, BaseException] = {}
+        """By call; that of its last attempt."""
+
+    def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
+        """Run one call; its exception is logged."""
+        name = call["task"]
+        if name in self._tasks and not (self._tasks[name].declared or name in self._overrides):
+            del self._tasks[name]
+        self.errors.pop(call["id"], None)
+        try:
+            return super().run(wire, call, body)
+        except BaseException as error:
+            self.errors[call["id"]] = error
+            log.warning("%s raised an exception", name, exc_info=error)
+            raise
+
+
+class SharedSwitcher:
+    """Adds the paths, variables and folder of one processor at a time to those of the test."""
+
+    def __init__(self) -> None:
+        self._context: ProcessorContext | None = None
+        self._undo = ExitStack()
+
+    def show(self, context: ProcessorContext | None) -> None:
+        """Switch to `context`; None returns to the test."""
+        if self._context is context:
+            return
+        self._undo.close()
+        self._context = context
+        if context is None:
+            return
+        self._undo.callback(os.chdir, Path.cwd())
+        self._undo.callback(sys.path.__setitem__, slice(None), list(sys.path))
+        self._undo.enter_context(_variables(context.environment))
+        self._undo.enter_context(_without_event_loop())
+        if context.sources:
+            self._undo.enter_context(_private_modules(context))
+        sys.path[:0] = [*context.sources, *context.packages]
+        os.chdir(context.folder)
+
+
+@contextmanager
+def _variables(values: Mapping[str, str]) -> Iterator[None]:
+    before = dict(os.environ)
+    os.environ.update(values)
+    try:
+        yield
+    finally:
+        for name in os.environ.keys() - before.keys():
+            del os.environ[name]
+        os.environ.update(before.items() - os.environ.items())
+
+
+@contextmanager
+def _without_event_loop() -> Iterator[None]:
+    """Hide the loop of an async test, which waits meanwhile: functions expect none to run."""
+    running = asyncio._get_running_loop()  # noqa: SLF001
+    asyncio._set_running_loop(None)  # noqa: SLF001
+    try:
+        yield
+    finally:
+        asyncio._set_running_loop(running)  # noqa: SLF001
+
+
+@contextmanager
+def _private_modules(context: ProcessorContext) -> Iterator[None]:
+    """Show the modules of code that the test cannot import, in place of others with their names."""
+    package = context.program.partition(":")[0].partition(".")[0]
+    is_in_files = any(
+        Path(folder, package).is_dir() or Path(folder, f"{package}.py").exists()
+        for folder in context.sources
+    )
+    names = {name for name in sys.modules if is_in_files and name.partition(".")[0] == package}
+    hidden = {n: sys.modules.pop(n) for n in names | (context.modules.keys() & sys.modules.keys())}
+    common = set(sys.modules)
+    sys.modules.update(context.modules)
+    try:
+        yield
+    finally:
+        new = [name for name in sys.modules.keys() - common if _is_own(context, name, package)]
+        context.modules = {name: sys.modules.pop(name) for name in new}
+        sys.modules.update(hidden)
+
+
+def _is_own(context: ProcessorContext, name: str, package: str) -> bool:
+    """Return whether a module is part of the code, and not of a virtual environment in its folder."""
+    file = getattr(sys.modules[name], "__file__", None)
+    if file is None:
+        return name.partition(".")[0] == package
+    return "site-packages" not in file and context.owns(sys.modules[name])

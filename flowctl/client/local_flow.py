@@ -1,0 +1,300 @@
+"""`LocalFlow`: what replaces the cluster in a test."""
+
+# ruff: noqa: SLF001 - its handles and its dispatcher are parts of LocalFlow
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
+from datetime import datetime, timedelta
+from math import inf
+from os import PathLike
+from typing import Any, Self, TypeVar
+
+from msgspec.structs import replace
+
+from flowctl import decoding
+from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
+from flowctl.client.handles import Handle, recorded_call
+from flowctl.client.local import read_one
+from flowctl.client.session import ClientSession
+from flowctl.client.values import arguments, payload, value_of
+from flowctl.clock import SystemClock
+from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
+from flowctl.model.ids import CallId, alone
+from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, Socket, Track
+from flowctl.model.states import CallStatus
+from flowctl.planning.schedule import due_text, next_due
+from flowctl.portable import sending
+from flowctl.portable.app import App, Task
+from flowctl.portable.scalar_types import Converter
+from flowctl.services.calls import calls, outcomes
+from flowctl.services.calls.replies import PendingCall
+from flowctl.services.local import imported_code, run_recipe
+from flowctl.services.networks import embedded_recipes, sockets
+
+R = TypeVar("R")
+_ALL = 1 << 30
+
+
+class LocalFlow:
+    """Runs the calls that are sent inside its `with` block in this process; the pytest fixture `local_flow`.
+
+    A send runs its call and all that follows from it before it returns. Delays, retries and schedules wait
+    for a simulated clock. The end of the block raises the exception of a failure that nothing has handled.
+    """
+
+    def __init__(self) -> None:
+        self._opened = ExitStack()
+        self._networks: dict[str, NetworkSpec] = {}
+        self._unloaded: dict[str, object] = {}
+        """The recipes whose code has not run yet, by network."""
+        self._schedules: dict[str, tuple[Socket, datetime]] = {}
+        """Each socket with a schedule, and its last due time."""
+        self._seen: set[str] = set()
+        """The runs whose failures the test knows."""
+        self._is_paused = False
+
+    def __enter__(self) -> Self:
+        from agentd.local.shared_flow import LOCK, SharedFlow
+
+        with ExitStack() as stack:
+            settings = stack.enter_context(run_recipe.private_home())
+            self._control = stack.enter_context(run_recipe.private_control(settings, "LocalFlow"))
+            self._session = ClientSession(settings, self._control)
+            self._flow = SharedFlow(self._control, LocalRunOrder(network="", begin=()))
+            self._lock, self._queue, self._start = LOCK, self._flow.queue, SystemClock().now()
+            self._queue.sent = []
+            stack.enter_context(sending.installed(_Dispatcher(self)))
+            stack.callback(self._flow.close)
+            self._opened = stack.pop_all()
+        return self
+
+    def __exit__(self, kind: object, *_error: object) -> None:
+        with self._opened:
+            if kind is None:
+                self.check()
+
+    def load(self, recipe: str | PathLike[str] | NetworkSpec | App | type) -> None:
+        """Add a network, and start its schedules. The first send of a task does this for its `App`."""
+        with self._lock:
+            if isinstance(recipe, App) and recipe.name in self._networks:
+                return
+            with _unmocked([recipe]):
+                found = read_one(recipe)
+            found, _ = embedded_recipes.whole(found, (), lambda: nullcontext(self._control))
+            found = imported_code.in_place(found)
+            spec = replace(found.spec, processors=tuple(map(_for_test, found.spec.processors)))
+            if spec.name in self._networks:
+                raise InvalidInput(f"network {spec.name} is loaded already")
+            run_recipe.apply(self._control, replace(found, spec=spec))
+            self._networks[spec.name] = spec
+            self._unloaded[spec.name] = recipe
+            for processor in spec.processors:
+                for own in processor.sockets:
+                    if own.schedule and not own.schedule.paused:
+                        socket = self._socket(f"{spec.name}/{processor.name}.{own.name}")
+                        self._schedules[socket.id] = socket, self._now
+
+    def send(self, socket: str, value: object = None) -> Handle[Any]:
+        """Send a JSON value or bytes to a socket of a loaded network, such as `price.total`."""
+        return self._send(self._socket(socket), payload(value), SendOptions(is_checked=True))
+
+    def pause(self) -> None:
+        """Only record further sends, until `resume`."""
+        self._is_paused = True
+
+    def resume(self) -> None:
+        """Run the calls that are due, and further sends at once."""
+        self._is_paused = False
+        self._run(self._queue.now)
+
+    def advance(self, duration: Duration) -> None:
+        """Move the clock by a duration or to a `datetime`, and run what becomes due, in its order."""
+        if not self._networks:
+            raise Refused("no network is loaded: call load(app) first")
+        if isinstance(duration, datetime):
+            duration = duration.astimezone() - self._now
+        self._run(self._queue.now + delay_seconds(duration))
+
+    def sent(self, task: Task[..., Any]) -> list[dict[str, Any]]:
+        """Return the arguments, by name, of each send to a task by the test or by other tasks."""
+        queue, converters = self._socket(task).queue, task.signature.converters
+        return [
+            {name: converters[name].load(value) for name, value in values.items()}
+            for sent in self._queue.sent or ()
+            if sent.queue == queue and sent.message.content_type == ARGUMENTS
+            for values in [decoding.decode(sent.message.body, dict[str, Any])]
+        ]
+
+    def results(self, task: Task[..., R] | str) -> list[R]:
+        """Return the results of a task or socket, oldest first."""
+        socket = self._socket(task)
+        ids = [call.id for call in self._calls(CallStatus.FINISHED, socket.network, socket.name)]
+        answers = outcomes.outcomes(self._control, ids)
+        values = [value_of(result) for id_ in ids if (result := answers[id_].result)]
+        return values if isinstance(task, str) else list(map(task.signature.result.load, values))
+
+    def failures(self) -> list[Call]:
+        """Return the calls that failed after all retries; they no longer fail the test."""
+        found = self._calls(CallStatus.FAILED)
+        self._seen.update(call.run_id for call in found)
+        return found
+
+    def check(self) -> None:
+        """Raise the exception of the first failure that no error plug, `result` or `failures` has received."""
+        __tracebackhide__ = True
+        seen = set(self._seen)
+        for call in self.failures() if self._networks else ():
+            plugs = self._networks[call.network].plugs
+            is_handled = any(p.kind is PlugKind.ERROR and p.source == call.socket for p in plugs)
+            if call.run_id in seen or is_handled:
+                continue
+            if error := self._flow.error(call.id):
+                error.add_note(f"in a call of {call.socket}; if expected, read failures()")
+                raise error
+            with self._with_cause():
+                calls.refuse_failed(call)
+
+    @property
+    def _now(self) -> datetime:
+        return self._start + timedelta(seconds=self._queue.now)
+
+    def _socket(self, task: Task[..., Any] | str) -> Socket:
+        if isinstance(task, str):
+            return sockets.find(self._control, task)
+        self.load(task.app)
+        return sockets.find(self._control, f"{task.app.name}/{task.socket}")
+
+    def _calls(self, status: CallStatus, network: str = "", socket: str = "") -> list[Call]:
+        only = CallFilter(
+            network=network, socket=socket, status=(status,), ascending=True, limit=_ALL
+        )
+        return calls.page(self._control, only)[0]
+
+    def _send(
+        self, socket: Socket, value: Payload, options: SendOptions, result: Converter | None = None
+    ) -> Handle[Any]:
+        with self._lock:
+            pending = self._enqueue(socket, value, options)
+            self._run(self._queue.now)
+        return _LocalHandle(self, pending, result)
+
+    def _enqueue(self, socket: Socket, value: Payload, options: SendOptions) -> PendingCall:
+        (message,) = calls.messages(self._control, socket, [value], options)
+        self._queue.add([Outgoing(queue=socket.queue, message=message, delay=options.delay)])
+        return PendingCall([message.id])
+
+    def _run(self, until: float) -> None:
+        """Move the clock to a simulated time, with a stop at each due time of a schedule."""
+        with self._lock:
+            while (fire := self._next_fire()) and fire[0] <= self._start + timedelta(seconds=until):
+                due, socket = fire
+                self._run_queue((due - self._start).total_seconds())
+                self._schedules[socket.id], schedule = (socket, due), socket.spec.schedule
+                assert schedule is not None
+                options = SendOptions(due=due_text(schedule, due), is_checked=True)
+                self._enqueue(socket, Payload(body=schedule.payload.encode()), options)
+            self._run_queue(until)
+
+    def _next_fire(self) -> tuple[datetime, Socket] | None:
+        fires = [
+            (due, socket)
+            for socket, last in self._schedules.values()
+            if socket.spec.schedule and (due := next_due(socket.spec.schedule, last))
+        ]
+        return min(fires, key=lambda fire: fire[0], default=None)
+
+    def _run_queue(self, until: float) -> None:
+        if not self._is_paused:
+            for network, recipe in list(self._unloaded.items()):
+                with _unmocked([recipe]):
+                    self._flow.load(network)
+                del self._unloaded[network]
+            self._flow.run(until)
+        self._queue.now = max(self._queue.now, until)
+
+    def _wait(self, pending: PendingCall, timeout: float | None) -> None:
+        """Move the clock until a call has its outcome."""
+        end = inf if timeout is None else self._queue.now + timeout
+        while (ended := calls.progress(self._control, pending.ids))[0] is None:
+            if self._is_paused:
+                raise Refused("the call cannot end while the local flow is paused; call resume()")
+            if self._queue.next_due == inf or self._queue.next_due > end:
+                raise TimedOut(f"call {pending.ids[-1]} has no result: {ended[1]}")
+            self._run(self._queue.next_due)
+        if ended[0].failure:
+            self._seen.add(ended[0].run_id)
+
+    @contextmanager
+    def _with_cause(self) -> Iterator[None]:
+        try:
+            yield
+        except CallFailed as error:
+            error.remedy = ""  # commands cannot show the record
+            raise error from self._flow.error(error.call_id)
+
+
+class _LocalHandle(Handle[Any]):
+    """Waits by moving the clock."""
+
+    def __init__(self, flow: LocalFlow, pending: PendingCall, converter: Converter | None) -> None:
+        super().__init__(flow._session, pending, None, converter)
+        self._flow = flow
+
+    def result(self, timeout: Duration | None = None) -> Any:
+        self._flow._wait(self._pending, timeout_seconds(timeout))
+        with self._flow._with_cause():
+            return super().result()
+
+    async def aresult(self, timeout: Duration | None = None) -> Any:
+        return self.result(timeout)
+
+    def cancel(self, *, run: bool = False) -> bool:
+        is_confirmed = super().cancel(run=run)
+        # A call that the test sent has the ID of its run.
+        self._flow._queue.cancellations.take([self.id if run else alone(CallId(self.id))])
+        return is_confirmed
+
+
+class _Dispatcher(sending.Dispatcher):
+    def __init__(self, flow: LocalFlow) -> None:
+        self._flow = flow
+
+    def send(self, request: sending.Request) -> Handle[Any]:
+        task, flow = request.task, self._flow
+        options = SendOptions(key=request.key, delay=delay_seconds(request.delay), is_checked=True)
+        value = arguments(request.arguments)
+        return flow._send(flow._socket(task), value, options, task.signature.result)
+
+    def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
+        return _LocalHandle(self._flow, recorded_call(call_id), task.signature.result)
+
+
+def _for_test(spec: ProcessorSpec) -> ProcessorSpec:
+    """Return a processor that records all calls, and leaves variables and secrets to the test."""
+    env = {k: v for k, v in spec.env.items() if isinstance(v, str) and k not in os.environ}
+    return replace(spec, env=env, env_file=(), track=Track.ALL)
+
+
+@contextmanager
+def _unmocked(apps: Iterable[object]) -> Iterator[None]:
+    """Put back the tasks that mocks have replaced, while they are looked up by name."""
+    with ExitStack() as stack:
+        for task in (task for app in apps if isinstance(app, App) for task in app.tasks.values()):
+            names, name = getattr(sys.modules.get(task.__module__), "__dict__", {}), task.__name__
+            if (
+                name in names
+                and names[name] is not task
+                and not any(v is task for v in names.values())
+            ):
+                stack.callback(names.__setitem__, name, names[name])
+                names[name] = task
+        yield

@@ -1,0 +1,69 @@
+"""The pytest plugin: the fixture `local_flow`, and a guard against sends to a real cluster.
+
+pytest loads it in every project whose environment has flowctl, so it imports almost nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator
+from contextlib import ExitStack
+from typing import TYPE_CHECKING, Any, NoReturn
+
+import pytest
+
+from flowctl.portable import sending
+
+if TYPE_CHECKING:
+    from flowctl.client import LocalFlow
+
+_MARKER = "flowctl_cluster"
+_FLOW: pytest.StashKey[LocalFlow] = pytest.StashKey()
+
+
+class _Guard(sending.Dispatcher):
+    def send(self, request: sending.Request) -> NoReturn:
+        self.handle(request.task, "")
+
+    def handle(self, task: Any, call_id: str) -> NoReturn:
+        # Not an `Exception`, which the code under test might catch.
+        pytest.fail(
+            f"{task.name}() would reach a real cluster: add the fixture local_flow to the test, "
+            f"or allow it with @pytest.mark.{_MARKER}"
+        )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Refuse sends from the collection of tests on."""
+    config.addinivalue_line("markers", f"{_MARKER}: tasks are sent to the configured cluster")
+    stack = ExitStack()
+    stack.enter_context(sending.installed(_Guard()))
+    config.add_cleanup(stack.close)
+
+
+@pytest.hookimpl(hookwrapper=True)
+def pytest_runtest_protocol(item: pytest.Item) -> Generator[None]:
+    """Let a marked test and its fixtures send to the cluster."""
+    with ExitStack() as stack:
+        if item.get_closest_marker(_MARKER):
+            stack.callback(sending.install, sending.install(None))
+        yield
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_runtest_call(item: pytest.Item) -> None:
+    """Fail a test that passed although one of its calls failed unnoticed."""
+    __tracebackhide__ = True
+    if flow := item.stash.get(_FLOW, None):
+        flow.check()
+
+
+@pytest.fixture
+def local_flow(request: pytest.FixtureRequest) -> Iterator[LocalFlow]:
+    """Run the tasks that the test sends, and all that follows from them, in its own process."""
+    from flowctl.client import LocalFlow
+
+    with LocalFlow() as flow:
+        request.node.stash[_FLOW] = flow
+        yield flow
+        del request.node.stash[_FLOW]
+        flow.failures()  # a test that failed has reported enough
