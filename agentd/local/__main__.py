@@ -33,7 +33,7 @@ def main(arguments: list[str]) -> int:
         if not order.capture:
             _show_output()
         with open_control(load(), name="flowctl run --local") as control:
-            runners = load_runners(control, order)
+            runners = list(load_runners(control, order))
             if order.capture:
                 file.write_bytes(b"")  # the code is loaded: the time limit begins
             line = LocalQueue(control, runners, order)
