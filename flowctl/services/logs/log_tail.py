@@ -59,9 +59,11 @@ class Tail:
         dropped = 0
         for file in logs.files(control.settings.paths.logs, self._filter):
             lines, left = self._read_new_lines(file)
-            found += lines
+            # What functions print has their socket as its source, but belongs to their worker, too.
+            source = logs.source_of(file)
+            found += [line for line in lines if self._matches(line, source)]
             dropped += left
-        found = logs.in_order(line for line in found if self._matches(line))
+        found = logs.in_order(found)
         came = len(found) + dropped
         if len(found) > self._most:
             dropped += len(found) - self._most
@@ -98,11 +100,11 @@ class Tail:
         raw = raw[raw.find(b"\n") + 1 if start != begin else 0 : whole]
         return logs.parse(logs.source_of(file), raw.decode(errors="replace"), changed), left
 
-    def _matches(self, line: Line) -> bool:
+    def _matches(self, line: Line, log: str) -> bool:
         since = self._filter.since
         if since is not None and line.at < since:
             return False
-        return self._names is None or bool(self._names.search(f"{line.source} {line.text}"))
+        return self._names is None or bool(self._names.search(f"{log} {line.source} {line.text}"))
 
 
 def _lines_between(stream: IO[bytes], begin: int, end: int) -> int:

@@ -43,6 +43,14 @@ def test_lines_of_one_moment_stay_as_they_were_printed(control: Control) -> None
     assert [line.text for line in piece.lines] == [*steps, "after"]
 
 
+@pytest.mark.parametrize("name", ["shop", "h1.shop.other.worker.1"])
+def test_printed_lines_are_followed_by_network_and_by_worker(control: Control, name: str) -> None:
+    write(control, output_line("packed", socket="other.f"), "h1.shop.other.worker.1")
+    write(control, output_line("sold", socket="other.f"), "h1.till.other.worker.1")
+    piece = log_tail.Tail(logs.Filter(names=(name,))).poll(control)
+    assert [line.text for line in piece.lines] == ["packed"]
+
+
 def test_the_record_of_a_call_keeps_its_order_too(control: Control) -> None:
     steps = [f"step {n}" for n in range(30)]
     output = "\r1%\r99%\n" + "\n".join(steps)
