@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection
 from functools import cache
 
 from flowctl.errors import NotFound
@@ -61,15 +61,21 @@ def of_network(control: Control, network: str, chart: str = "messages") -> tuple
 
 
 def read(
-    control: Control, network: str, pins: Iterable[Pin], minutes: float
+    control: Control,
+    network: str,
+    pins: Collection[Pin],
+    minutes: float,
+    samples: metrics.SampleCache | None = None,
 ) -> dict[Pin, Chart | None]:
     """Return the chart of each pin, or None if it has no data. Each object is read once."""
 
     @cache
     def charts(kind: str, address: str, is_value: bool) -> dict[str, Chart]:
-        source = result_values.charts if is_value else metrics.charts
+        only = {pin.chart for pin in pins if (pin.kind, pin.address(network)) == (kind, address)}
         try:
-            return source(control, kind, address, minutes=minutes)
+            if is_value:
+                return result_values.charts(control, kind, address, minutes=minutes)
+            return metrics.charts(control, kind, address, minutes=minutes, only=only, cache=samples)
         except NotFound:
             return {}
 

@@ -7,8 +7,9 @@ is recorded as counts, which are added for each step of a chart.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
+from functools import partial
 from math import ceil
 from typing import NamedTuple
 
@@ -30,6 +31,8 @@ _HELD = 150.0
 _INTERVAL = 5.0
 """Seconds between samples, if no traffic shows it."""
 _RANKS = (50, 95, 99)
+_LATE = timedelta(seconds=20)
+"""How much older than the newest sample another one may be when it is stored."""
 
 _SERIES: dict[str, tuple[Unit, dict[str, str]]] = {
     "calls": (Unit.PER_SECOND, {"calls": "calls", "failed": "failed"}),
@@ -76,16 +79,37 @@ class Steps(NamedTuple):
         return (at - self.begin) / (self.end - self.begin) * self.number
 
 
+class SampleCache:
+    """Keeps the samples of a time range that moves forward, so that only new ones are read."""
+
+    def __init__(self) -> None:
+        self._known: dict[object, list[Sample]] = {}
+
+    def read(
+        self, control: Control, kind: str, objects: Sequence[str], metrics: Sequence[str], since: datetime
+    ) -> list[Sample]:  # fmt: skip
+        """Return the samples of several objects and metrics, oldest first."""
+        known = self._known.get(key := (kind, tuple(objects), tuple(metrics)), [])
+        recent = max(since, known[-1].at - _LATE) if known else since
+        kept = [sample for sample in known if since <= sample.at < recent]
+        self._known[key] = kept + control.store.scheduling.samples_of(
+            kind, objects, metrics, recent
+        )
+        return self._known[key]
+
+
 def charts(
-    control: Control, kind: str, name: str = "", *, minutes: float = RECENT, points: int = POINTS
-) -> dict[str, Chart]:
-    """Return the charts of an object by name, as listed in `CHARTS`; none if nothing was recorded.
+    control: Control, kind: str, name: str = "", *, minutes: float = RECENT, points: int = POINTS,
+    only: Collection[str] = (), cache: SampleCache | None = None,
+) -> dict[str, Chart]:  # fmt: skip
+    """Return the charts of an object by name, those in `CHARTS` or `only` some; none if nothing was recorded.
 
     They span the samples of the last `minutes`, in at most `points` steps. `name` is an address such as
     `shop/price`. A processor that stands for a network has the metrics of its copies together.
     """
     now = control.clock.now()
-    samples = _read(control, kind, name, now - timedelta(minutes=minutes, seconds=_HELD))
+    earliest = now - timedelta(minutes=minutes, seconds=_HELD)
+    samples = _read(control, kind, name, earliest, cache or SampleCache())
     if not samples:
         return {}
     interval = next((s.traffic.seconds for s in reversed(samples) if s.traffic), _INTERVAL)
@@ -94,12 +118,13 @@ def charts(
     end = last if now.timestamp() - last < 2 * interval else now.timestamp()
     begin = min(max(end - minutes * 60, samples[0].at.timestamp()), end - interval)
     steps = Steps(begin, end, min(points, round((end - begin) / interval)))
-    found = _measure(samples, steps, interval)
+    shown = {chart: _SERIES[chart] for chart in CHARTS[kind] if not only or chart in only}
+    needed = {metric for _, metrics in shown.values() for metric in metrics.values()}
+    found = _measure(samples, steps, interval, needed)
     since, until = (datetime.fromtimestamp(at, now.tzinfo) for at in (begin, end))
     return {
         chart: Chart(name=chart, unit=unit, begin=since, end=until, series=_series(metrics, found))
-        for chart in CHARTS[kind]
-        for unit, metrics in [_SERIES[chart]]
+        for chart, (unit, metrics) in shown.items()
     }
 
 
@@ -109,9 +134,11 @@ def _series(metrics: Mapping[str, str], found: Mapping[str, Values]) -> tuple[Se
     return tuple(series for series in every if series.last is not None)
 
 
-def _read(control: Control, kind: str, name: str, since: datetime) -> list[Sample]:
+def _read(
+    control: Control, kind: str, name: str, since: datetime, cache: SampleCache
+) -> list[Sample]:
     """Return the samples of an object and of its queues, oldest first."""
-    read = control.store.scheduling.samples_of
+    read = partial(cache.read, control)
     if kind in ("agent", "worker"):
         return read(kind, [name], _LEVELS, since)
     if kind in ("network", "cluster"):
@@ -148,8 +175,10 @@ def _working_processors(control: Control, address: str) -> list[str]:
     return [copy.name for copy in copies] or [name]
 
 
-def _measure(samples: Sequence[Sample], steps: Steps, interval: float) -> dict[str, Values]:
-    """Return the values of each metric; those of several objects are added."""
+def _measure(
+    samples: Sequence[Sample], steps: Steps, interval: float, needed: Collection[str]
+) -> dict[str, Values]:
+    """Return the values of each metric, at least of the needed ones; those of several objects are added."""
     timed: dict[tuple[str, str], list[TimedValue]] = defaultdict(list)
     for sample in samples:
         if not sample.traffic:
@@ -163,7 +192,8 @@ def _measure(samples: Sequence[Sample], steps: Steps, interval: float) -> dict[s
     found = {metric: tuple(map(_sum, zip(*rows, strict=True))) for metric, rows in parts.items()}
     if len(parts["duration"]) > 1:  # means cannot be added
         del found["duration"]
-    return found | _rates(samples, steps, found) | _durations(samples, steps)
+    found |= _rates(samples, steps, found, [name for name in _COUNTS if name in needed])
+    return found | (_durations(samples, steps) if "duration" in needed else {})
 
 
 def _sum(values: Values) -> float | None:
@@ -172,23 +202,23 @@ def _sum(values: Values) -> float | None:
 
 
 def _rates(
-    samples: Sequence[Sample], steps: Steps, levels: Mapping[str, Values]
+    samples: Sequence[Sample], steps: Steps, levels: Mapping[str, Values], names: Sequence[str]
 ) -> dict[str, Values]:
     """Return the counts per second. A step without traffic has zero if depths were recorded in it."""
     seconds = (steps.end - steps.begin) / steps.number
-    sums: dict[int, list[float]] = defaultdict(lambda: [0.0] * len(_COUNTS))
+    sums: dict[int, list[float]] = defaultdict(lambda: [0.0] * len(names))
     for sample in samples:
         if traffic := sample.traffic:
-            at, counts = sample.at.timestamp(), [getattr(traffic, name) for name in _COUNTS]
+            at, counts = sample.at.timestamp(), [getattr(traffic, name) for name in names]
             first, last = steps.place(at - traffic.seconds), steps.place(at)
             for step in range(max(0, int(first)), min(steps.number, ceil(last))):
                 share = (min(last, step + 1) - max(first, step)) / (last - first) / seconds
-                sums[step] = [
-                    old + new * share for old, new in zip(sums[step], counts, strict=True)
-                ]
+                row = sums[step]
+                for index, count in enumerate(counts):
+                    row[index] += count * share
     idle = [None if depth is None else 0.0 for depth in levels.get("ready", [None] * steps.number)]
     found: dict[str, Values] = {}
-    for index, name in enumerate(_COUNTS):
+    for index, name in enumerate(names):
         former = next((levels[key] for key in _FORMER.get(name, ()) if key in levels), idle)
         found[name] = tuple(
             round(max(0.0, sums[step][index]), 3)

@@ -16,6 +16,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.cluster import stats
 from flowctl.services.control import Control
 from flowctl.services.monitoring import chart_pages
+from flowctl.services.monitoring.metrics import SampleCache
 from flowctl.services.networks import networks, pages
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
@@ -84,7 +85,9 @@ class Monitor(ChartGrid):
         # Before the first data, and on a new page, it is not known yet how many fit.
         visible = slice(self.first, self.first + max(self.visible_count, _LEAST_READ))
         network = named or self.main_screen.network
-        return partial(_read, network, self._page, self._metric, visible, self.minutes)
+        return partial(
+            _read, network, self._page, self._metric, visible, self.minutes, SampleCache()
+        )
 
     def show(self, value: Any, *, stale: bool) -> None:
         """Show the present page; if it is gone, the one in its place, which may be itself with a new name."""
@@ -233,12 +236,13 @@ class Monitor(ChartGrid):
 
 
 def _read(
-    network: str, page: str, metric: str, visible: slice, minutes: float, control: Control
-) -> _Reading:
+    network: str, page: str, metric: str, visible: slice, minutes: float, samples: SampleCache,
+    control: Control,
+) -> _Reading:  # fmt: skip
     """Return the pages of a network, or of the first one, with the visible charts of one of them."""
     network = network or next((found.name for found in networks.list_networks(control)), "")
     if not network:
         return _Reading("", {_ALL: ()}, {})
     every = {_ALL: chart_pages.of_network(control, network, metric), **pages.of(control, network)}
     pins = every.get(page, ())[visible]
-    return _Reading(network, every, chart_pages.read(control, network, pins, minutes))
+    return _Reading(network, every, chart_pages.read(control, network, pins, minutes, samples))

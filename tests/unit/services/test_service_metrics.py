@@ -39,6 +39,27 @@ def test_a_chart_spans_its_samples_up_to_its_range(control: Control) -> None:
     assert (part.begin, len(part.series[0].values)) == (now - timedelta(minutes=1), 12)
 
 
+def test_a_cache_gives_the_same_charts_and_reads_only_new_samples(control: Control) -> None:
+    now, cache = control.clock.now(), metrics.SampleCache()
+
+    def record(*seconds_ago: int) -> None:
+        control.store.scheduling.sample(
+            [
+                Sample(at=now - timedelta(seconds=ago), kind="agent", object="h1", metric="cpu", value=ago)
+                for ago in seconds_ago
+            ]
+        )  # fmt: skip
+
+    record(*range(15, 121, 10))
+    metrics.charts(control, "agent", "h1", cache=cache)
+    record(20, 5, 0)
+    usage = metrics.charts(control, "agent", "h1")["usage"]
+    assert metrics.charts(control, "agent", "h1", only=["usage"], cache=cache) == {"usage": usage}
+    record(100)
+    assert metrics.charts(control, "agent", "h1", cache=cache)["usage"] == usage
+    assert metrics.charts(control, "agent", "h1")["usage"] != usage
+
+
 def test_the_messages_that_wait_for_a_processor_are_those_of_all_its_queues(
     control: Control,
 ) -> None:
