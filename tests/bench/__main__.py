@@ -26,7 +26,8 @@ from tests.bench.tables import all_tables
 TITLES = {
     "goals": "Goals", "hops": "Beside others", "fairness": "Fairness, growth, canvases",
     "guarantees": "Guarantees", "alone": "flowctl alone", "api": "HTTP API", "idle": "Idle", "start": "Start",
-    "editing": "Graph editor", "trip": "Steps of a round trip", "payloads": "Sizes of values",
+    "editing": "Graph editor", "cockpit": "Cockpit over SSH",
+    "trip": "Steps of a round trip", "payloads": "Sizes of values",
     "typed": "Typed calls", "planner": "Planning", "containers": "Containers",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
     "large": "Large", "backlog": "A million messages that wait", "run": "This run",

@@ -197,16 +197,19 @@ def watch(server: SshServer, home: Path, view: str) -> dict[str, float]:
 
 
 def walk(server: SshServer, home: Path) -> dict[str, float]:
-    """Return the milliseconds from an arrow key to the picture, and all CPU time that a key causes."""
+    """Return the milliseconds from an arrow key to the picture, and the CPU time that a key adds."""
     with _cockpit(server, home, "graph") as (terminal, process):
-        spent = _cpu(process)
+        idle = _cpu(process)
+        terminal.read(SECONDS)
+        spent, began = _cpu(process), time.monotonic()
+        idle = (spent - idle) / SECONDS
         waits = [terminal.press(("\x1b[C", "\x1b[D")[n % 2]) for n in range(PRESSES)]
         if max(waits) >= SILENT:
             raise RuntimeError("a key changed nothing on the screen")
         return {
             "median ms": 1000 * statistics.median(waits),
             "p95 ms": 1000 * statistics.quantiles(waits, n=20)[-1],
-            "CPU ms": 1000 * (_cpu(process) - spent) / PRESSES,
+            "CPU ms": 1000 * (_cpu(process) - spent - idle * (time.monotonic() - began)) / PRESSES,
         }
 
 

@@ -102,6 +102,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "idle": idle(figures),
         "start": start(figures),
         "editing": editor_table(figures),
+        "cockpit": cockpit_table(figures),
         "large": large(figures),
         "planner": planner(figures),
         "containers": containers(figures),
@@ -300,6 +301,28 @@ def editor_table(figures: Figures) -> str:
         for size in EDITED
     )
     return _table(_known_rows(rows), ["key", *titles])
+
+
+def cockpit_table(figures: Figures) -> str:
+    """What the dashboards cost over SSH."""
+    watched = {
+        "graph/rest": "graph of 20 processors at rest",
+        "graph/changing": "the same while every number changes each second",
+        "overview/rest": "overview at rest",
+        "overview/changing": "the same while every number changes each second",
+        "200/rest": "graph of 200 processors at rest",
+    }
+    rows = [
+        [text, *(_cell(figures, f"cockpit/{name}/{unit}") for unit in ("CPU %", "B/s"))]
+        for name, text in watched.items()
+    ]
+    times = [_cell(figures, f"cockpit/200/key/{what} ms") for what in ("median", "p95", "CPU")]
+    titles = ["until the picture, median, ms", "95th percentile, ms", "CPU time, ms"]
+    tables = (
+        _table(_known_rows(rows), ["view", "CPU, % of a core", "bytes/s"]),
+        _table(_known_rows([["arrow in a graph of 200 processors", *times]]), ["key", *titles]),
+    )
+    return "\n\n".join(table for table in tables if table)
 
 
 def large(figures: Figures) -> str:
