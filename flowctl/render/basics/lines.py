@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from itertools import groupby
-from operator import itemgetter
+from itertools import compress, count, groupby, starmap, takewhile, zip_longest
+from operator import eq, itemgetter, ne
 from typing import NamedTuple
 
 from flowctl.render.basics.text_width import size, split
@@ -111,15 +111,12 @@ def changes(old: Sequence[Line], new: Sequence[Line]) -> Iterable[tuple[int, int
 
 def runs(before: Line, after: Line) -> list[tuple[int, int]]:
     """Return the ranges of columns in which two lines differ, joined where they are near."""
-    left, right = before.cells(), after.cells()
-    length = max(len(left), len(right))
-    blank = (" ", Tone.PLAIN)
-    left += [blank] * (length - len(left))
-    right += [blank] * (length - len(right))
+    same = len([*takewhile(bool, map(eq, before.spans, after.spans))])
+    start = sum(size(span.text) for span in before.spans[:same])
+    left, right = Line(before.spans[same:]).cells(), Line(after.spans[same:]).cells()
     found: list[tuple[int, int]] = []
-    for x in range(length):
-        if left[x] == right[x]:
-            continue
+    differences = starmap(ne, zip_longest(left, right, fillvalue=(" ", Tone.PLAIN)))
+    for x in compress(count(start), differences):
         if found and x - found[-1][1] < NEAR:
             found[-1] = (found[-1][0], x + 1)
         else:

@@ -15,6 +15,8 @@ from flowctl.tui.core.screen_protocols import PartScreen
 
 PERIOD = 5.0
 """Seconds between two reads."""
+_REST, _LONGEST_REST = 400, 60.0
+"""The checks pause for a multiple of their duration, up to some seconds, so that large networks cost little."""
 
 
 class AlertNotifier:
@@ -23,7 +25,7 @@ class AlertNotifier:
     def __init__(self, screen: PartScreen) -> None:
         self._screen = screen
         self._known: frozenset[str] | None = None
-        self._next = 0.0
+        self._next = self._next_check = 0.0
         self._problems: int | None = None
         self._network, self._is_reading = "", False
         self.count = 0
@@ -38,8 +40,11 @@ class AlertNotifier:
         """Read again if it is time, or `at_once`."""
         screen = self._screen
         now = screen.cockpit.clock.monotonic()
-        is_due = at_once or now >= self._next or screen.network != self._network
-        if is_due and not self._is_reading:
+        if at_once or screen.network != self._network:
+            self._next = 0.0
+        if now >= self._next and not self._is_reading:
+            if not self._next or self._problems is None:
+                self._next_check = 0.0
             self._next, self._is_reading, self._network = now + PERIOD, True, screen.network
             network = None if screen.view.word == "overview" else screen.network
             screen.threads.submit(partial(self._look, network), self._fail)
@@ -51,10 +56,14 @@ class AlertNotifier:
 
     def _look(self, network: str | None, control: Control) -> None:
         """Read the active alerts, and the problems of a network unless the view has them."""
-        self._screen.call_later(self._take, alerts.list_alerts(control))
-        if network is not None:
+        active, began = alerts.list_alerts(control), control.clock.monotonic()
+        is_due = began >= self._next_check or {alert.name for alert in active} != self._known
+        self._screen.call_later(self._take, active)
+        if network is not None and is_due:
             found = checks.run(checks.observe(control, network, may_write=False))
             self._problems = sum(finding.is_failure for finding in found)
+            rest = _REST * (control.clock.monotonic() - began)
+            self._next_check = began + min(rest, _LONGEST_REST)
             self._screen.call_later(self._screen.repaint_bars)
         self._is_reading = False
 

@@ -100,13 +100,18 @@ def hints(
     """Return keys with short descriptions for the selection."""
     keymap = keymap.among(actions)
     known = {action.id: action for action in actions}
+    bound: dict[str, list[Action]] = {}
+    for action in actions:
+        for key in keymap.of(action):
+            bound.setdefault(key, []).append(action)
     found: dict[str, str] = {}
     for action in (known[name] for name in _HINTED if name in known):
         if readonly and (action.group is Group.CHANGE or action.id in _RUNNING):
             continue
         if not (key := keymap.key_label(action)) or not _is_useful(action, target):
             continue
-        if keymap.find(keymap.of(action)[0], actions, target) is not action:
+        first = keymap.of(action)[0]
+        if keymap.find(first, bound[first], target) is not action:
             continue
         if action.id == "stage.more":
             key = f"{key} {keymap.key_label(known['stage.less'])}"

@@ -95,8 +95,11 @@ class Dashboard(View):
         self._unchanged = 0
 
     def place_tiles(self, area: Region) -> Mapping[Tile, Region]:
-        """Return the places of the tiles, with their frames, in the order of Tab; use `rows` and `columns`."""
-        raise NotImplementedError
+        """Return the places of the tiles, with their frames, in the order of Tab; use `rows` and `columns`.
+
+        By default, all are tabs that fill the area.
+        """
+        return dict.fromkeys(self.tiles, area)
 
     def pace(self, *, has_changed: bool, at_rest: float = 0.0) -> None:
         """Read only every `at_rest` seconds after some readings without a change, and as usual after one."""
