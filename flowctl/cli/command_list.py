@@ -14,6 +14,8 @@ COMMANDS = {
     **_section(
         "Develop",
         ("demo", "ui:demo_app", "Explore a running example in the cockpit."),
+        ("init", "init", "Write a small project, or add tasks to an existing one."),
+        ("dev", "ui:dev_app", "Run a project privately and apply each saved change."),
         ("try", "trial", "Try one input on this machine and show what each call did."),
         ("run", "run", "Run a whole job on this machine, print its results and stop."),
         ("library", "library", "Save processors and insert them into networks."),
@@ -122,6 +124,8 @@ DAILY = (
     {
         "Develop": {
             "demo": "Explore a running example",
+            "init": "Start or extend a project",
+            "dev": "Run it, applying each save",
             "try": "Try one input, step by step",
             "run": "Run a whole job locally",
         },

@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 
 from textual.app import App
 
@@ -19,6 +20,7 @@ from flowctl.config.contexts import DEFAULT
 from flowctl.config.settings import Settings, load
 from flowctl.errors import Denied
 from flowctl.model.cluster.access import Role, Token
+from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control, open_control
 from flowctl.tui.commands import user_config
 from flowctl.tui.commands.user_config import UserConfig
@@ -26,6 +28,7 @@ from flowctl.tui.core.actions import Registry
 from flowctl.tui.core.background_reads import Opener, ThreadPool
 from flowctl.tui.core.input_history import InputHistory
 from flowctl.tui.core.keymap import Keymap
+from flowctl.tui.core.messages import Notice
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.main_screen import MainScreen
@@ -65,6 +68,10 @@ class CockpitOptions:
     """What is shown instead of a cluster: an incident report."""
     tour: bool = False
     """Whether the tour of `flowctl demo` is offered."""
+    statuses: SimpleQueue[tuple[str, bool]] | None = None
+    """The messages of `flowctl dev`, and whether each is an error, which stays until the next one."""
+    hint: str = ""
+    """Follows each of these messages that is no error."""
 
 
 class Cockpit(App[None], inherit_bindings=False):
@@ -231,6 +238,15 @@ class Cockpit(App[None], inherit_bindings=False):
         """Run the command given on the command line."""
         if self.options.command and isinstance(self.screen, MainScreen):
             self.screen.command_line.run(self.options.command, reopened=self.options.reopened)
+        if self.options.statuses and isinstance(self.screen, MainScreen):
+            self.set_interval(0.2, partial(self._show_statuses, self.screen, self.options.statuses))
+
+    def _show_statuses(self, screen: MainScreen, statuses: SimpleQueue[tuple[str, bool]]) -> None:
+        while not statuses.empty():
+            text, is_error = statuses.get()
+            screen.lasting = Notice(screen.now(), text, Tone.BAD) if is_error else None
+            shown = text if is_error else f"{text}; {self.options.hint}"
+            screen.report(shown, Tone.BAD if is_error else Tone.PLAIN)
 
     def set_theme(self, name: str) -> None:
         """Change the theme."""
@@ -248,7 +264,8 @@ class Cockpit(App[None], inherit_bindings=False):
             return
         self._interrupts = now
         if isinstance(self.screen, MainScreen):
-            self.screen.show_message("press Ctrl-C again to quit; flowctl keeps running")
+            stays = "" if self.options.tour or self.options.statuses else "; flowctl keeps running"
+            self.screen.show_message(f"press Ctrl-C again to quit{stays}")
 
     async def action_quit(self) -> None:
         """Quit."""

@@ -64,6 +64,8 @@ class MainScreen(Screen[None], inherit_bindings=False):
     """
 
     _before_panel: Notice | None = None
+    lasting: Notice | None = None
+    """Shown whenever there is no recent message."""
     """The message that was shown when the panel opened; only newer ones may cover the panel."""
 
     def __init__(self, cockpit: Application, first: ViewPlace, *, tour: bool = False) -> None:
@@ -242,6 +244,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
             self.action_runner.pending_changes.late_notice(now)
             or self.typeahead.late_notice(now)
             or bars.recent(self.notices, now)
+            or self.lasting
         )
         covered = self.offers.display or (self.panel is not None and notice is self._before_panel)
         lines = bars.message_lines(notice, width - 4) if notice and not covered else []

@@ -86,18 +86,20 @@ def private_home(
     environ: Mapping[str, str] | None = None, *, keep: bool = False
 ) -> Iterator[Settings]:
     """Create a temporary home for a `with` block; `keep` does not delete it."""
-    environ = os.environ if environ is None else environ
     folder = tempfile.mkdtemp(prefix="flowctl-run-")
-    rest = {key: value for key, value in environ.items() if key not in _MOVED}
-    cache = load(environ).paths.cache
     try:
-        # Environments are built once and shared: the cache is the person's own.
-        # The private home knows no contexts, whatever the environment or a project chooses.
-        own = {"FLOWCTL_HOME": folder, "FLOWCTL_CACHE": str(cache), "FLOWCTL_CONTEXT": DEFAULT}
-        yield load({**rest, **own})
+        yield private_settings(Path(folder), os.environ if environ is None else environ)
     finally:
         if not keep:
             shutil.rmtree(folder, ignore_errors=True)
+
+
+def private_settings(home: Path, environ: Mapping[str, str]) -> Settings:
+    """Return the settings of a private home, whatever cluster the environment or a project chooses."""
+    rest = {key: value for key, value in environ.items() if key not in _MOVED}
+    cache = load(environ).paths.cache  # environments are built once and shared
+    own = {"FLOWCTL_HOME": str(home), "FLOWCTL_CACHE": str(cache), "FLOWCTL_CONTEXT": DEFAULT}
+    return load({**rest, **own})
 
 
 def inner_plugs(spec: NetworkSpec) -> tuple[PlugSpec, ...]:
@@ -179,7 +181,12 @@ def _schedules(spec: NetworkSpec) -> bool:
 
 
 def apply(control: Control, recipe: recipes.Recipe) -> None:
-    """Apply a recipe to a private instance, without its plugs to other networks.
+    """Apply a recipe to a private instance; see `prepare`."""
+    recipes.apply(control, recipes.plan(control, prepare(control, recipe)))
+
+
+def prepare(control: Control, recipe: recipes.Recipe) -> recipes.Recipe:
+    """Return a recipe for a private instance: without its plugs to other networks.
 
     Missing secrets are taken from environment variables.
 
@@ -196,7 +203,7 @@ def apply(control: Control, recipe: recipes.Recipe) -> None:
         if not any(known.name == bare.spec.name for known in control.store.flows.networks()):
             recipes.apply(control, recipes.plan(control, bare))
         secret_values.provide(control, recipe.spec, os.environ)
-    recipes.apply(control, recipes.plan(control, recipe))
+    return recipe
 
 
 def execute(

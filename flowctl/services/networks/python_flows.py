@@ -72,7 +72,11 @@ def recipe(declared: App | type) -> Recipe:
 
 def project_of(app: App) -> Path:
     """Return the root of an app's project: the nearest with a mark such as pyproject.toml, else the import root."""
-    root = Path(home_of(app)[0]).absolute()
+    return project_around(Path(home_of(app)[0]).absolute())
+
+
+def project_around(root: Path) -> Path:
+    """Return the nearest folder with the mark of a project, from `root` upwards; else `root`."""
     # A repository of dotfiles must not make the home directory a project.
     above = (folder for folder in root.parents if not Path.home().is_relative_to(folder))
     marked = (f for f in (root, *above) if any((f / mark).exists() for mark in _PROJECT_MARKS))

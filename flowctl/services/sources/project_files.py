@@ -66,6 +66,15 @@ def read_project(folder: str, exclude: Sequence[str] = (), private: Iterable[Pat
     return Upload(*snapshots.pack(files), tuple(_warnings(found.keys() - files.keys(), files)))
 
 
+def file_statuses(
+    folder: str, exclude: Sequence[str] = (), private: Iterable[Path] = ()
+) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the absolute path and the status of each file that `read_project` reads; raises OSError."""
+    root, hidden = Path(folder).resolve(), {os.path.realpath(path) for path in private}
+    for path, status in _walk(root, list(_rules(root, exclude)), hidden):
+        yield f"{root}/{path}", status
+
+
 def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]) -> Iterator[str]:
     if skipped:
         names = [path.encode(errors="replace").decode() for path in sorted(skipped)]

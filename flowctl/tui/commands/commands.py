@@ -67,7 +67,7 @@ OF_ONE_KIND = {"ctx": "context", "theme": "theme"}
 NOW = "!"
 """Argument of `quit`: do not ask for confirmation."""
 OWN = ("quit", "help", "messages", "theme", "ctx", "keymap", "readonly", "reload", "write")
-NEED_TERMINAL = frozenset({"demo", "run", "ui"})
+NEED_TERMINAL = frozenset({"demo", "dev", "run", "ui"})
 """Commands of flowctl that cannot run inside the cockpit."""
 SUBCOMMANDS = {
     "agent": frozenset({"drain", "resume", "stop", "rm"}),

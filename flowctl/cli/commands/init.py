@@ -1,0 +1,49 @@
+"""`init`: write a first project, or add tasks to an existing one."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import emit_text, print_message
+from flowctl.cli.frame.session import session_of
+from flowctl.services.local import projects
+
+app = command_app()
+
+
+@app.command(name="init", epilog="flowctl init shop\nflowctl init")
+def init(
+    ctx: typer.Context,
+    directory: Annotated[
+        str,
+        typer.Argument(metavar="[DIRECTORY]", help="Root of the project (default: this one)."),
+    ] = ".",
+) -> None:
+    """Write a small project with tasks and a test, or add them to an existing project.
+
+    No existing file is changed.
+    """
+    flags, root = session_of(ctx).flags, Path(directory).resolve()
+    made = projects.init(root)
+    emit_text("".join(f"created {os.path.relpath(file)}\n" for file in made.files))
+    if not made.files:
+        print_message(flags, f"nothing to add: the project has {made.app.place}")
+    source = " -o pythonpath=src" * (made.app.folder == root / "src")
+    steps = {
+        f"cd {shlex.quote(directory)}" * (root != Path.cwd()): "",
+        made.install: "list it among the dependencies of the project",
+        "pip install pytest" * (not find_spec("pytest")): "",
+        f"python -m pytest{source}": "run the tests",
+        "flowctl dev": "run the tasks, and apply each saved change",
+    }
+    steps.pop("", None)
+    width = max(map(len, steps))
+    lines = [f"  {step:<{width}}  # {why}" if why else f"  {step}" for step, why in steps.items()]
+    print_message(flags, "\n".join(["next:", *lines]))

@@ -1,0 +1,241 @@
+"""`flowctl dev`: a private instance that follows the files of a project."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import re
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
+from dataclasses import astuple
+from pathlib import Path
+from typing import NamedTuple
+
+from flowctl.config.contexts import Context
+from flowctl.config.paths import find_paths
+from flowctl.config.settings import Settings, load
+from flowctl.errors import Conflict, FlowError
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.states import CallStatus
+from flowctl.services.access import contexts
+from flowctl.services.calls import calls
+from flowctl.services.cluster import health
+from flowctl.services.control import Control, open_control
+from flowctl.services.hosts import local_daemons
+from flowctl.services.local import run_recipe
+from flowctl.services.local.fresh_recipes import RecipeReader, explain
+from flowctl.services.logs import logs
+from flowctl.services.networks import applying, embedded_recipes
+from flowctl.services.networks.recipes import Recipe
+from flowctl.services.sources.project_files import file_statuses
+from flowctl.text.formatting import first_of
+
+_PAUSE, _LONGEST_PAUSE = 0.1, 0.5
+"""Seconds between two looks at the files; large projects get the longer one."""
+_OF_EDITORS = re.compile(r"\.#.*|#.*#|.*~|\..*\.sw.|4913|.*___jb_\w+___")
+_Stamps = dict[str, tuple[int, ...]]
+
+
+class Status(NamedTuple):
+    """The outcome of the latest change."""
+
+    text: str
+    is_error: bool = False
+
+
+class Instance(NamedTuple):
+    """A running instance."""
+
+    settings: Settings
+    network: str
+    variable: str
+    """`NAME=VALUE`, with which other programs reach it."""
+
+
+@contextmanager
+def running(place: str, folder: Path, report: Callable[[Status], None]) -> Iterator[Instance]:
+    """Run the App or recipe that `place` names in `folder` for a `with` block; a thread also calls `report`.
+
+    Its state is kept for the next start, so that programs which have it open need no restart.
+
+    Raises:
+        InvalidInput: the recipe cannot be read at the start.
+        Conflict: it runs already.
+    """
+    with ExitStack() as stack:
+        empty = stack.enter_context(run_recipe.private_home())  # for modules that open a `Flow`
+        reader = RecipeReader(place, folder, os.environ | empty.environment())
+        recipe = stack.enter_context(closing(reader)).read()
+        assert recipe is not None
+        network = recipe.spec.name
+        home = find_paths(os.environ).data / "dev" / network
+        settings = run_recipe.private_settings(home, {**os.environ, "FLOWCTL_ADAPTORS": ""})
+        settings.paths.make()
+        stack.enter_context(_alone(home, network))
+        control = stack.enter_context(open_control(settings, name="flowctl dev"))
+        control.store.migrate()
+        watcher = _Watcher(control.for_user("cli"), reader, recipe, folder / place, report)
+        slots = max(local_daemons.default_slots(), run_recipe.needed_slots(recipe.spec))
+        report(Status(f"starting {place}"))
+        watcher.apply(recipe)  # before the daemons start the code of the last session
+        stack.enter_context(
+            run_recipe.running_daemons(settings, control, slots=slots, interrupt=True)
+        )
+        thread = threading.Thread(target=watcher.run, name="flowctl dev", daemon=True)
+        thread.start()
+        stack.callback(thread.join)
+        stack.callback(watcher.stop.set)
+        yield Instance(settings, network, _publish(home, network))
+
+
+@contextmanager
+def _alone(home: Path, network: str) -> Iterator[None]:
+    with (home / "lock").open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            remedy = "stop it in its terminal"
+            raise Conflict(f"flowctl dev runs already for {network}", remedy=remedy) from None
+        yield
+
+
+def _publish(home: Path, network: str) -> str:
+    """Add the context NETWORK-dev, without selecting it; return the variable that does."""
+    context = Context(f"{network}-dev", home=str(home))
+    with suppress(FlowError):  # the name is taken, or the file cannot be written
+        settings = load()
+        if all(
+            (c.name, c.home) != (context.name, context.home)
+            for c in contexts.list_contexts(settings)
+        ):
+            contexts.add(settings, context)
+        return f"FLOWCTL_CONTEXT={context.name}"
+    return f"FLOWCTL_HOME={home}"
+
+
+def follow_log(control: Control) -> Iterator[list[logs.Line]]:
+    """Yield new lines without end: output of the code, outcomes of calls, and problems of daemons."""
+    known = {_key(call) for call in _latest_calls(control)}
+
+    def outcomes() -> list[logs.Line]:
+        ended = _latest_calls(control)
+        new = [calls.find(control, call.id) for call in ended if _key(call) not in known]
+        known.update(map(_key, [*ended, *new]))
+        return [line for call in new for line in _outcome_lines(call)]
+
+    for lines in logs.follow(control, logs.Filter(), outcomes):
+        yield [line for line in lines if line.from_code or line.level != "info"]
+
+
+def _latest_calls(control: Control) -> list[Call]:
+    ended = (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RETRYING)
+    return calls.page(control, CallFilter(status=ended, limit=200, most=0))[0]
+
+
+def _key(call: Call) -> tuple[object, ...]:
+    return call.id, call.finished_at
+
+
+def _outcome_lines(call: Call) -> Iterator[logs.Line]:
+    text = f"call {call.id[:12]} {call.status} after {call.duration or 0:.3f} s"
+    if failure := call.failure:
+        text += f"\n{failure.traceback or f'{failure.type}: {failure.message}'}"
+    if call.finished_at is None:  # it runs again
+        return
+    for line in text.splitlines():
+        yield logs.Line(at=call.finished_at, source=call.socket, level="print", text=line)
+
+
+class _Watcher:
+    """Applies the recipe whenever one of its files has changed."""
+
+    def __init__(
+        self,
+        control: Control,
+        reader: RecipeReader,
+        recipe: Recipe,
+        file: Path,
+        report: Callable[[Status], None],
+    ) -> None:
+        self._control, self._reader, self._recipe = control, reader, recipe
+        self._file, self._report = file, report
+        self._stamps = self._scan()
+        self._since: health.Before | None = None
+        """The state before the latest change, until its outcome is known."""
+        self._began, self._waits_for = control.clock.monotonic(), ""
+        self.stop = threading.Event()
+
+    def run(self) -> None:
+        """Follow the files until `stop` is set."""
+        pause, clock = _PAUSE, self._control.clock
+        while not self.stop.wait(pause):
+            began, before = clock.monotonic(), self._stamps
+            self._stamps = self._scan()
+            pause = min(_LONGEST_PAUSE, max(_PAUSE, 10 * (clock.monotonic() - began)))
+            try:
+                if changed := {path for path, _ in before.items() ^ self._stamps.items()}:
+                    self._began, self._since = began, None
+                    self._reload(sorted(map(os.path.relpath, changed)))
+                elif self._since:
+                    self._follow(self._since)
+            except FlowError as error:
+                self._since = None
+                self._report(Status(explain(error), is_error=True))
+            if not self._since:  # earlier, it would compete with the new workers
+                self._reader.prepare()
+
+    def apply(self, recipe: Recipe) -> None:
+        """Apply a recipe; `run` reports the outcome."""
+        control, is_first = self._control, recipe is self._recipe
+        self._recipe = recipe
+        recipe, _ = embedded_recipes.whole(recipe, (), lambda: nullcontext(control))
+        plans = applying.plan(control, [run_recipe.prepare(control, recipe)])
+        for warning in plans[0].warnings if is_first else ():
+            self._report(Status(f"warning: {warning}"))
+        since = health.before(control)
+        applying.carry_out(control, plans)
+        self._since, self._waits_for = since, ""
+
+    def _reload(self, changed: list[str]) -> None:
+        recipe = self._reader.read(lambda: self.stop.is_set() or self._scan() != self._stamps)
+        if recipe:
+            self.apply(recipe)
+            self._report(Status(f"applied {first_of(changed)} in {self._seconds:.1f} s"))
+
+    def _follow(self, since: health.Before) -> None:
+        state = health.check_network(self._control, self._recipe.spec.name, since)
+        if state.done:
+            self._since = None
+            self._report(Status(f"{self._recipe.spec.name} is ready after {self._seconds:.1f} s"))
+        elif self._seconds > 3:
+            self._reader.prepare()
+            if state.sentence != self._waits_for:
+                self._waits_for = state.sentence
+                self._report(Status(f"waiting: {state.sentence}"))
+
+    @property
+    def _seconds(self) -> float:
+        return self._control.clock.monotonic() - self._began
+
+    def _scan(self) -> _Stamps:
+        """Return what changes with each file; an editor that saves by renaming changes its inode."""
+        processors, paths = self._recipe.spec.processors, astuple(self._control.settings.paths)
+        sources = [item.source for item in processors]
+        folders = {(s.project or s.path, s.exclude) for s in sources if not s.url}
+        found: dict[str, os.stat_result] = {}
+        for folder, exclude in folders:
+            with suppress(OSError):  # a folder was removed meanwhile
+                found.update(file_statuses(folder, exclude, paths) if folder else ())
+        for file in {
+            self._file,
+            *(Path(file.path) for item in processors for file in item.env_file),
+        }:
+            with suppress(OSError):
+                found[str(file)] = file.stat()
+        return {
+            path: (status.st_ino, status.st_size, status.st_mtime_ns, status.st_mode)
+            for path, status in found.items()
+            if not _OF_EDITORS.fullmatch(path.rpartition("/")[2])
+        }

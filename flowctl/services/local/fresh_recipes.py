@@ -1,0 +1,101 @@
+"""Reads a recipe again and again, each time in a new process: the modules of an `App` cannot be imported twice."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from importlib import import_module
+from pathlib import Path
+
+import msgspec
+
+from flowctl import decoding
+from flowctl.errors import FlowError, InvalidInput, RecipeError
+from flowctl.services.networks import python_flows
+from flowctl.services.networks.recipes import Recipe
+
+_PAUSE = 0.5
+"""Seconds between two looks at whether a slow import is still needed."""
+
+
+class _Answer(msgspec.Struct, frozen=True):
+    recipes: list[Recipe] = []
+    error: str = ""
+
+
+class RecipeReader:
+    """Keeps the next process ready, so that a read takes only the imports of the project."""
+
+    def __init__(self, place: str, folder: Path, environ: Mapping[str, str]) -> None:
+        self._place, self._folder, self._environ = place, folder, environ
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def prepare(self) -> subprocess.Popen[bytes]:
+        """Start the process for the next read, unless it waits already."""
+        # Without -B, two edits of equal size within a second would look alike to the next import.
+        self._process = self._process or subprocess.Popen(
+            [sys.executable, "-B", "-P", "-m", __name__, self._place],
+            cwd=self._folder, env=self._environ, start_new_session=True,
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
+        )  # fmt: skip
+        return self._process
+
+    def read(self, is_outdated: Callable[[], bool] = bool) -> Recipe | None:
+        """Return the recipe; None if it became outdated while it was read.
+
+        Raises:
+            InvalidInput: it is invalid, or its modules cannot be imported.
+        """
+        process, start, text = self.prepare(), b"\n", None
+        try:
+            while text is None:
+                with suppress(subprocess.TimeoutExpired):
+                    text, _ = process.communicate(start, _PAUSE)
+                start = b""
+                if text is None and is_outdated():
+                    return None
+        finally:
+            self.close()
+        if not text:
+            message = f"importing {self._place} ended the process with status {process.returncode}"
+            raise InvalidInput(message)
+        answer = decoding.decode(text, _Answer)
+        if len(answer.recipes) != 1:
+            raise InvalidInput(answer.error or f"{self._place} has several recipes: name one")
+        return answer.recipes[0]
+
+    def close(self) -> None:
+        """End the process."""
+        process, self._process = self._process, None
+        if process:
+            with process:
+                process.kill()
+
+
+def explain(error: FlowError) -> str:
+    """Return an error with its problems and its remedy."""
+    if isinstance(error, RecipeError):
+        return "\n".join(f"{error.source}: {problem}" for problem in error.problems)
+    return "; ".join(filter(None, (error.message, error.remedy)))
+
+
+def _main(place: str) -> None:
+    output = os.fdopen(os.dup(1), "wb")
+    os.dup2(2, 1)  # modules may print
+    for module in ("parse", "validate"):
+        import_module(f"flowctl.recipe.load.{module}")
+    if sys.stdin.readline():
+        try:
+            answer = _Answer(python_flows.read(place))
+        except FlowError as error:
+            answer = _Answer(error=explain(error))
+        output.write(msgspec.json.encode(answer))
+        output.close()
+    os._exit(0)  # modules may have started threads
+
+
+if __name__ == "__main__":
+    _main(sys.argv[1])

@@ -1,0 +1,103 @@
+"""`flowctl init` and `flowctl dev`."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from flowctl.config.paths import find_paths
+from flowctl.errors import InvalidInput
+from flowctl.services.hosts import local_daemons
+from flowctl.services.local import projects
+from flowctl.system.polling import poll
+
+FLOWCTL = [sys.executable, "-m", "flowctl"]
+
+
+def write(root: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(text)
+
+
+@pytest.mark.parametrize(
+    ("name", "files", "created", "place"),
+    [
+        ("My Shop", {}, ".gitignore my_shop/__init__.py my_shop/tasks.py pyproject.toml tests/test_tasks.py", "my_shop.tasks:app"),
+        ("email", {".gitignore": "", "setup.py": ""}, "app_email/__init__.py app_email/tasks.py tests/test_tasks.py", "app_email.tasks:app"),
+        ("x", {"requirements.txt": "celery", "src/web/__init__.py": "", "src/web/tasks.py": "old"}, ".gitignore src/web/flowctl_tasks.py tests/test_flowctl_tasks.py", "web.flowctl_tasks:app"),
+    ],
+)  # fmt: skip
+def test_init_only_adds_files(
+    tmp_path: Path, name: str, files: dict[str, str], created: str, place: str
+) -> None:
+    root = tmp_path / name
+    write(root, files)
+    made = projects.init(root)
+    assert [str(file.relative_to(root)) for file in made.files] == created.split()
+    assert {file: (root / file).read_text() for file in files} == files
+    assert made.install == ("pip install flowctl-cluster" if files else "")
+    assert (made.app.place, projects.find(root)) == (place, made.app)
+    assert projects.init(root).files == []
+
+
+def test_dev_needs_one_app_or_recipe(tmp_path: Path) -> None:
+    app = "from flowctl import App\napp = App('a')\n"
+    write(tmp_path, {"compose.yaml": "services:", "tests/a.py": app, "ui.py": "app = App()"})
+    with pytest.raises(InvalidInput, match="no App and no recipe"):
+        projects.find(tmp_path)
+    write(tmp_path, {"flow.yml": "processors:"})
+    assert projects.find(tmp_path).place == "flow.yml"
+    write(tmp_path, {"a.py": app, "b.py": app})
+    with pytest.raises(InvalidInput, match="several"):
+        projects.find(tmp_path)
+
+
+@pytest.mark.process
+@pytest.mark.slow
+def test_dev_follows_a_new_project(tmp_path: Path) -> None:
+    root, home, log = tmp_path / "shop", tmp_path / "home", tmp_path / "log"
+    write(home, {"config.toml": f'context = "live"\n[contexts.live]\nhome = "{tmp_path}/live"\n'})
+    env = {k: v for k, v in os.environ.items() if not k.startswith("FLOWCTL_")}
+    env |= {"FLOWCTL_HOME": str(home), "FLOWCTL_CACHE": str(tmp_path / "cache")}
+    subprocess.run([*FLOWCTL, "init", str(root)], env=env, check=True)
+    test = [sys.executable, "-m", "pytest", "-q", "-p", "flowctl.pytest_plugin"]
+    subprocess.run(test, cwd=root, env=env | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}, check=True)
+    tasks = root / "shop/tasks.py"
+    code = tasks.read_text()
+
+    def await_line(text: str, count: int = 1) -> None:
+        assert any(log.read_text().count(text) >= count for _ in poll(0.05, timeout=180)), text
+
+    def greet() -> str:
+        command = [*FLOWCTL, "--context", "shop-dev", "call", "tasks.greet", '"Ada"']
+        return subprocess.check_output(command, env=env, text=True).strip()
+
+    with log.open("w") as output:
+        dev = subprocess.Popen([*FLOWCTL, "dev"], cwd=root, env=env, stdout=output, stderr=output)
+    try:
+        await_line("is ready")
+        tasks.write_text("import shop.words\n" + code)
+        await_line("error: cannot import shop.tasks")
+        write(root, {"shop/words.py": "def ("})
+        await_line("SyntaxError: invalid syntax (shop/words.py:1)")
+        assert greet() == '"Hello, Ada!"'
+        await_line("tasks.greet  INFO shop.tasks: greeting Ada")
+        await_line(" finished after ")
+        write(tmp_path, {"saved": code.replace("Hello", "Hallo")})
+        (tmp_path / "saved").rename(tasks)
+        await_line("is ready", 2)
+        assert greet() == '"Hallo, Ada!"'
+        daemons = local_daemons.alive(find_paths({"FLOWCTL_HOME": f"{home}/data/dev/shop"}))
+    finally:
+        dev.send_signal(signal.SIGHUP)
+        dev.wait(120)
+    assert dev.returncode == 0
+    assert [local_daemons.is_alive(daemon) for daemon in daemons] == [False, False]
+    assert not (tmp_path / "live").exists()
+    assert 'context = "live"' in (home / "config.toml").read_text()
