@@ -112,12 +112,12 @@ def _show(
     found = list(near.take(read))
     if flags.output is OutputFormat.CSV:
         emit_csv(tables.header(_KEYS) * flags.headers)
-    _print_lines(flags, found[-limit:] if limit else found, follow=follow)
+    print_lines(flags, found[-limit:] if limit else found, follow=follow)
     if not found and not follow:
         print_message(flags, "no matching lines")
     if follow:
         for batch in service.follow(control, log_filter, partial(_others, control, hosts, flags)):
-            _print_lines(flags, list(near.take(batch)), follow=True)
+            print_lines(flags, list(near.take(batch)), follow=True)
 
 
 def _others(
@@ -130,7 +130,7 @@ def _others(
     return piece.lines
 
 
-def _print_lines(flags: Flags, found: Sequence[service.Line | None], *, follow: bool) -> None:
+def print_lines(flags: Flags, found: Sequence[service.Line | None], *, follow: bool) -> None:
     """Write lines; None marks a gap between two matches."""
     lines = [line for line in found if line is not None]
     if flags.output in (OutputFormat.JSON, OutputFormat.YAML) and not follow:

@@ -1,4 +1,4 @@
-"""`ui` and `demo`: the cockpit. Only these commands require a terminal and load Textual."""
+"""`ui`, `demo` and `dev`: the cockpit. Only these commands require a terminal and load Textual."""
 
 from __future__ import annotations
 
@@ -10,16 +10,17 @@ import signal
 import sys
 import termios
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
+from queue import SimpleQueue
 from typing import Annotated, Any
 
 import typer
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
-from flowctl.cli.frame.output import emit, print_message
+from flowctl.cli.frame.output import emit, print_message, write_stderr
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.access import Token
@@ -28,7 +29,8 @@ from flowctl.services.control import Control
 
 app = command_app()
 demo_app = command_app()
-_NOT_IN_COCKPIT = ("ui", "demo", "run")
+dev_app = command_app()
+_NOT_IN_COCKPIT = ("ui", "demo", "dev", "run")
 
 
 Begin = Annotated[
@@ -150,14 +152,68 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
 
     session = session_of(ctx)
     _refuse_without_terminal()
-    # A closed terminal and SIGTERM must clean up as Ctrl-C does.
-    for number in (signal.SIGHUP, signal.SIGTERM):
-        signal.signal(number, signal.default_int_handler)
+    _clean_up_at_signals()
     with service.running(partial(print_message, session.flags)) as settings:
         session.settings = settings
         options = {"command": f":graph {service.NETWORK}", "theme": theme, "ascii": None}
         _open(session, options | {"tour": True}, mouse=True)
     print_message(session.flags, "next: flowctl init writes a project of your own")
+
+
+@dev_app.command(name="dev", epilog="flowctl dev\nflowctl dev shop.tasks:app --log")
+def dev(
+    ctx: typer.Context,
+    recipe: Annotated[
+        str,
+        typer.Argument(
+            metavar="[APP|RECIPE]",
+            help="module:app or a recipe file (default: that of the project).",
+        ),
+    ] = "",
+    log: Annotated[
+        bool, typer.Option("--log", help="Print the log instead of opening the cockpit.")
+    ] = False,
+    theme: Theme = "",
+) -> None:
+    """Run a project in a private instance, and apply each saved change.
+
+    It uses none of your clusters. Other programs reach it through the context NETWORK-dev, which it adds:
+    `FLOWCTL_CONTEXT=shop-dev uvicorn ...`. Without a terminal, it prints the log.
+    """
+    from flowctl.cli.commands.logs import print_lines
+    from flowctl.services.local import dev as service
+    from flowctl.services.local import projects
+
+    session, statuses = session_of(ctx), SimpleQueue[service.Status]()
+    place, folder = (recipe, Path.cwd()) if recipe else projects.find(Path.cwd())
+    is_open = False
+
+    def report(status: service.Status) -> None:
+        if is_open:
+            statuses.put(status)
+        elif status.is_error:
+            write_stderr(f"error: {status.text}\n")
+        else:
+            print_message(session.flags, status.text)
+
+    _clean_up_at_signals()
+    with suppress(KeyboardInterrupt), service.running(place, folder, report) as instance:
+        session.settings = instance.settings
+        hint = f"to reach it from another terminal: export {instance.variable}"
+        if log or not _has_terminal() or os.environ.get("TERM") == "dumb":
+            report(service.Status(hint))
+            with session.control() as control:
+                for lines in service.follow_log(control):
+                    print_lines(session.flags, lines, follow=True)
+        is_open = True
+        options = {"command": f":graph {instance.network}", "theme": theme, "ascii": None}
+        _open(session, options | {"statuses": statuses, "hint": hint}, mouse=True)
+
+
+def _clean_up_at_signals() -> None:
+    """Let a closed terminal and SIGTERM clean up as Ctrl-C does."""
+    for number in (signal.SIGHUP, signal.SIGTERM):
+        signal.signal(number, signal.default_int_handler)
 
 
 def _remote_token(control: Control) -> Token | None:
@@ -238,8 +294,12 @@ def _frame() -> Iterator[None]:
         signal.signal(signal.SIGTERM, ended)
 
 
+def _has_terminal() -> bool:
+    return all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
+
+
 def _refuse_without_terminal() -> None:
-    if not all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr)):
+    if not _has_terminal():
         raise InvalidInput("the cockpit needs a terminal", remedy="flowctl status, flowctl ls")
     if os.environ.get("TERM") == "dumb":
         raise InvalidInput("this terminal does not support the cockpit", remedy="flowctl status")
