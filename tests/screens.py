@@ -1,40 +1,49 @@
-"""The pictures of the cockpit in the README and the manual: real screens, as SVG in docs/pictures/.
+"""The pictures of the cockpit in the README and the manual: `flowctl demo` as it runs, as SVG in docs/pictures/.
 
-`make screens` writes them.
+`make screens` writes them, which takes about three minutes. Use an idle machine: its load is in the pictures.
 """
 
 from __future__ import annotations
 
+import asyncio
+import getpass
 import re
-from functools import partial
+import socket
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 from rich.segment import Segment
 
+from flowctl.config.settings import Settings
+from flowctl.services.local import demo
+from flowctl.tui.app import Cockpit
 from flowctl.tui.widgets.textual_internals import cells
-from tests import sample_cluster, screen, svg
+from tests import screen, svg
 
 FOLDER = Path(__file__).parents[1] / "docs" / "pictures"
 _ID = re.compile(r'"?[0-9a-f]{32}"?')
+_TRAFFIC = 90.0
+"""Seconds for which the demo runs before the first picture."""
+_READING = 4.0
+"""Seconds for the panels of a view to read their data."""
 
 
 class Shot(NamedTuple):
-    """How to get to a screen from the start view."""
+    """How to get to a screen from the previous one."""
 
-    steps: tuple[str, ...]
-    """Keys, and commands that begin with a colon."""
-    shows: str
-    """A text that is on the screen when it is complete."""
+    steps: tuple[tuple[str, str], ...]
+    """Keys, each with a text that is on the screen when they have had their effect."""
     size: tuple[int, int] = (120, 40)
 
 
 SHOTS = {
-    "overview": Shot((), "orders"),
-    "graph": Shot(("3",), "enrich"),
-    "call": Shot((f":call call/{sample_cluster.id_of('call', 7)}",), "ValueError", (100, 28)),
-}
+    "graph": Shot((("3", "bottleneck"), ("right right", "KeyError"))),
+    "failure": Shot((("m", "list all"),), (100, 24)),
+    "timeline": Shot((("enter", "LATEST ERROR"), ("enter", "DURATION"), ("G t", "WAITED")), (120, 36)),
+    "run": Shot((("p", "failed in"),), (120, 30)),
+    "overview": Shot((("1", "throughput"),)),
+    "monitor": Shot((("%", "p50"),)),
+}  # fmt: skip
 """By the name of the file."""
 
 
@@ -60,25 +69,29 @@ def _mask_ids(row: list[Segment]) -> list[Segment]:
     ]
 
 
-async def _take(file: Path, shot: Shot, shown: screen.Screen) -> None:
-    for step in shot.steps:
-        if step.startswith(":"):
-            shown.main_screen.command_line.run(step)
-        else:
-            await shown.press(step)
-        await shown.ready()
-    await shown.until_shows(shot.shows)
-    file.write_text(await complete_picture(shown, masked=False))
+async def _take(shot: Shot, shown: screen.Screen) -> str:
+    await shown.pilot.resize_terminal(*shot.size)
+    for keys, text in shot.steps:
+        await shown.press(*keys.split())
+        await shown.until_shows(text)
+    await asyncio.sleep(_READING)
+    await shown.until(lambda: not shown.message, "no message")
+    for private in (socket.gethostname(), getpass.getuser(), shown.app.settings.paths.data.parent):
+        assert not re.search(rf"(?<!\w){re.escape(str(private))}\b", shown.text), shown.text
+    return picture(shown, masked=False)
 
 
-def write(folder: Path = FOLDER) -> None:
-    """Write all pictures."""
-    folder.mkdir(exist_ok=True)
-    for name, shot in SHOTS.items():
-        with TemporaryDirectory() as temporary, screen.home(Path(temporary) / "home") as home:
-            sample_cluster.fill(home.control)
-            home.play(partial(_take, folder / f"{name}.svg", shot), size=shot.size)
+async def _write(settings: Settings, folder: Path) -> None:
+    app = Cockpit(settings, environ={"TERM": "xterm-256color"})
+    async with app.run_test(size=(120, 40)) as pilot:
+        shown = screen.Screen(app, pilot, screen.StillClock())
+        await asyncio.sleep(_TRAFFIC)
+        for name, shot in SHOTS.items():
+            (folder / f"{name}.svg").write_text(await _take(shot, shown))
+            print(f"wrote {name}.svg")
 
 
 if __name__ == "__main__":
-    write()
+    FOLDER.mkdir(exist_ok=True)
+    with demo.running(print) as running:
+        asyncio.run(_write(running, FOLDER))

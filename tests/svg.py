@@ -4,14 +4,15 @@ Every row of the screen is a line of the file: a `<text>` in which each run of o
 `<tspan>`, after the `<rect>`s that lie behind it. So a row that changed is a line that changed.
 Blanks are kept as they are; those at the end of a row are left out, and the width of the picture
 gives them back. A class is named after the style it stands for and not numbered: a style that
-comes or goes renames no other. Frames, blocks and braille dots are paths, because fonts leave gaps
-between them; their characters stay in the text, invisible.
+comes or goes renames no other. Frames, blocks, braille dots and signs are paths, because fonts
+leave gaps between them or lack them; their characters stay in the text, invisible.
 
     <text y="50"> <tspan class="c5fafff-b" x="9">NAME</tspan>   <tspan class="cafd7ff" x="72">orders</tspan></text>
 """
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
@@ -35,7 +36,7 @@ _SPACE = "http://www.w3.org/2000/svg"
 _HEAD = f"""<svg xmlns="{_SPACE}" width="{{width}}" height="{{height}}" viewBox="0 0 {{width}} {{height}}" xml:space="preserve">
 <style>
 text{{{{font:{FONT}px "DejaVu Sans Mono",Menlo,"Liberation Mono","Courier New",monospace;white-space:pre}}}}
-rect,.block{{{{shape-rendering:crispEdges}}}}.line,.drawn{{{{fill:none}}}}
+rect,.block{{{{shape-rendering:crispEdges}}}}.line,.dots,.drawn{{{{fill:none}}}}.dots{{{{stroke-width:2.6;stroke-dasharray:2.6 1.9}}}}
 {{classes}}
 </style>
 <rect width="{{width}}" height="{{height}}" fill="{{ground}}"/>
@@ -156,15 +157,27 @@ def _backs(y: int, row: Sequence[Run], ground: str) -> str:
 _ARMS = {
     "LEFT": "l", "RIGHT": "r", "UP": "u", "DOWN": "d", "HORIZONTAL": "lr", "VERTICAL": "ud",
 }  # fmt: skip
-_DOTS = ((0, 0), (0, 1), (0, 2), (1, 0), (1, 1), (1, 2), (0, 3), (1, 3))
-"""The column and the row of each bit of a braille character."""
+_DOTS = ((0, 3), (1, 4), (2, 5), (6, 7))
+"""The bits of each row of a braille character."""
+_CIRCLE, _DIAMOND = "m1 9.5a3.5 3.5 0 1 0 7 0a3.5 3.5 0 1 0-7 0", "m.5 9.5l4-4 4 4-4 4z"
+_FILLED, _OUTLINE = 'fill="{}"', 'class="line" stroke="{}" stroke-width="1.3"'
+_SIGNS = {
+    "●": (_FILLED, _CIRCLE), "○": (_OUTLINE, _CIRCLE), "◌": (_OUTLINE + ' stroke-dasharray="1.4"', _CIRCLE),
+    "◆": (_FILLED, _DIAMOND), "◇": (_OUTLINE, _DIAMOND), "■": (_FILLED, "m1 6h7v7h-7z"),
+    "▲": (_FILLED, "m.5 13.5h8l-4-8z"), "▼": (_FILLED, "m.5 5.5h8l-4 8z"), "▸": (_FILLED, "m2 7v5l5-2.5z"),
+    "▶": (_FILLED, "m0 5.5v8l9-4z"), "◀": (_FILLED, "m9 5.5v8l-9-4z"), "‖": (_OUTLINE, "m3 4v11m3 0v-11"),
+    "✗": (_OUTLINE, "m1 6l7 7m0-7l-7 7"), "✓": (_OUTLINE, "m1 10l2.5 3 4.5-7.5"),
+    "→": (_OUTLINE, "m0 9.5h8m-3-3l3 3-3 3"), "←": (_OUTLINE, "m9 9.5h-8m3-3l-3 3 3 3"),
+    "░": (_FILLED + ' opacity=".3"', "m0 2h9v14h-9z"), "▒": (_FILLED + ' opacity=".5"', "m0 2h9v14h-9z"),
+}  # fmt: skip
+"""The attributes of each sign, and its path from the corner of its cell."""
 
 
 def _is_drawn(char: str) -> bool:
-    """Return whether a character is a solid line, a block or braille."""
+    """Return whether a character is a solid line, a block, braille or a sign."""
     if "─" <= char <= "╿":
         return not {"DASH", "DIAGONAL"} & set(name_of(char).split())
-    return "▀" <= char <= "▐" or "\u2800" <= char <= "\u28ff"
+    return char in _SIGNS or "▀" <= char <= "▐" or "\u2800" <= char <= "\u28ff"
 
 
 def _paths(y: int, row: Sequence[Run]) -> str:
@@ -172,10 +185,16 @@ def _paths(y: int, row: Sequence[Run]) -> str:
     found: dict[str, str] = {}
     for run in (run for run in row if _is_drawn(run.text[0])):
         at, colour = run.at, run.paint.fore
+        if run.text[0] >= "\u2800":
+            look = f'class="dots" stroke="{colour}"'
+            found[look] = found.get(look, "") + _dots(run.text, at * WIDE, y * HIGH)
+            continue
         for char, same in groupby(run.text):
             count = len(list(same))
             step = count if char in "─━═▀▁▂▃▄▅▆▇█" else 1
-            if char < "▀":
+            if char in _SIGNS:
+                look, shape = _SIGNS[char][0].format(colour), _sign
+            elif char < "▀":
                 heavy = ' stroke-width="2.5"' * ("HEAVY" in name_of(char))
                 look, shape = f'class="line" stroke="{colour}"{heavy}', _line
             else:
@@ -208,20 +227,31 @@ def _line(char: str, x: int, y: int, width: int) -> str:
     return found
 
 
+def _sign(char: str, x: int, y: int, _width: int) -> str:
+    return f"M{x} {y}{_SIGNS[char][1]}"
+
+
+def _dots(text: str, x: int, y: int) -> str:
+    """Return a dashed line for each horizontal series of braille dots."""
+    found = ""
+    for row, bits in enumerate(_DOTS):
+        marks = "".join(str(ord(char) >> bit & 1) for char in text for bit in bits)
+        for dots in re.finditer("1+", marks):
+            found += f"M{x + 1 + 4.5 * dots.start():g} {y + 2.5 + 4.5 * row:g}h{4.5 * len(dots[0]) - 1:g}"
+    return found
+
+
 def _block(char: str, x: int, y: int, width: int) -> str:
-    """Return the rectangles of a block or of braille dots."""
+    """Return the rectangle of a block."""
     code = ord(char)
-    if code >= 0x2800:
-        dots = (dot for bit, dot in enumerate(_DOTS) if code >> bit & 1)
-        areas = [(1 + column * 4.5, 1 + row * 4.5, 2.5, 2.5) for column, row in dots]
-    elif char in "▀▐":
-        areas = [(0, 0, width, HIGH / 2) if char == "▀" else (WIDE / 2, 0, WIDE / 2, HIGH)]
+    if char in "▀▐":
+        left, top, w, h = (0, 0, width, HIGH / 2) if char == "▀" else (WIDE / 2, 0, WIDE / 2, HIGH)
     elif char <= "█":
         height = HIGH * (code - 0x2580) / 8
-        areas = [(0, HIGH - height, width, height)]
+        left, top, w, h = 0, HIGH - height, width, height
     else:
-        areas = [(0, 0, WIDE * (0x2590 - code) / 8, HIGH)]
-    return "".join(f"M{x + a:g} {y + b:g}h{w:g}v{h:g}h-{w:g}z" for a, b, w, h in areas)
+        left, top, w, h = 0, 0, WIDE * (0x2590 - code) / 8, HIGH
+    return f"M{x + left:g} {y + top:g}h{w:g}v{h:g}h-{w:g}z"
 
 
 def _text(y: int, row: Sequence[Run]) -> str:

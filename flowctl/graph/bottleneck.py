@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 
 from msgspec import Struct
 
+from flowctl.graph.labels import rate
+
 BUSY = 0.9
 """Utilisation from which a processor counts as fully used."""
 SPARE = 0.95
@@ -111,7 +113,7 @@ def is_rated(stage: ProcessorLoad) -> bool:
 
 
 def _rate_limit(stage: ProcessorLoad) -> Limit:
-    reason = f"its rate allows {stage.rate:.3g}/s, {stage.depth} wait"
+    reason = f"its rate allows {rate(stage.rate)}/s, {stage.depth:,} waiting"
     return Limit(processor=stage.name, reason=reason, concurrency=stage.concurrency, rated=True)
 
 
@@ -124,13 +126,13 @@ def _idle_limit(stages: Sequence[ProcessorLoad]) -> Limit | None:
     if stage is None or waits[stage] < HELD:
         return None
     busy = f"only {100 * (stage.utilisation or 0.0):.0f}% busy"
-    reason = f"{busy}, does {stage.done:.3g}/s, {stage.depth} wait"
+    reason = f"{busy}, does {rate(stage.done)}/s, {stage.depth:,} waiting"
     return Limit(processor=stage.name, reason=reason, concurrency=stage.concurrency, idle=True)
 
 
 def _stuck_limit(stage: ProcessorLoad) -> Limit:
     why = "no executor runs" if stage.serves else "it takes no calls"
-    reason = f"{why}, {stage.depth} wait"
+    reason = f"{why}, {stage.depth:,} waiting"
     return Limit(
         processor=stage.name, reason=reason, concurrency=max(1, stage.concurrency), stuck=True
     )
@@ -138,11 +140,11 @@ def _stuck_limit(stage: ProcessorLoad) -> Limit:
 
 def _load_limit(stage: ProcessorLoad, offered: float, load: float) -> Limit:
     seconds = service_time(stage)
-    able = f"{stage.concurrency / seconds:.3g}/s" if seconds else "an unknown rate"
+    able = f"{rate(stage.concurrency / seconds)}/s" if seconds else "an unknown rate"
     busy = f"{100 * (stage.utilisation or 0.0):.0f}% of {stage.concurrency} executor{'s'[: stage.concurrency != 1]}"
-    held = f", {stage.depth} wait" if stage.depth else ""
+    held = f", {stage.depth:,} waiting" if stage.depth else ""
     needed = max(stage.concurrency, math.ceil(load / SPARE))
-    gets = f"gets {offered:.3g}/s" if offered >= _NOTHING else "gets nothing new"
+    gets = f"gets {rate(offered)}/s" if offered >= _NOTHING else "gets nothing new"
     reason = f"{busy} busy, {gets}, can do {able}{held}"
     enough = needed == stage.concurrency and stage.depth > 0
     return Limit(processor=stage.name, reason=reason, concurrency=needed, enough=enough)

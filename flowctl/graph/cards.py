@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from enum import StrEnum
+from itertools import dropwhile
+from operator import not_
 from typing import NamedTuple
 
 from flowctl.graph.bottleneck import BUSY
 from flowctl.graph.labels import amount, cut, first_fit, rate
 from flowctl.graph.live import ProcessorLive
+from flowctl.text.braille import DOTS_BELOW
 from flowctl.text.formatting import duration
 
-_BARS = " ▁▂▃▄▅▆▇█"
-_HEADROOM = 1.4
+_HEADROOM = 1.15
 """The top of a chart in relation to its greatest value, so that steady traffic is not a solid block."""
 _CALLS_IN_WORDS = 19
 """Columns from which a rate has its noun."""
@@ -165,16 +167,23 @@ def _right(text: str, width: int) -> str:
 def _chart(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     if numbers.rate and not numbers.history:  # not sampled, which is not the same as idle
         return [((" " * width, Role.PLAIN),)] * height
-    values = [*[0.0] * width, *numbers.history][-width:]
-    top = _HEADROOM * max(values)
-    eighths = [max(2, round(8 * height * value / top)) if value else 1 for value in values]
-    return [
-        tuple(
-            (_BARS[min(8, max(0, level - 8 * row))], Role.RATE if level > 1 else Role.SCALE)
-            for level in eighths
-        )
-        for row in reversed(range(height))
-    ]
+    values = [*dropwhile(not_, numbers.history)]
+    if not values:
+        return [*[((" " * width, Role.PLAIN),)] * (height - 1), (("⣀" * width, Role.SCALE),)]
+    top, (left, right) = _HEADROOM * max(values), DOTS_BELOW
+    dots = [max(1, round(4 * height * (value / top))) for value in _spread(values, 2 * width)]
+    rows = []
+    for row in reversed(range(height)):
+        levels = [min(4, max(0, level - 4 * row)) for level in dots]
+        cells = (left[a] | right[b] for a, b in zip(levels[::2], levels[1::2], strict=True))
+        rows.append("".join(chr(0x2800 + cell) if cell else " " for cell in cells))
+    return [((row, Role.RATE),) for row in rows]
+
+
+def _spread(values: list[float], number: int) -> list[float]:
+    """Return the last `number` values; fewer ones are repeated, so that a chart spans its data."""
+    values = values[-number:]
+    return [values[column * len(values) // number] for column in range(number)]
 
 
 def _load(numbers: ProcessorLive, width: int) -> Row:

@@ -54,7 +54,7 @@ _LR, _TB = Orient.LR, Orient.TB
 _FULL, _SHORT, _RATE, _NONE = Level
 _LIVE = (
     Choice(_LR, _FULL, 30), Choice(_LR, _FULL, 26), Choice(_LR, _SHORT, 24), Choice(_LR, _SHORT, 21),
-    Choice(_LR, _SHORT, 20), Choice(_LR, _RATE, 20), Choice(_LR, _SHORT, 17), Choice(_LR, _RATE, 16),
+    Choice(_LR, _RATE, 21), Choice(_LR, _RATE, 20), Choice(_LR, _SHORT, 17), Choice(_LR, _RATE, 16),
     Choice(_TB, _SHORT, 27), Choice(_TB, _RATE, 21), Choice(_TB, _RATE, 17),
     Choice(_LR, _NONE, 20), Choice(_LR, _NONE, 16), Choice(_LR, _NONE, 14), Choice(_TB, _NONE, 15),
     Choice(_TB, _SHORT, 19, True), Choice(_TB, _RATE, 13, True), Choice(_LR, _NONE, 12, True),

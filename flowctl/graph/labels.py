@@ -8,6 +8,7 @@ from enum import StrEnum
 from flowctl.graph.build import Graph
 from flowctl.graph.live import PlugLive
 from flowctl.model.summaries import Trend
+from flowctl.text.braille import PLAIN_DOTS
 from flowctl.text.formatting import duration
 
 
@@ -25,7 +26,7 @@ _ON_LINE = {Level.FULL: 19, Level.SHORT: 9, Level.RATE: 6, Level.NONE: 0}
 _BESIDE_LINE = {Level.FULL: 38, Level.SHORT: 20, Level.RATE: 6, Level.NONE: 0}
 _STILL = {Level.FULL: 28, Level.SHORT: 12, Level.RATE: 0, Level.NONE: 0}
 _ARROWS = {Trend.GROWING: " ▲", Trend.SHRINKING: " ▼", Trend.STEADY: ""}
-_PLAIN = str.maketrans("▲▼→…●○◌◇◆■‖✗↻·▁▂▃▄▅▆▇█", "^v>~*ooo##=x@._.-=+*%#")
+_PLAIN = {**str.maketrans("▲▼→…●○◌◇◆■‖✗↻·", "^v>~*ooo##=x@."), **PLAIN_DOTS}
 
 
 def label_width(graph: Graph, level: Level, *, live: bool, flat: bool = True) -> int:
@@ -43,15 +44,15 @@ def plug_texts(numbers: PlugLive | None, level: Level, widths: Sequence[int]) ->
     if not numbers.has_backlog:
         return [first_fit(widths[0], leaving), "", ""][: len(widths)]
     depth, is_full = amount(numbers.depth), level is Level.FULL
-    waiting = f"{depth} waiting{_ARROWS[numbers.trend]}", f"{depth} waiting", f"{depth} wait"
+    waiting = f"{depth} waiting{_ARROWS[numbers.trend]}", f"{depth} waiting"
     forecast = _forecast(numbers) if is_full else ""
     if len(widths) == 1:
         parts = [leaving, waiting[0], forecast]
         together = (", ".join(filter(None, some)) for some in (parts, parts[:2]))
-        return [first_fit(widths[0], *together, *waiting, leaving)]
+        return [first_fit(widths[0], *together, *waiting, f"{depth} wait", leaving)]
     differs = is_full and numbers.trend is not Trend.STEADY and numbers.in_rate is not None
     both = f"in {rate(numbers.in_rate)}, out {rate(numbers.out_rate)}/s" if differs else leaving
-    choices = (both, leaving), waiting, (forecast,)
+    choices = (both, leaving), (*waiting, f"◇ {depth}"), (forecast,)
     return [first_fit(width, *texts) for width, texts in zip(widths, choices, strict=False)]
 
 

@@ -208,12 +208,13 @@ def _caption_slots(
     taken: set[tuple[int, int]] = set()
     for step, most in ((-1, 1), (1, 1), (1, 2)):
         for name, label in labels.items():
-            y, left, right = label.y + step, label.x - 1, label.x + label.width + 2
+            y, left, right = label.y + step, label.x - 1, label.x + label.width + 1
             is_free = 0 <= y < len(canvas) and set(canvas[y][left:right]) == {" "}
             if is_free and (label.x, y) not in taken and len(found[name]) < most:
                 taken.add((label.x, y))
-                before = "".join(canvas[y][max(0, right - _CAPTION) : left])
-                left -= len(before) - len(before.rstrip())
+                before = "".join(canvas[y][max(0, min(left, right - _CAPTION) - 1) : left])
+                # One cell stays free beside a card or a line.
+                left -= len(before) - len(before.rstrip()) - bool(before.strip())
                 found[name] += (TextSlot(x=left, y=y, width=right - left, middle=True),)
     return found
 

@@ -36,15 +36,15 @@ def size(number: float) -> str:
 
 
 def duration(seconds: float | None) -> str:
-    """Return a duration in its two largest units.
+    """Return a duration in its two largest units; only zero is shown as zero.
 
-    >>> duration(0.0042), duration(1.25), duration(250), duration(90_000)
-    ('4.2ms', '1.2s', '4m10s', '1d1h')
+    >>> duration(0.00002), duration(0.0042), duration(1.25), duration(250), duration(90_000)
+    ('0.1ms', '4.2ms', '1.2s', '4m10s', '1d1h')
     """
     if seconds is None:
         return NOTHING
     if seconds < 1:
-        return f"{_digits(seconds * 1000)}ms"
+        return f"{_digits(0.1 if 0 < seconds < 1e-4 else seconds * 1000)}ms"
     if seconds < 60:
         return f"{_digits(seconds)}s"
     return _units(int(seconds + 0.5))

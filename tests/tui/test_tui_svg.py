@@ -67,7 +67,8 @@ def test_colours_are_those_of_the_terminal(style: str, fore: str, back: str) -> 
         ("╭─", "M9 9.5Q4.5 9.5 4.5 14.5V18M9 9.5H18"),
         ("┤", "M0 9.5H4.5M4.5 0V18"),
         ("▄▄█", "M0 9h18v9h-18zM18 0h9v18h-9z"),
-        ("⠁", "M1 1h2.5v2.5h-2.5z"),
+        ("⠁", "M1 2.5h3.5"),
+        ("▸", "M0 0m2 7v5l5-2.5z"),
     ],
 )
 def test_lines_and_blocks_are_paths_that_reach_the_edges_of_their_cells(

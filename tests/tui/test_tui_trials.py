@@ -42,22 +42,22 @@ def test_a_failure_is_repaired_in_the_draft_and_tried_with_the_same_input(home: 
         await shown.until_shows("ZeroDivisionError: division by zero")
         await shown.until_shows("output  got 12")
         await shown.press("escape")
-        await shown.until_shows("! ZeroDivision")
-        assert "= 12" in shown.text  # on the card of `parse`
+        await shown.until_shows("✗ ZeroDivision")
+        assert "✓ 12" in shown.text  # on the card of `parse`
         assert "printed got 12" in shown.text  # on that of `store`
         assert "trial, live queues unchanged" in shown.text
         assert "store  ZeroDivisionError: division by zero" in shown.text
         edit(shown, "def do(x): return x * 2\n")
         await shown.press("e")
-        await shown.until_gone("! ZeroDivision")
+        await shown.until_gone("✗ ZeroDivision")
         shown.main_screen.view.go_to(Item("parse"))  # type: ignore[attr-defined]
         await shown.press("t")
         await shown.until_shows("the same input again")
         await shown.press("enter")
         await shown.until_shows("trial: 3 calls")
-        assert shown.text.count("= 24") == 2
+        assert shown.text.count("✓ 24") == 2
         await shown.press("escape")
-        await shown.until_gone("= 24")
+        await shown.until_gone("✓ 24")
         assert "draft: 1 changed" in shown.text
 
     home.play(play, size=(120, 30))
@@ -88,7 +88,7 @@ def test_the_last_run_is_repeated_from_any_card(home: Home) -> None:
             await shown.until_shows("run parse.do again with 12")
             await shown.press("enter")
             await shown.until_shows("trial: 3 calls")
-            assert shown.text.count("= 12") == 3
+            assert shown.text.count("✓ 12") == 3
 
     home.play(play, size=(120, 30))
 
@@ -106,11 +106,11 @@ def test_the_picture_follows_the_run(home: Home, tmp_path: Path) -> None:
         await shown.type("12")
         await shown.press("enter")
         await shown.until_shows("trial running: 2 calls")
-        assert "= 12" in shown.text
-        assert "> running" in shown.text
+        assert "✓ 12" in shown.text
+        assert "● running" in shown.text
         go.touch()
         await shown.until_shows("trial: 3 calls")
-        assert "> running" not in shown.text
+        assert "● running" not in shown.text
 
     home.play(play, size=(120, 30))
 
@@ -146,13 +146,13 @@ def test_a_run_can_be_cancelled(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
         await shown.press("t", "enter")
-        await shown.until_shows("> running")
+        await shown.until_shows("● running")
         assert "trial running: 1 call" in shown.text
         assert "t cancel" in shown.text
         await shown.press("t")
         await shown.until_shows("cancelled")
         await shown.press("t", "enter")
-        await shown.until_shows("> running")
+        await shown.until_shows("● running")
         await shown.press("escape")
         await shown.until_gone("trial")
 

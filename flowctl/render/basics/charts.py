@@ -16,6 +16,7 @@ from flowctl.render.basics import text_width
 from flowctl.render.basics.boxes import centered, fit
 from flowctl.render.basics.lines import EMPTY, Line, Span, join_cells, line
 from flowctl.render.basics.tones import Tone
+from flowctl.text.braille import DOTS_BELOW
 from flowctl.text.formatting import NOTHING, clock_time, count, duration, printable, size
 
 Values = Sequence[float | None]
@@ -23,14 +24,14 @@ Values = Sequence[float | None]
 _BARS = " ▁▂▃▄▅▆▇█"
 _PLAIN_BARS = " .:-=+*#@"
 _EIGHTHS = " ▏▎▍▌▋▊▉█"
-_DOTS_BELOW = ((0, 0x40, 0x44, 0x46, 0x47), (0, 0x80, 0xA0, 0xB0, 0xB8))
-"""Bits of the lowest 0 to 4 dots in the left and the right column of a braille cell."""
 LEAST_HEIGHT = 5
 """The lines that a chart with a legend and axes needs."""
+_GOOD_HEIGHT = 8
 NO_DATA = "no data yet"
 _LEAST_WIDTH = 22
 _PLAIN_MARKS = "#*ox"
 _ROUND = (1, 1.5, 2, 3, 4, 5, 6, 8, 10)
+_LEAST_TOPS = {Unit.PERCENT: 100.0, Unit.SECONDS: 0.001}
 _BYTES = (Unit.BYTES, Unit.BYTES_PER_SECOND)
 _SUFFIXES = {Unit.PER_SECOND: "/s", Unit.BYTES_PER_SECOND: "/s", Unit.PERCENT: "%"}
 _TITLES = {"load": "load average", "cpu": "CPU, % of one core"}
@@ -100,7 +101,7 @@ def format_value(value: float | None, unit: Unit) -> str:
     if value is None:
         return NOTHING
     if unit is Unit.SECONDS:
-        return f"{value * 1e6:.0f}µs" if 0 < value < 1e-3 else duration(value)
+        return duration(value)
     if unit in _BYTES:
         return size(value) + _SUFFIXES.get(unit, "")
     if unit is Unit.NUMBER and 1 <= abs(value) < 99_999:
@@ -157,7 +158,9 @@ def stack(
         chosen = sorted(range(len(every)), key=lambda n: not any(every[n].series.values))[:height]
         rows = _sparklines([every[n] for n in sorted(chosen)], width, ascii_only)
         return [fit(row, width) for row in [*rows, *[EMPTY] * height][:height]]
-    number = max(1, number)
+    # A chart of zeros leaves its room to the others.
+    charts = [c for c in charts if any(any(series.values) for series in c.series)] or charts
+    number = max(1, min(number, len(charts), max(2, height // _GOOD_HEIGHT)))
     return [
         row
         for n, chart in enumerate(charts[:number])
@@ -180,7 +183,7 @@ def _rows_of(chart: Chart) -> list[_Row]:
     known = [value for series in chart.series for value in series.values if value is not None]
     low, high = min([0.0, *known]), max([0.0, *known])
     base = 1024 if chart.unit in _BYTES else 60 if chart.unit is Unit.SECONDS and high > 60 else 10
-    least = 100.0 if chart.unit is Unit.PERCENT else 0.0 if low or high else 1.0
+    least = _LEAST_TOPS.get(chart.unit, 0.0 if low or high else 1.0)
     low, top = -_round_up(-low, base), max(least, _round_up(high, base))
     tones = {} if chart.is_value else _TONES
     return [
@@ -275,7 +278,7 @@ def _paint(grid: list[list[tuple[str, Tone]]], row: _Row, mark: str, *, is_first
         level = None if value is None else _level(value - row.low, row.top - row.low, dots - 1)
         if level is not None and (is_first or value):  # a line of zeros would hide the first series
             low, high = sorted((level, zero if is_filled else level if before is None else before))
-            below, first, last = _DOTS_BELOW[x % 2], low // up, high // up
+            below, first, last = DOTS_BELOW[x % 2], low // up, high // up
             for y in range(first, last + 1):
                 upper = below[high % 4 + 1 if y == last else 4]
                 masks[y, x // across] |= upper - below[low % 4] if y == first else upper

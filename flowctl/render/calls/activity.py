@@ -24,6 +24,7 @@ _SIGNS = {
 }
 _FIELD = re.compile(r'(?:, ?)?"(\w+)": ?(?:"([\w.@-]+)")?')
 _PLACE = re.compile(r'  File "(.*)", line (\d+), in (.*)')
+_BEFORE = len("12:00:00 ✓ 29.1ms ")
 _INPUT_BYTES, _INPUT_LINES = 4_000, 200
 """Limits of an input in the panel; the page of its call has all of it."""
 
@@ -35,26 +36,30 @@ def call_lines(activity: Activity, width: int) -> list[Line]:
     for call in activity.calls:
         sign, tone = _SIGNS.get(call.status, ("●", Tone.WARN))
         given = activity.inputs.get(call.id)
-        text = _preview(given, width) if given else str(call.status)
+        socket = f"{call.socket.partition('.')[2]} " * has_several
+        text = _preview(given, width - _BEFORE - len(socket)) if given else str(call.status)
         what = (_error(call, width), Tone.BAD) if call.failure else (text, Tone.PLAIN)
         took = "" if call.duration is None else duration(call.duration)
-        socket = (f"{call.socket.partition('.')[2]} " * has_several, Tone.NAME)
         found.append(
-            line((_time(call), Tone.DIM), (f" {sign} ", tone), (f"{took:>5} ", Tone.TIME), socket, what)
+            line((_time(call), Tone.DIM), (f" {sign} ", tone), (f"{took:>6} ", Tone.TIME), (socket, Tone.NAME), what)
         )  # fmt: skip
     return found
 
 
 def _preview(given: Value, width: int) -> str:
-    """Return an input in few cells.
+    """Return an input in few cells; if it is too long, only its first field keeps its name.
 
     >>> _preview(Value(b'{"id": 4711, "item": "tea", "to": {"zip": 1}}'), 40)
     'id=4711 item=tea to={zip=1}'
+    >>> _preview(Value(b'{"id": 4711, "item": "tea", "count": 2}'), 18)
+    'id=4711 tea 2'
     """
-    text = body_text(given, 2 * width)
+    text = body_text(given, 4 * max(10, width))
     if not text.startswith('{"'):
         return text
-    short = _FIELD.sub(lambda found: f" {found[1]}={found[2] or ''}", text)
+    short = _FIELD.sub(lambda field: f" {field[1]}={field[2] or ''}", text)
+    if len(short) > width + len("{ }"):
+        short = _FIELD.sub(lambda f: f" {f'{f[1]}=' * (f.start() == 1)}{f[2] or ''}", text)
     return short.replace("{ ", "{")[1:].removesuffix("}")
 
 

@@ -73,6 +73,8 @@ class StartRequest(msgspec.Struct, frozen=True, kw_only=True):
     options: tuple[str, ...] = ("--stop-workers",)
     """Additional options of each agent."""
     scheduler: bool = True
+    environment: dict[str, str] = {}
+    """Additional environment variables of the daemons."""
 
 
 def record_file(paths: Paths) -> Path:
@@ -116,7 +118,9 @@ def start(settings: Settings, order: StartRequest, *, detached: bool) -> list[Me
     settings.paths.make()
     running, gone = _running_and_missing(settings.paths, detached=detached)
     to_start = gone if running else _plan_daemons(order)
-    members = [_spawn(settings, member, detached=detached) for member in to_start]
+    members = [
+        _spawn(settings, member, order.environment, detached=detached) for member in to_start
+    ]
     _record(settings.paths, [*running, *members])
     return members
 
@@ -207,12 +211,14 @@ def _planned_daemon(program: str, name: str, *options: str) -> Member:
     return Member(name=name, program=program, pid=0, started="", log="", options=options)
 
 
-def _spawn(settings: Settings, member: Member, *, detached: bool) -> Member:
+def _spawn(
+    settings: Settings, member: Member, variables: dict[str, str], *, detached: bool
+) -> Member:
     program, name = member.program, member.name
     log = settings.paths.logs / (
         f"{program}-{name}.log" if program == "agentd" else f"{program}.log"
     )
-    environment = {**os.environ, **settings.environment()}
+    environment = {**os.environ, **settings.environment(), **variables}
     if detached:  # the limit is for supervisors that kill; `down` waits unless it is forced
         environment.pop("FLOWCTL_DRAIN_TIMEOUT", None)
     with log.open("ab") as stream:

@@ -34,6 +34,7 @@ _FIRST_ORDER = 4700
 _ITEMS = ("tea", "cup", "tea", "pot", "cup")
 _FAILS_EVERY = 17
 _START_TIMEOUT = 90.0
+_QUICK_CHARTS = {"FLOWCTL_SAMPLE_EVERY": "2"}
 
 
 class Progress(NamedTuple):
@@ -58,7 +59,9 @@ def running(report: Callable[[str], None]) -> Iterator[Settings]:
     ):
         report("starting a scheduler and an agent")
         recipes.apply(control, recipes.plan(control, recipe()))
-        with run_recipe.running_daemons(settings, control, slots=SLOTS, interrupt=True):
+        with run_recipe.running_daemons(
+            settings, control, slots=SLOTS, interrupt=True, environment=_QUICK_CHARTS
+        ):
             report(f"starting the processors of {NETWORK}")
             waiting.until(lambda: _readiness(control), control.clock, timeout=_START_TIMEOUT)
             with _orders(settings):

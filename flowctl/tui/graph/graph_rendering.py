@@ -129,7 +129,7 @@ def _write(sheet: _Sheet, slot: TextSlot, spans: Sequence[Span]) -> None:
         return
     padded = pad(slot, text)
     x = slot.x + padded.index(text)
-    if slot.middle and len(text) + 2 <= slot.width:
+    if slot.middle and len(text) < slot.width:
         x, spans = x - 1, [Span(f" {text} ", spans[0].tone)]
     for piece, tone in spans:
         sheet.write(x, slot.y, piece)
@@ -154,8 +154,8 @@ def _spans(scene: Scene, written: Written) -> list[Span]:
 
 
 def _title_tone(scene: Scene, item: Item) -> Tone:
-    if item == scene.cursor:
-        return Tone.HERE
+    if item == scene.cursor:  # a card of one line has no frame that could show the selection
+        return Tone.HERE if scene.drawing.line else Tone.TITLE
     if _is_dimmed(scene, item):
         return Tone.DIM
     return Tone.MATCH if item in scene.found and not scene.only_found else Tone.STRONG

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Collection, Sequence
 from functools import lru_cache, partial
 from itertools import islice
+from math import isclose
 
 from msgspec.structs import replace
 
@@ -156,7 +157,8 @@ class SelectionPanels:
         if target.kind == "network":
             return wrap_words(line((f"{item.name} is in another network", Tone.DIM)), width)
         known = self.feeds["calls"].value if target == self._target else None
-        selected = Selected(target, seen.topology, seen.reading, known, self._key_of)
+        now = view.main_screen.cockpit.clock.now()
+        selected = Selected(target, seen.topology, seen.reading, known, self._key_of, now)
         found = [*head, *selected.lines(width)]
         spare = height - len(found) - 1
         if spare >= _LEAST_CODE and target == self._target:
@@ -221,9 +223,12 @@ class SelectionPanels:
 
 
 def _essential(chart: Chart) -> Chart:
-    """Return a chart without the further series that are zero, or lie between others."""
-    further = (item for item in chart.series[1:] if any(item.values) and item.name != "p95")
-    return replace(chart, series=(*chart.series[:1], *further))
+    """Return a chart without the series that are zero, lie between others, or would cover the first."""
+    totals = {item.name: sum(filter(None, item.values)) for item in chart.series}
+    keeps_up = isclose(totals.get("in", 0), totals.get("out", 0), rel_tol=0.05)
+    hidden = ("p95", "in") if keeps_up else ("p95",)
+    shown = tuple(item for item in chart.series if totals[item.name] and item.name not in hidden)
+    return replace(chart, series=shown or chart.series[:1])
 
 
 def _read_hosts(control: Control) -> tuple[list[Agent], Chart | None]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import statistics
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from typing import NamedTuple
 
 from flowctl.graph import cards
@@ -28,7 +29,7 @@ from flowctl.render.basics.boxes import beside, fit
 from flowctl.render.basics.lines import EMPTY, Line, Span, line, wrap_words
 from flowctl.render.basics.tones import Tone
 from flowctl.services.monitoring.flow_graphs import SPAN, Reading
-from flowctl.text.formatting import clock_time, duration, one_line, plural, printable
+from flowctl.text.formatting import duration, one_line, plural, printable, time_of_day
 from flowctl.tui.core.targets import Target
 
 Keys = Callable[[str], str]
@@ -57,6 +58,7 @@ class Selected:
     reading: Reading
     activity: Activity | None
     key: Keys
+    now: datetime
 
     def lines(self, width: int) -> list[Line]:
         """Return the notes, wrapped, and then the facts."""
@@ -158,7 +160,7 @@ class Selected:
         yield "hosts", Span(", ".join(activity.agents) if activity else "", Tone.NAME)
         yield "code", Span(f"network {spec.network}" if spec.network else _source(spec.source))
         if made := activity.version if activity else None:
-            since = f"{clock_time(made.at, 'minutes')[5:16]} by {made.who}"
+            since = f"{time_of_day(made.at, self.now)} by {made.who}"
             yield "version", Span(f"{made.network}@{made.version}, {since}")
         yield "description", Span(one_line(spec.description, 200))
         yield "timeout", Span(duration(spec.timeout) if spec.timeout else "")

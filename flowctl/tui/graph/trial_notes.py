@@ -21,7 +21,6 @@ from flowctl.render.calls.trials import count_calls, failures
 from flowctl.text.formatting import one_line, plural, printable
 
 Records = Sequence[CallRecords]
-_NO_RESULT = "no result"
 
 
 def summary(trial: Trial) -> Span:
@@ -76,7 +75,7 @@ def describe_item(trial: Trial, item: Item) -> list[Span]:
     if call.failure:  # first, as the end of the line may be cut
         spans += [Span(printable(failure_text(call)), Tone.BAD), Span(" with ", Tone.DIM), given]
     else:
-        spans += [given, Span(" -> ", Tone.DIM), Span(_result_text(chosen), Tone.NOTE)]
+        spans += [given, Span(" → ", Tone.DIM), Span(_result_text(chosen), Tone.NOTE)]
     if call.output:
         spans += [Span("  printed ", Tone.DIM), Span(printable(one_line(call.output)))]
     return spans
@@ -117,18 +116,17 @@ def _outcome(found: Records) -> Span:
     """Return the outcome of the only call, or the number of calls."""
     failed, last = failures(found), found[-1]
     if last.call.status is CallStatus.RUNNING:
-        return Span(f"> running{f', call {len(found)}' if len(found) > 1 else ''}", Tone.WARN)
+        return Span(f"● running{f', call {len(found)}' if len(found) > 1 else ''}", Tone.WARN)
     if len(found) > 1:
         text = plural(len(found), "call")
         if failed:
-            return Span(f"! {len(failed)} of {text}", Tone.BAD)
-        return Span(f"= {text}", Tone.GOOD)
+            return Span(f"✗ {len(failed)} of {text}", Tone.BAD)
+        return Span(f"✓ {text}", Tone.GOOD)
     if failed:
-        return Span(f"! {failure_text(last.call)}", Tone.BAD)
+        return Span(f"✗ {failure_text(last.call)}", Tone.BAD)
     if last.call.status is CallStatus.FINISHED:
-        result = _result_text(last)
-        return Span(f"{'✓' if result == _NO_RESULT else '='} {result}", Tone.GOOD)
-    return Span(f"? {last.call.status}", Tone.WARN)
+        return Span(f"✓ {_result_text(last)}", Tone.GOOD)
+    return Span(f"◌ {last.call.status}", Tone.WARN)
 
 
 def _sent_text(found: Records, results: Mapping[str, Result | None]) -> str:
@@ -152,4 +150,4 @@ def _result_text(records: CallRecords) -> str:
     result = records.result
     if result is None:
         return records.call.status.value
-    return _NO_RESULT if result.body == b"null" else body_text(result)
+    return "no result" if result.body == b"null" else body_text(result)

@@ -3,19 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from math import ceil
 from typing import Any
 
 from flowctl.presenters.kinds import sheet
 from flowctl.render.basics import lines as text
+from flowctl.render.basics.boxes import beside, fit
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.table import Sheet, Table, single
-from flowctl.render.basics.text_width import pad
+from flowctl.render.basics.text_width import pad, size
 from flowctl.render.basics.tones import Tone, tone_of
 from flowctl.render.basics.yaml import to_yaml
 from flowctl.text.formatting import clock_time, printable
 from flowctl.tui.core.background_reads import Link, Read
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
+
+_LEAST_ROWS = 4
+_NESTED = ("spec", "source", "resources")
+"""The fields of a document that consist of further fields."""
 
 
 class Detail(TextView):
@@ -44,7 +50,12 @@ class Describe(Detail):
 
     def lines(self, value: Any) -> Sequence[Line]:
         """Return the sheet as lines."""
-        return sheet_lines(value)
+        return sheet_lines(value, self.pager.size.width - 1)
+
+    def on_resize(self) -> None:
+        """Arrange the properties for the new width."""
+        if self.reading.value is not None:
+            self.call_after_refresh(self.show, self.reading.value, stale=False)
 
     def command(self) -> str:
         """Return the same as a command."""
@@ -59,8 +70,8 @@ class Yaml(Detail):
     words = "One object as YAML"
 
     def lines(self, value: Any) -> Sequence[Line]:
-        """Return the document as lines."""
-        return [yaml_line(row) for row in to_yaml(single(value)).splitlines()]
+        """Return the document as lines, without its empty fields."""
+        return [yaml_line(row) for row in to_yaml(_filled(single(value))).splitlines()]
 
     def command(self) -> str:
         """Return the same as a command."""
@@ -119,16 +130,37 @@ def _about(view: TextView) -> Target:
     return view.place.about
 
 
-def sheet_lines(shown: Sheet) -> list[Line]:
-    """Return everything about one object as lines."""
-    return list(_sheet_lines(shown))
+def sheet_lines(shown: Sheet, width: int = 0) -> list[Line]:
+    """Return everything about one object as lines; its properties in as many columns as fit `width`."""
+    return list(_sheet_lines(shown, width))
 
 
-def _sheet_lines(shown: Sheet) -> Iterator[Line]:
-    widest = max((len(key) for key, _ in shown.properties), default=0)
-    for key, value in shown.properties:
-        tone = tone_of(key.lower().replace(" ", "_"), "" if value == "-" else value)
-        yield text.line((f"{key:<{widest}}  ", Tone.DIM), (printable(value), tone))
+def _property_lines(properties: Sequence[tuple[str, str]]) -> list[Line]:
+    widest = max((len(key) for key, _ in properties), default=0)
+    return [
+        text.line(
+            (f"{key:<{widest}}  ", Tone.DIM),
+            (
+                printable(value),
+                tone_of(key.lower().replace(" ", "_"), "" if value == "-" else value),
+            ),
+        )
+        for key, value in properties
+    ]
+
+
+def _in_columns(properties: Sequence[tuple[str, str]], width: int) -> list[Line]:
+    for number in (3, 2):
+        rows = max(_LEAST_ROWS, ceil(len(properties) / number))
+        parts = [_property_lines(properties[n : n + rows]) for n in range(0, len(properties), rows)]
+        if parts and all(size(row.text) + 2 <= width // number for part in parts for row in part):
+            *left, last = parts
+            return beside(*([fit(row, width // number) for row in part] for part in left), last)
+    return _property_lines(properties)
+
+
+def _sheet_lines(shown: Sheet, width: int) -> Iterator[Line]:
+    yield from _in_columns(shown.properties, width)
     for title, table in shown.tables:
         yield from (text.EMPTY, text.line((title, Tone.HEAD)))
         yield from _table_lines(table)
@@ -147,15 +179,27 @@ def _table_lines(table: Table) -> Iterator[Line]:
     yield text.line((_pad_cells(titles, sizes), Tone.DIM))
     for row, document in zip(table.rows, table.items, strict=True):
         pieces: list[tuple[str, Tone]] = [("  ", Tone.PLAIN)]
-        for n, size in zip(kept, sizes, strict=True):
+        for n, cells in zip(kept, sizes, strict=True):
             key = table.columns[n].key
-            pieces.append((pad(printable(row[n]), size), tone_of(key, document.get(key))))
+            pieces.append((pad(printable(row[n]), cells), tone_of(key, document.get(key))))
             pieces.append(("  ", Tone.PLAIN))
         yield text.line(*pieces)
 
 
 def _pad_cells(cells: Sequence[str], sizes: Sequence[int]) -> str:
     return "  " + "  ".join(cell.ljust(size) for cell, size in zip(cells, sizes, strict=True))
+
+
+def _filled(document: Any) -> Any:
+    """Return a document without the fields that have no value; users' data in it stays whole.
+
+    >>> _filled({"name": "a", "error": "", "spec": {"retries": 0, "tags": [], "env": {"A": ""}}})
+    {'name': 'a', 'spec': {'retries': 0, 'env': {'A': ''}}}
+    """
+    if not isinstance(document, dict):
+        return document
+    fields = ((key, _filled(v) if key in _NESTED else v) for key, v in document.items())
+    return {key: value for key, value in fields if value not in (None, "", [], (), {})}
 
 
 def yaml_line(shown: str) -> Line:

@@ -13,6 +13,7 @@ from textual.theme import Theme
 
 from flowctl.errors import InvalidInput
 from flowctl.render.basics.tones import Tone
+from flowctl.text.braille import PLAIN_DOTS
 
 DEFAULT = "dark"
 
@@ -252,6 +253,7 @@ _PLAINER = str.maketrans(
         "↑": "^",
         "↓": "v",
         **{chr(0x2801 + dots): "#" for dots in range(255)},
+        **{chr(code): mark for code, mark in PLAIN_DOTS.items()},
         chr(0x2800): " ",
         **dict.fromkeys("┏┓┗┛┠┨┯┷╠╣╦╩═║▐", "#"),
     }

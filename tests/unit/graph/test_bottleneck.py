@@ -113,7 +113,7 @@ def test_processor_with_zero_concurrency_and_a_backlog_is_the_bottleneck() -> No
     assert found is not None
     assert (found.processor, found.reason, found.concurrency) == (
         "b",
-        "no executor runs, 40 wait",
+        "no executor runs, 40 waiting",
         1,
     )
 
@@ -124,7 +124,7 @@ def test_processor_draining_its_backlog_gets_no_scale_up_advice() -> None:
     )
     found = find_limit([stage], [])
     assert found is not None
-    assert found.reason == "99% of 1 executor busy, gets nothing new, can do 5.05/s, 1400 wait"
+    assert found.reason == "99% of 1 executor busy, gets nothing new, can do 5.1/s, 1,400 waiting"
     assert found.advice == "its concurrency suffices for new calls, it is processing the backlog"
     found = find_limit([replace(stage, direct=15)], [])
     assert found is not None
@@ -138,7 +138,7 @@ def test_large_backlog_with_idle_executors_is_not_reported_as_keeping_up() -> No
     )
     assert found is not None
     assert (found.processor, found.idle) == ("a", True)
-    assert found.reason == "only 26% busy, does 0.85/s, 726 wait"
+    assert found.reason == "only 26% busy, does 0.85/s, 726 waiting"
     assert find_limit([replace(stage, depth=12)], []) is None
 
 
@@ -148,7 +148,7 @@ def test_rate_limited_processor_gets_no_scale_up_advice() -> None:
     )
     found = find_limit([stage], [])
     assert found is not None
-    assert found.reason == "its rate allows 1/s, 59 wait"
+    assert found.reason == "its rate allows 1/s, 59 waiting"
     assert found.advice == "a higher concurrency would not help: raise its rate"
     slow = find_limit([replace(stage, utilisation=1.0)], [])
     assert slow is not None
@@ -159,7 +159,7 @@ def test_rate_limited_processor_gets_no_scale_up_advice() -> None:
 def test_stopped_processor_with_a_backlog_is_the_bottleneck() -> None:
     found = find_limit([ProcessorLoad(name="a", concurrency=3, depth=7, serves=False)], [])
     assert found is not None
-    assert found.reason == "it takes no calls, 7 wait"
+    assert found.reason == "it takes no calls, 7 waiting"
 
 
 def test_a_slow_processor_does_not_hide_a_slower_one_behind_it() -> None:

@@ -117,7 +117,7 @@ def test_backlog_of_a_processor_with_zero_concurrency_is_reported(control: Contr
     hold(control, 5)
     found = measure(control)
     assert found.limit is not None
-    assert (found.limit.processor, found.limit.reason) == ("store", "no executor runs, 5 wait")
+    assert (found.limit.processor, found.limit.reason) == ("store", "no executor runs, 5 waiting")
     assert found.overlay.processors["store"].limiting
 
 
