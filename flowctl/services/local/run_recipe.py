@@ -321,12 +321,18 @@ def needed_slots(spec: NetworkSpec) -> int:
 
 @contextmanager
 def running_daemons(
-    settings: Settings, control: Control, *, slots: int, interrupt: bool = False
+    settings: Settings,
+    control: Control,
+    *,
+    slots: int,
+    interrupt: bool = False,
+    environment: Mapping[str, str] = {},
 ) -> Iterator[Control]:
     """Run a scheduler and one agent for a `with` block; `interrupt` ends running calls at its end."""
-    members = local_daemons.start(
-        settings, local_daemons.StartRequest(agents=("local",), slots=slots), detached=False
+    request = local_daemons.StartRequest(
+        agents=("local",), slots=slots, environment={**environment}
     )
+    members = local_daemons.start(settings, request, detached=False)
     force = interrupt
     try:
         local_daemons.await_ready(control, members)

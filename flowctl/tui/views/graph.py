@@ -44,14 +44,14 @@ class Graph(PanelledView):
     one_network = takes = True
     signs = (
         ("● ○ ‖ ■", "running; not yet running; paused or closed; stopped"),
-        ("▂▃▅ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
+        ("⣠⣴⣶ 14/s 2ms", "calls of the last minutes; present rate; mean duration"),
         ("✗", "dead letters, recent failures, or it cannot start"),
         ("▲", "all executors busy, bottleneck, or held by its rate limit"),
         ("◌ ↻ ◇", "incomplete joins; retries; waiting or delayed messages"),
         ("169 waiting ▲", "messages in the queue of a plug, which grows (▼ shrinks)"),
         ("dotted, dashed", "error plug; plug that leads back"),
         ("+ ~ -", "added, changed, removed by the draft"),
-        ("= ! >", "trial: result, failure, running"),
+        ("✓ ✗ ●", "trial: result, failure, running"),
     )
 
     @staticmethod
