@@ -8,6 +8,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import groupby
 
 from flowctl.graph.build import Edge
@@ -276,6 +277,7 @@ def _card_tone(scene: Scene, name: str) -> Tone:
     return Tone.DIM if tone is Tone.PLAIN else tone
 
 
+@lru_cache(512)
 def box_tone(numbers: ProcessorLive | None) -> Tone:
     """Return the color of a card: fine, in need of attention, or failing."""
     roles = {fact.role for fact in (state(numbers), *troubles(numbers))} if numbers else set()

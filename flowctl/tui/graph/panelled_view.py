@@ -149,7 +149,7 @@ class PanelledView(DraftedView, Dashboard):
         super().show(value, stale=stale)
         is_same = before and (before.reading, before.topology) == (value.reading, value.topology)
         # A large network costs more to read.
-        at_rest = min(5.0, 2.0 + len(value.topology.processors) / 100)
+        at_rest = min(6.0, 2.0 + len(value.topology.processors) / 50)
         self.pace(has_changed=not is_same, at_rest=at_rest)
         # The errors name the number of dead letters, and a slow read must not leave those of another object.
         self._redraw_panels("errors", *(n for n, f in self.panels.feeds.items() if not f.is_known))
