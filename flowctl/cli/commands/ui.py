@@ -20,8 +20,9 @@ import typer
 
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
-from flowctl.cli.frame.output import emit, print_message, write_stderr
+from flowctl.cli.frame.output import emit, print_message
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.access import Token
 from flowctl.services.access.tokens import check
