@@ -60,7 +60,7 @@ def edit_recipe(terminal: Tmux) -> None:
 
 
 def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal: Tmux) -> None:
-    terminal.until("0 networks", "connected")
+    terminal.until("getting started", "connected")
     recipe = net.write(
         {"first": net.code_processor(CODE, "take"), "second": net.code_processor(CODE, "keep")},
         ["first.take -> second.keep"],
@@ -77,7 +77,7 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
     assert net.control.store.flows.processor("first", "cockpit").spec.concurrency == 1
     terminal.type("Enter")
     terminal.until("cockpit/first scaled to concurrency 3")
-    terminal.until("3/3")
+    terminal.until("3 running")
 
     # The same as text: an editor opens, the plan is shown, y applies it, z takes it back.
     edit_recipe(terminal)
@@ -85,13 +85,13 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
         "Apply this plan?", "concurrency: 3 -> 2", "$ flowctl edit processor/cockpit/first"
     )
     terminal.type("y")
-    terminal.until("2/2")
+    terminal.until("2 running")
     edit_recipe(
         terminal
     )  # the editor finds nothing to change, and the cockpit has its terminal back
     terminal.until("the text was not edited: nothing was changed")
     terminal.type("C-g", "z")
-    terminal.until("3/3")
+    terminal.until("3 running")
 
     # A worker is killed and comes back; only its name, typed in full, lets it happen.
     pid = net.pid("second")

@@ -188,6 +188,9 @@ def test_failures_are_one_key_away(home: Home, key: str) -> None:
         await shown.until_shows("parse" if key == "3" else "shop")
         await shown.ready()
         await shown.press("m")
+        if key == "3":
+            await shown.until_shows("The calls of these dead letters are no longer on record.")
+            await shown.press("enter")
         await shown.until_shows("calls no longer on record")
         assert "parse.do" in shown.text
 

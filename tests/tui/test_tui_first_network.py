@@ -21,7 +21,8 @@ def test_the_overview_leads_to_the_graph(tmp_path: Path) -> None:
                 break
             await screen.press("j")
         await screen.press("enter")
-        await screen.until_shows("There are no networks yet. A adds a first processor.")
+        await screen.until_shows("There are no networks yet")
+        await screen.until_shows("A add a processor")
 
     with home(tmp_path / "empty") as made:
         made.play(play)
