@@ -146,7 +146,7 @@ def test_the_first_flow_is_built_with_the_mouse(cluster: Cluster, tmp_path: Path
         terminal.click("Build and watch a network")
         terminal.until("no networks yet")
         for processor, name in zip(flow.processors, ("shop/price", "till"), strict=True):
-            terminal.click("A add ")
+            terminal.click("A add  ")  # in the bottom line
             write_processor(terminal, processor, name)
         terminal.click("price")
         terminal.click("C connect")
