@@ -196,10 +196,17 @@ def _with_calls(
 
 
 def _check_placed(control: Control, processor: Processor) -> waiting.ConditionState:
-    """Return the same as `check_desired`, but not done while it runs on agents that no longer fit."""
+    """Return the same as `check_desired`, with its builds; not done while it runs on agents that no longer fit."""
     state = check_desired(processor)
     if state.done and _must_move(control, processor):
         return waiting.ConditionState(False, f"{processor.name} is being moved")
+    if not state.done and processor.status is ProcessorStatus.STARTING:
+        own = control.store.fleet.deployments(processor.network, processor.name)
+        if hosts := sorted(
+            {item.agent for item in own if item.status is DeploymentStatus.BUILDING}
+        ):
+            sentence = f"{state.sentence}; building its environment on {_some(hosts)}"
+            return structs.replace(state, sentence=sentence)
     return state
 
 

@@ -61,6 +61,18 @@ def test_a_processor_without_running_executors_is_starting(control: Control) -> 
     )
 
 
+def test_a_wait_names_the_hosts_that_build(control: Control) -> None:
+    stores.apply(control.store, stores.shop())
+    stores.beat(control.store, "h1")
+    step = Create(network="shop", processor="parse", agent="h1", deployment="d", concurrency=1)
+    control.store.fleet.place([step], term=None)
+    names, building = [("shop", "parse")], "; building its environment on h1"
+    control.store.fleet.report("d", "shop", DeploymentStatus.BUILDING, "")
+    assert building in health.check_processors(control, names).sentence
+    control.store.fleet.report("d", "shop", DeploymentStatus.STARTING, "")
+    assert building not in health.check_processors(control, names).sentence
+
+
 def beat_worker(control: Control, processor: str, slots: int) -> None:
     deployment = f"{processor}.deploy1"
     control.store.fleet.report(deployment, "shop", DeploymentStatus.RUNNING, "")
