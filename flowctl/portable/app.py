@@ -38,6 +38,12 @@ CallHook = TypeVar("CallHook", bound=Callable[["Context"], object])
 
 SHARED = "tasks"
 """The processor of the tasks that name none."""
+_OF_CELERY = {
+    "delay": "{}.send(...)",
+    "apply_async": "{}.options(delay=..., key=...).send(...)",
+    "retry": "raise Retry(after=...) in {}()",
+    "request": "@app.task(context=True) above {}(context, ...)",
+}
 
 
 @dataclass(frozen=True)
@@ -135,6 +141,14 @@ class Task(Sender[P, R]):
 
     def __repr__(self) -> str:
         return f"Task({self.app.name + '/' + self.socket!r})"
+
+    if not TYPE_CHECKING:  # type checkers would accept every name
+
+        def __getattr__(self, name):
+            if name not in _OF_CELERY:
+                return object.__getattribute__(self, name)
+            remedy = _OF_CELERY[name].format(self.__name__)
+            raise AttributeError(f'a task has no "{name}"; write {remedy}')
 
     def __reduce__(self) -> str:
         return self.__qualname__  # by name, like a function

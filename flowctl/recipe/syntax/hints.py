@@ -10,6 +10,16 @@ from flowctl.recipe.syntax.kinds import Forms, Kind, ListOf, MapOf, RecordKind, 
 from flowctl.recipe.syntax.schema import RECIPE
 
 # Terms of Celery, Airflow, docker compose, Kubernetes, cron and systemd.
+_POLICIES = {
+    "timeout": "time_limit soft_time_limit execution_timeout active_deadline_seconds"
+    " dagrun_timeout runtime_max_sec timeout_sec",
+    "retry": "retries max_retries backoff_limit max_attempts attempts restart restart_policy"
+    " autoretry_for",
+    "retry: {backoff: ...}": "retry_delay retry_backoff default_retry_delay retry_interval"
+    " restart_sec",
+    "retry: {cap: ...}": "max_retry_delay retry_backoff_max",
+    "rate": "rate_limit throttle limit",
+}
 _WORDS = {
     "a flowctl recipe": {
         "network": "name namespace project dag dag_id app",
@@ -30,14 +40,7 @@ _WORDS = {
         "python": "python_version requires_python interpreter",
         "env_file": "dotenv envfile env_files environment_file",
         "env": "environment env_vars envs variables",
-        "timeout": "time_limit soft_time_limit execution_timeout active_deadline_seconds"
-        " dagrun_timeout runtime_max_sec timeout_sec",
-        "retry": "retries max_retries backoff_limit max_attempts attempts restart restart_policy"
-        " autoretry_for",
-        "retry: {backoff: ...}": "retry_delay retry_backoff default_retry_delay retry_interval"
-        " restart_sec",
-        "retry: {cap: ...}": "max_retry_delay retry_backoff_max",
-        "rate": "rate_limit throttle limit",
+        **_POLICIES,
         "run_as": "user run_as_user runas username",
         "container": "image docker docker_image container_image podman",
         "memory": "mem mem_limit memory_limit memory_max max_memory",
@@ -67,6 +70,7 @@ _WORDS = {
         "entrypoint": "command cmd",
     },
     "a socket": {
+        **_POLICIES,
         "task": "function func python_callable callable handler method target",
         "every": "interval period schedule_interval repeat frequency on_unit_active_sec",
         "cron": "schedule crontab cron_expression on_calendar",

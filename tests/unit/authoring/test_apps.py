@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from flowctl import App
-from flowctl.errors import InvalidInput
+from flowctl.errors import InvalidInput, RecipeError
 from flowctl.portable import sending
 from flowctl.services.networks import python_flows, recipes
 
@@ -157,6 +157,17 @@ def test_an_installed_dispatcher_receives_checked_calls_with_their_options() -> 
         sending.Request(total, {"prices": [1], "key": "argument"}, "option", 5),
         sending.Request(total, {"prices": [2]}),
     )
+
+
+def test_names_of_celery_get_their_equivalent(project: Path) -> None:
+    with pytest.raises(AttributeError, match=r'no "delay"; write total\.send\(\.\.\.\)'):
+        total.delay([1])
+    assert not hasattr(total, "other")
+    write("tasks", START + "@app.task(max_retries=3, time_limit=5, rate_limit=1)\ndef f(): pass")
+    with pytest.raises(RecipeError) as refused:
+        python_flows.load("store.tasks:app")
+    hints = {problem.remedy for problem in refused.value.problems}
+    assert hints == {f'did you mean "{key}"?' for key in ("retry", "timeout", "rate")}
 
 
 def test_a_task_is_pickled_by_its_name() -> None:
