@@ -24,3 +24,11 @@ def environment(name: str, *requirements: str) -> Path:
         )
         made.write_text(packages)
     return folder / "bin"
+
+
+def added_packages(folder: Path, requirements: str) -> dict[str, str]:
+    """Install exactly these packages into a folder; return the variables that add them to ours."""
+    uv = Path(sys.executable).with_name("uv")
+    options = ("--no-deps", "--python", sys.executable, "--target", folder, "-r", "-")
+    subprocess.run([uv, "pip", "install", "-q", *options], input=requirements.encode(), check=True)
+    return {"PYTHONPATH": str(folder), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}

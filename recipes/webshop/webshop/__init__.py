@@ -1,0 +1,1 @@
+"""A web shop whose orders are paid and confirmed in the background."""
