@@ -1,4 +1,4 @@
-"""The examples in the tutorial and the guides to building flows print what is shown."""
+"""The examples in the guides to building flows print what is shown."""
 
 from __future__ import annotations
 
@@ -13,15 +13,14 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import TIMEOUT, Cluster
-from tests.pages import DOCS, FENCE, with_long_timeouts
+from tests.pages import COMMAND, DOCS, FENCE, with_long_timeouts
 from tests.warm_cli import flowctl
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 GUIDES = ("testing", "patterns", "routing", "data", "programs", "calls", "canvases", "subnetworks")
-PAGES = (DOCS / "tutorial.md", *(DOCS / "guides" / f"{name}.md" for name in GUIDES))
+PAGES = [DOCS / "guides" / f"{name}.md" for name in GUIDES]
 """Later pages use the files and networks of earlier ones."""
-COMMAND = re.compile(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
 DURATION = re.compile(r"  [\d.]+m?s\b")
 FILE_NAME = re.compile(r"\A# (\w+\.py)$|^network: (\w+)$", re.MULTILINE)
 
@@ -67,7 +66,8 @@ def test_documented_examples_run(cluster: Cluster) -> None:
             elif file := FILE_NAME.search(text):
                 Path(file[1] or f"{file[2]}.yaml").write_text(text)
         if page.name == "testing.md":
-            shell(cluster, f"{sys.executable} -m pytest -q test_shop.py >&2", "")
+            tests = f"{sys.executable} -m pytest -q -p flowctl.pytest_plugin test_*.py"
+            shell(cluster, f"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {tests} >&2", "")
     assert runner.summarize().failed == 0
     assert commands >= 19
     assert runner.tries >= 8

@@ -1,0 +1,35 @@
+"""The project of docs/guides/django.md passes its test, in a database whose connection can close."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.cluster import TIMEOUT
+from tests.environments import added_packages
+from tests.pages import DOCS, FENCE
+from tests.projects import write
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+PACKAGES = "django==5.1.5\nasgiref==3.8.1\nsqlparse==0.5.3\npytest-django==4.11.1"
+SETTINGS = """
+INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes"]
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "TEST": {"NAME": "test.db"}}}
+"""
+
+
+def test_documented_project_passes_its_test(tmp_path: Path) -> None:
+    blocks = FENCE.findall((DOCS / "guides" / "django.md").read_text())
+    files = {text.split()[1]: text for _, text in blocks} | {"shop/settings.py": SETTINGS}
+    plugins = ("-p", "flowctl.pytest_plugin", "-p", "pytest_django.plugin")
+    done = subprocess.run(
+        [sys.executable, "-m", "pytest", *plugins, "--ds=shop.settings", "--no-migrations"],
+        cwd=write(tmp_path / "project", files), timeout=TIMEOUT, text=True, capture_output=True,
+        env=os.environ | added_packages(tmp_path / "packages", PACKAGES), check=False,
+    )  # fmt: skip
+    assert "1 passed" in done.stdout, done.stdout + done.stderr
