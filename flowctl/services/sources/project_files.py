@@ -30,6 +30,7 @@ _SECRET_NAME = re.compile(
     re.IGNORECASE,
 )
 _PRIVATE_KEY = re.compile(rb"PRIVATE KEY(?: BLOCK)?-----(?:\s|\\n)+[\w+/]")
+_SQLITE = b"SQLite format 3\0"
 _END = "\0"
 """Ends patterns and paths, so that a pattern does not match what is inside of a matching folder."""
 
@@ -89,6 +90,11 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
         yield (
             f"the upload contains what looks like secrets: {first_of(secrets)}; "
             "list such files in .gitignore, or use `env_file`"
+        )
+    if found := sorted(path for path, (_, content) in files.items() if content.startswith(_SQLITE)):
+        yield (
+            f"functions get a copy of the database {first_of(found)}; to share it, "
+            "list it in .gitignore and open it by an absolute path"
         )
 
 
