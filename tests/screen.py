@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import datetime, timedelta
 from itertools import pairwise
@@ -78,7 +79,9 @@ class Screen:
         self.app.post_message(
             events.Callback(callback=lambda: self.app.screen.call_after_refresh(done.set))
         )
+        deadline = time.monotonic() + TIMEOUT
         while not done.is_set() and not self.app._exit:
+            assert time.monotonic() < deadline, f"the keys are never handled\n{self.text}"
             await asyncio.sleep(0.001)
 
     async def type(self, text: str) -> None:
