@@ -37,7 +37,7 @@ class Shot(NamedTuple):
 
 
 SHOTS = {
-    "graph": Shot((("3", "bottleneck"), ("right right", "KeyError"))),
+    "graph": Shot((("3", "bottleneck"), ("g right right", "KeyError"))),
     "failure": Shot((("m", "list all"),), (100, 24)),
     "timeline": Shot((("enter", "LATEST ERROR"), ("enter", "DURATION"), ("G t", "WAITED")), (120, 36)),
     "run": Shot((("p", "failed in"),), (120, 30)),

@@ -38,6 +38,7 @@ from flowctl.tui.graph.state_panel import Keys, Selected, hint_lines, retry_hint
 _MINUTES = 5.0
 _LEAST_CODE = 4
 """The least free lines below the facts that are filled with the code."""
+_FEW = 5
 _ROOMY = 50
 """The least width at which the legend of a chart has room for all series."""
 _LOG_LINES, _CODE_LINES = 2_000, 400
@@ -167,6 +168,7 @@ class SelectionPanels:
 
     def _charts(self, width: int, height: int) -> list[Line]:
         if found := self.feeds["charts"].value:
+            found = [*map(_without_blips, found)]
             found = [*map(_essential, found)] if width < _ROOMY else found
             return charts.stack(found, width, height, ascii_only=self._is_ascii)
         return centered("no data yet; the scheduler records it", width, height)
@@ -220,6 +222,14 @@ class SelectionPanels:
     @property
     def _is_ascii(self) -> bool:
         return self._view.main_screen.cockpit.ascii
+
+
+def _without_blips(chart: Chart) -> Chart:
+    """Return a chart without the waiting messages if they were never more than a few."""
+    shown = (
+        s for s in chart.series if s.name != "waiting" or any((v or 0) > _FEW for v in s.values)
+    )
+    return replace(chart, series=tuple(shown))
 
 
 def _essential(chart: Chart) -> Chart:
