@@ -199,7 +199,7 @@ class MainScreen(Screen[None], inherit_bindings=False):
     def repaint_bars(self) -> None:
         """Paint the bars. Only changed cells are sent to the terminal."""
         view = self._view
-        if view is None or not view.is_attached or not self.is_attached:
+        if view is None or not all(w.is_attached for w in (view, self.split_view, self.message)):
             return
         width = self.size.width
         self._header = header.rows(self._header_state(), width)
