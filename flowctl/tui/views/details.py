@@ -20,7 +20,7 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.textview import TextView
 
 _LEAST_ROWS = 4
-_NESTED = ("spec", "source", "resources")
+_NESTED = ("spec", "source", "resources", "sockets", "processors", "plugs")
 """The fields of a document that consist of further fields."""
 
 
@@ -196,6 +196,8 @@ def _filled(document: Any) -> Any:
     >>> _filled({"name": "a", "error": "", "spec": {"retries": 0, "tags": [], "env": {"A": ""}}})
     {'name': 'a', 'spec': {'retries': 0, 'env': {'A': ''}}}
     """
+    if isinstance(document, list | tuple):
+        return [*map(_filled, document)]
     if not isinstance(document, dict):
         return document
     fields = ((key, _filled(v) if key in _NESTED else v) for key, v in document.items())
