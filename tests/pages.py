@@ -12,7 +12,7 @@ PAGES = sorted(
         *ROOT.glob("*.md"),
         *DOCS.rglob("*.md"),
         *(path for folder in ("flowctl", "agentd", "schedulerd", "recipes", "tests/bench")
-          for path in (ROOT / folder).rglob("README.md")),
+          for path in (ROOT / folder).rglob("README.md") if ".venv" not in path.parts),
     }
 )  # fmt: skip
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)

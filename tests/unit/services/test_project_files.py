@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import sqlite3
 import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
@@ -83,6 +85,13 @@ def test_links_out_of_the_project_and_secrets_are_reported(tmp_path: Path) -> No
     assert b"text" not in upload.blobs.values()
     assert upload.warnings[0].endswith(": out")
     assert "secrets: .env, tls.pem;" in upload.warnings[1]
+
+
+def test_a_database_in_the_upload_is_reported(tmp_path: Path) -> None:
+    with closing(sqlite3.connect(write(tmp_path, {"empty.db": ""}) / "db.sqlite3")) as database:
+        database.execute("create table users (name)")
+    (warning,) = read_project(str(tmp_path)).warnings
+    assert "a copy of the database db.sqlite3;" in warning
 
 
 def test_a_project_beyond_a_limit_is_refused(
