@@ -46,7 +46,7 @@ def test_the_tour_repairs_the_shop_and_the_demo_removes_itself(tmp_path: Path) -
         terminal.until("Code of price")
         terminal.type("Up", "Up", "Up", "Up", "End", "Left")
         terminal.write(', "mug": 7')
-        terminal.type("Escape")
+        terminal.type("C-s")
         terminal.until('+ 1  PRICES = {"tea": 4, "cup": 9, "pot": 25, "mug": 7}')
         terminal.type("y")
         terminal.until("Tour 4/4")

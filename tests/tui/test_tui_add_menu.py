@@ -149,7 +149,7 @@ def test_the_first_name_is_kept_while_the_network_gets_one(empty: Home) -> None:
         await shown.until_shows('invalid name "1a"')
         await shown.press("home", "delete", "enter")
         await shown.until_shows("new network for a:")
-        await shown.press("enter", "enter", "escape")
+        await shown.press("enter", "enter", "ctrl+s")
         await shown.until_shows("draft: 1 processor added")
         assert list(shown.main_screen.drafts.all()) == ["main"]
 

@@ -34,9 +34,9 @@ def test_new_code_starts_from_a_template(home: Home) -> None:
         await add_tax(shown)
         await shown.until_shows("def tax(value):")
         await shown.type("return (")
-        await shown.press("escape")
+        await shown.press("ctrl+s")
         await shown.until_shows("line 2: ")
-        await shown.press("end", "1", ")", "escape")
+        await shown.press("end", "1", ")", "ctrl+s")
         await shown.until_shows("draft: 1 processor added")
         draft = shown.main_screen.drafts.of("shop")
         assert draft is not None

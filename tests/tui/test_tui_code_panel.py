@@ -1,5 +1,7 @@
 """The panel for code: what is typed and pasted is what it returns."""
 
+import pytest
+
 from flowctl.render.basics import highlighting
 from flowctl.render.basics.highlighting import highlight
 from flowctl.render.basics.tones import Tone
@@ -20,7 +22,7 @@ def test_typed_lines_are_indented_and_joined(home: Home) -> None:
         await shown.press("up", "home")
         await shown.type("if x: ")
         await shown.press("down", "home", "backspace")
-        await shown.press("enter", "escape")
+        await shown.press("enter", "ctrl+s")
 
     home.play(play)
     assert texts == ["def f(x):\n    if x: return x + 1\n    Y = 2"]
@@ -37,7 +39,7 @@ def test_a_second_function_begins_at_the_margin(home: Home) -> None:
             await shown.press("enter")
         await shown.press("backspace")
         await shown.type("def g(): pass")
-        await shown.press("escape")
+        await shown.press("ctrl+s")
 
     home.play(play)
     assert texts == [
@@ -54,7 +56,7 @@ def test_pasted_code_keeps_its_lines(home: Home) -> None:
         await shown.press("end")
         panel.paste("\r\nif A:\r\n    C = 3")
         await shown.type("4")
-        await shown.press("pagedown", "end", "tab", "escape")
+        await shown.press("pagedown", "end", "tab", "ctrl+s")
 
     home.play(play, size=(60, 12))
     assert texts == ["A = 1\nif A:\n    C = 34\nB = 2    "]
@@ -83,6 +85,31 @@ def test_edits_are_undone_and_control_characters_are_not_sent(home: Home) -> Non
 
     home.play(play)
     assert texts == [code]
+
+
+@pytest.mark.parametrize(
+    ("keys", "expected"),
+    [
+        (["escape"], "discarded"),
+        (["x", "escape", "y"], "discarded"),
+        (["x", "escape", "ctrl+s"], "xA"),
+        (["x", "escape", "escape", "y", "escape", "enter", "escape", "n", "ctrl+s"], "xyA"),
+    ],
+)
+def test_escape_goes_back_and_loses_changes_only_on_purpose(
+    home: Home, keys: list[str], expected: str
+) -> None:
+    texts: list[str] = []
+    page = Page("Code", "A", texts.append, discarded=lambda: texts.append("discarded"))
+
+    async def play(shown: Screen) -> None:
+        shown.main_screen.open_panel(CodePanel(page))
+        await shown.until_shows("Ctrl-S save  Esc back")
+        await shown.press(*keys)
+        assert shown.main_screen.panel is None
+
+    home.play(play)
+    assert texts == [expected]
 
 
 def test_the_mouse_moves_the_cursor_and_presses_keys(home: Home) -> None:

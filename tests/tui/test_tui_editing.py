@@ -32,7 +32,7 @@ def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
         await screen.until_gone("Apply this plan?")
         await open_recipe(screen)
         await screen.until_shows("your last edit")
-        await screen.press("escape")
+        await screen.press("ctrl+s")
         await screen.until_shows("Apply this plan?")
         await screen.press("y")
         await screen.until_shows("network shop edited: 0 added, 1 changed")
@@ -53,7 +53,7 @@ def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
         await screen.until_shows('unknown key "concurency" (did you mean "concurrency"?)')
         await screen.press("shift+end")
         await screen.type("concurrency: 3")
-        await screen.press("escape")
+        await screen.press("ctrl+s")
         await screen.until_shows("concurrency: 2 -> 3")
 
     home.play(play)

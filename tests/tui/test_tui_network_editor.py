@@ -251,7 +251,7 @@ def test_code_with_errors_is_edited_again(home: Home) -> None:
         await shown.press("enter", "enter")
         await shown.until_shows("line 1: invalid syntax")
         assert "def total(:" in shown.text
-        await shown.press("#", "escape")
+        await shown.press("#", "ctrl+s")
         await shown.until_shows("it defines no function")
         await shown.press("ctrl+g")
         assert not shown.main_screen.drafts.all()
@@ -342,7 +342,7 @@ def test_another_person_in_a_browser_types_code_but_uses_no_files(home: Home) ->
         await shown.type("def total(order):")
         await shown.press("enter")
         await shown.type("return order")
-        await shown.press("escape")
+        await shown.press("ctrl+s")
         await shown.until_shows("draft: 1 processor added")
         await shown.press("enter")
         await confirm_draft(shown)

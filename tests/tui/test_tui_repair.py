@@ -30,13 +30,13 @@ def fail(home: Home, source: dict[str, Any], file: str) -> None:
 
 async def repair(shown: Screen) -> None:
     await shown.until_shows("line 4: ZeroDivisionError: by zero")
-    await shown.press("end", *"+1", "escape")
+    await shown.press("end", *"+1", "ctrl+s")
     await shown.until_shows("+ 4      return 100 / x+1")
 
 
 @pytest.mark.parametrize("view", ["graph", "errors"])
 def test_failing_code_is_repaired(home: Home, view: str) -> None:
-    fail(home, {"code": CODE}, "<processor code>")
+    fail(home, {"code": CODE}, "<code of price>")
 
     async def play(shown: Screen) -> None:
         shown.main_screen.run_command(view)

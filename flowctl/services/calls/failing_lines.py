@@ -9,8 +9,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
 
-INLINE = "<processor code>"
-"""The file name of code in a recipe."""
+INLINE = r"<(?:code of .+|processor code)>"
+"""Matches the file name of code in a recipe, also that of earlier releases."""
 _FRAME = re.compile(r'^[ |]*File "(.+)", line (\d+).*\n[ |]*(.*)', re.MULTILINE)
 
 
@@ -26,12 +26,12 @@ def latest_failure(
 def failing_line(traceback: str, code: str, file: str = INLINE) -> int:
     r"""Return the number of the last line of a file in a traceback; 0 if the code no longer has it.
 
-    The line may have moved since the call failed.
+    `file` is a pattern for the end of its name. The line may have moved since the call failed.
 
-    >>> failing_line('  File "<processor code>", line 1, in f\n    1 / 0\n', "# new\n  1 / 0\n")
+    >>> failing_line('  File "<code of f>", line 1, in f\n    1 / 0\n', "# new\n  1 / 0\n")
     2
     """
-    frames = [frame for frame in _FRAME.findall(traceback) if frame[0].endswith(file)]
+    frames = [frame for frame in _FRAME.findall(traceback) if re.search(f"{file}$", frame[0])]
     if not frames:
         return 0
     _, number, quoted = frames[-1]

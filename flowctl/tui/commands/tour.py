@@ -44,7 +44,7 @@ _STEPS = (
     _Step(
         "price",
         _PRICE,
-        'Mugs have no price. Press {look.edit}, add "mug": 7 to PRICES, and save with {back}.',
+        'Mugs have no price. Press {look.edit}, add "mug": 7 to PRICES, and save with Ctrl-S.',
     ),
     _Step(
         "price",

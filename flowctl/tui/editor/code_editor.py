@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
@@ -157,7 +158,7 @@ class CodeEditor:
         page = Page(
             f"Code of {spec.name}: {file.file}", text, confirm, check=partial(code_problem, spec)
         )
-        inner = "/" + str(file.file.relative_to(spec.source.path))
+        inner = re.escape(f"/{file.file.relative_to(spec.source.path)}")
         self._point_at_failure(open_editor(screen, page), target, processor, inner)
 
     def _point_at_failure(

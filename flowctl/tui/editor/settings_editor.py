@@ -22,7 +22,7 @@ from flowctl.tui.commands.editing import open_editor
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.editor.network_editor import NetworkEditor
-from flowctl.tui.widgets.code_panel import Keys, Page
+from flowctl.tui.widgets.code_panel import Page
 from flowctl.tui.widgets.form import Form
 
 _DELETE: dict[str, Callable[[str], Edit]] = {
@@ -95,9 +95,8 @@ class DraftSettings:
 
     def write(self, title: str, text: str, done: Callable[[str], None]) -> None:
         """Open a text in the editor."""
-        keys: Keys = [("ctrl+g", "discard", lambda panel: panel.save(text))]  # returns to the form
         suffix = ".py" if title.endswith("code") else ".txt"
-        open_editor(self._screen, Page(title, text, done, suffix, keys=keys))
+        open_editor(self._screen, Page(title, text, done, suffix, discarded=lambda: done(text)))
 
     def reason(self, error: FlowError) -> str:
         """Return why a text is invalid; the field shows where."""

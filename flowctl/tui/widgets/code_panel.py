@@ -33,6 +33,11 @@ class Remark(NamedTuple):
     tone: Tone = Tone.BAD
 
 
+_QUESTION = Remark(
+    "Discard your changes?  y: discard   Ctrl-S: save   Enter, Esc, n: continue", tone=Tone.WARN
+)
+
+
 @dataclass(frozen=True)
 class Page:
     """A text to edit."""
@@ -48,6 +53,8 @@ class Page:
     selected: str = ""
     """A part of the text that the first key replaces."""
     keys: Keys = ()
+    discarded: Callable[[], None] = lambda: None
+    """Called when the editor is left without saving."""
 
 
 class CodePanel(Panel):
@@ -60,9 +67,11 @@ class CodePanel(Panel):
         self.page, self.title, self._remark = page, page.title, page.remark
         self.area = CodeArea(page.text, is_python=page.suffix == ".py")
         self._start, self._is_used = self.area.text, False
+        self._is_leaving = False
+        """Whether the question about unsaved changes is shown."""
         self._keys: dict[str, tuple[str, Callable[[CodePanel], None]]] = {
-            "escape": ("save", CodePanel.save),
-            "ctrl+g": ("discard", CodePanel.close),
+            "ctrl+s": ("save", CodePanel.save),
+            "escape": ("back", CodePanel._go_back),
             "ctrl+z": ("undo", lambda panel: panel.area.undo()),
             **{key: (words, act) for key, words, act in page.keys},
         }
@@ -101,7 +110,7 @@ class CodePanel(Panel):
     def place(self, screen: Size) -> None:
         """Fill the screen with the frame, the note and the keys."""
         width, height = screen
-        remark, note = self._remark, list[Line]()
+        remark, note = _QUESTION if self._is_leaving else self._remark, list[Line]()
         if remark:
             where = f"line {remark.line}: " if remark.line else ""
             words = line((printable(f"{where}{remark.text}"), remark.tone))
@@ -152,17 +161,30 @@ class CodePanel(Panel):
 
     def key(self, key: str, character: str | None) -> None:
         """Handle a key of the editor, or pass it to the text."""
-        self._is_used = True
-        if own := self._keys.get("escape" if key == "ctrl+s" else key):
+        was_leaving, self._is_leaving, self._is_used = self._is_leaving, False, True
+        if key == "ctrl+g" or (was_leaving and key == "y"):
+            self._discard()
+        elif was_leaving and key in ("escape", "enter", "n"):
+            pass
+        elif own := self._keys.get(key):
             own[1](self)
         else:
             self.area.press(key, character)
         if self.open:
             self.draw()
 
+    def _go_back(self) -> None:
+        self._is_leaving = self.is_changed
+        if not self._is_leaving:
+            self._discard()
+
+    def _discard(self) -> None:
+        self.close()
+        self.page.discarded()
+
     def paste(self, text: str) -> None:
         """Insert a pasted text with its lines."""
-        self._is_used = True
+        self._is_leaving, self._is_used = False, True
         self.area.type(text.replace("\r\n", "\n").replace("\r", "\n"))
         self.draw()
 
@@ -171,7 +193,7 @@ class CodePanel(Panel):
         if text is not None:
             self.area.replace(text, (0, 0), self.area.document.end)
         if problem := self.page.check(self.text):
-            self.show(problem._replace(text=f"{problem.text}. Correct it, or discard with Ctrl-G."))
+            self.show(problem._replace(text=f"{problem.text}. Correct it, or leave with Esc."))
         else:
             self.close()
             self.page.done(self.text)
