@@ -132,7 +132,25 @@ def test_queued_messages_of_a_plug_are_purged_from_the_graph(home: Home) -> None
     assert not queues.count_waiting(home.control, [plug.queue])
 
 
+def test_enter_shows_the_state_of_a_processor_with_one_socket(ref: Home) -> None:
+    async def act(screen: Screen) -> None:
+        await open_graph(screen, "ref")
+        await screen.press("enter")
+        await screen.until_gone("╭─ ref ─")
+        await screen.until_shows("concurrency ")
+        assert screen.main_screen.view.place.about is None
+        await screen.press("escape")
+        await screen.until_shows("╭─ ref ─")
+
+    play(ref, act)
+
+
 def test_enter_goes_into_a_processor_and_escape_out(ref: Home) -> None:
+    recipe = reference()
+    merge = recipe["processors"]["merge"]
+    recipe["processors"]["merge"] = merge | {"sockets": {"do": "do", "other": "do"}}
+    ref.apply(recipe)
+
     async def act(screen: Screen) -> None:
         await open_graph(screen, "ref")
         view(screen).graph_widget.go(Item("merge"))
@@ -140,7 +158,14 @@ def test_enter_goes_into_a_processor_and_escape_out(ref: Home) -> None:
         await screen.until_shows("processor ref/merge graph")
         await screen.until_shows("ref as sockets")
         shown = {vertex.name for vertex in view(screen).graph_widget.sketch.graph.vertices}  # type: ignore[union-attr]
-        assert shown == {"merge.do", "enrich_a.do", "enrich_b.do", "score.do", "audit.do"}
+        assert shown == {
+            "merge.do",
+            "merge.other",
+            "enrich_a.do",
+            "enrich_b.do",
+            "score.do",
+            "audit.do",
+        }
         assert view(screen).target().kind == "socket"  # type: ignore[union-attr]
         await screen.press("escape")
         await screen.until_shows("╭─ ref ─")
@@ -213,6 +238,13 @@ def test_keys_jump_to_problems_and_the_bottleneck(ref: Home) -> None:
         assert shown.graph_widget.cursor == Item("score")
         await screen.press("N")
         assert shown.graph_widget.cursor == Item("score")
+        dead = Outgoing(queue="ref.sink_db.do.dead", message=made[0])
+        queues.ensure(ref.control, [dead.queue])
+        ref.control.broker.publish([dead])
+        await screen.read_again()
+        await screen.until_shows("1 dead letter")
+        await screen.press("g", "n")
+        assert shown.graph_widget.cursor == Item("sink_db"), "failures come before backlogs"
 
     play(ref, act)
 

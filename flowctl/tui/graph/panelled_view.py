@@ -204,6 +204,12 @@ class PanelledView(DraftedView, Dashboard):
         else:
             super().do_open(word)
 
+    def show_details(self) -> None:
+        """Enlarge the failures of the selection, or its state if it has none."""
+        target, errors = self.target(), self.tile("errors")
+        fails = target is not None and is_failing(target) and errors in self.places
+        self.show_only(errors if fails else self.tile("state"))
+
     def explain(self) -> None:
         """Show the state of the selection with its advice."""
         self.paint_frame()  # a failing card brings its errors to the front first

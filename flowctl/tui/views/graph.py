@@ -24,7 +24,8 @@ from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.graph import drafted_graph
 from flowctl.tui.graph.drafted_view import NetworkSnapshot
-from flowctl.tui.graph.graph_zoom import Zoom
+from flowctl.tui.graph.graph_rendering import box_tone
+from flowctl.tui.graph.graph_zoom import RenderedGraph, Zoom
 from flowctl.tui.graph.graphview import WALKING, GraphSnapshot, sketch_graph
 from flowctl.tui.graph.legend import problems
 from flowctl.tui.graph.panelled_view import PanelledView, is_failing
@@ -228,8 +229,10 @@ class Graph(PanelledView):
             super().do_enter()
         elif embedded := self._embedded_network(target.name):
             screen.navigation.go(ViewPlace(self.word, Target("network", embedded)), inside=True)
+        elif len(sockets := self._sockets(target.name)) == 1:  # its graph would show nothing new
+            self.show_details()
         else:
-            failing = next((s.name for s in self._sockets(target.name) if is_failing(s)), "")
+            failing = next((socket.name for socket in sockets if is_failing(socket)), "")
             inside = Target("processor", target.name, target.network)
             screen.navigation.go(ViewPlace(self.word, inside, failing), inside=True)
 
@@ -278,6 +281,17 @@ class Graph(PanelledView):
         """Return the items with problems in the drawn part."""
         drawn, seen = self.graph_widget.sketch, self.seen
         return problems(drawn.graph, seen.reading.overlay) if drawn and seen else []
+
+    def way(self, drawn: RenderedGraph) -> list[Item]:
+        """Order the items so that `n` leads from one without a problem to a failing card first."""
+        items, seen = super().way(drawn), self.seen
+        if seen is None or self._searched:
+            return items
+        ranks = {
+            item: 1 if not item.is_edge and box_tone(seen.reading.overlay.of(item.name)) is Tone.BAD else 2
+            for item in self.problems()
+        }  # fmt: skip
+        return sorted(items, key=lambda item: ranks.get(item, 0))
 
     def do_past(self) -> None:
         """Ask for a time, and show the network as it was then."""
