@@ -11,6 +11,9 @@ from msgspec import Struct, structs
 from flowctl.model.summaries import Trend
 from flowctl.planning import rates
 
+SILENT = "silent"
+"""The status of a processor whose agents send no heartbeats."""
+
 
 class PlugLive(Struct, frozen=True, kw_only=True):
     """Measurements of a plug. None means unknown."""

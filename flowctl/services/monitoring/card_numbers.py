@@ -8,10 +8,12 @@ from datetime import datetime, timedelta
 
 from msgspec import structs
 
-from flowctl.graph.live import Overlay, PlugLive, ProcessorLive, with_sum
+from flowctl.graph.live import SILENT, Overlay, PlugLive, ProcessorLive, with_sum
+from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
-from flowctl.planning.findings import BRIEF_JOIN
+from flowctl.planning.findings import BRIEF_JOIN, silent_agent
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs
 from flowctl.services.monitoring.flow_graphs import FlowMeter, Reading, group_by
@@ -39,6 +41,8 @@ class _Stored:
     """By queue, and whether they are retries."""
     incomplete: Mapping[str, int]
     """By `network.processor.socket`."""
+    silent: Mapping[str, Finding]
+    """The agents without heartbeats, by name."""
 
 
 class CardMeter:
@@ -68,6 +72,8 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
     )
     timers = control.store.timers.counts_by_cause(queues)
     joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN)
+    has_scheduler = fleet.leader(control) is not None
+    silent = [silent_agent(a, now, has_scheduler=has_scheduler) for a in fleet.agents(control)]
     keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
     return _Stored(
         network=(network.name, network.revision),
@@ -76,6 +82,7 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
         history=history,
         timers=timers,
         incomplete={found.socket: found.count for found in joins},
+        silent={finding.name: finding for finding in silent if finding},
     )
 
 
@@ -97,16 +104,24 @@ def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str
 
 def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored) -> Overlay:
     topology, known = meter.topology, reading.overlay
+    processors = dict(known.processors)
+    for name, workers in group_by(meter.workers, lambda worker: worker.processor).items():
+        # Their last report may be long out of date.
+        if name in processors and all(worker.agent in stored.silent for worker in workers):
+            why = stored.silent[workers[0].agent]
+            processors[name] = structs.replace(
+                processors[name], status=SILENT, running=None, utilisation=None,
+                finding=f"{why.text}; {why.remedy}",
+            )  # fmt: skip
     inbound = group_by(topology.plugs, lambda plug: plug.spec.target)
     sockets = {
         socket.name: _socket(
-            meter, stored, socket, known.processors[socket.processor],
+            meter, stored, socket, processors[socket.processor],
             {socket.queue: reading.sockets[socket.name]}
             | {plug.queue: known.plugs[plug.name] for plug in inbound.get(socket.name, ())},
         )
         for socket in topology.sockets
     }  # fmt: skip
-    processors = dict(known.processors)
     for name, own in group_by(topology.sockets, lambda socket: socket.processor).items():
         processors[name] = with_sum(processors[name], [sockets[socket.name] for socket in own])
     plugs = dict(known.plugs)
