@@ -14,6 +14,8 @@ from flowctl.services.control import Control
 from flowctl.services.networks import recipes
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands.helping import filter_options
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.views.graph import Graph
 from tests import screen
 from tests.editors import confirm_draft, save_in_editor
@@ -408,7 +410,8 @@ def test_every_setting_is_changed_in_a_form(home: Home) -> None:
 def test_added_object_is_shown_from_within_a_processor_too(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
-        await shown.press("enter")
+        inside = ViewPlace("graph", Target("processor", "parse", "shop"))
+        shown.main_screen.navigation.go(inside, inside=True)
         await shown.until_shows("as sockets within 1 plug of parse")
         await add(shown, "tax", TOTAL)
         assert view(shown).graph_widget.cursor == Item("tax.total")
