@@ -18,6 +18,8 @@ from __future__ import annotations
 import collections
 import enum
 import json
+import re
+import reprlib
 import types
 import typing
 from collections import abc
@@ -39,6 +41,7 @@ _UNIONS = (typing.Union, getattr(types, "UnionType", typing.Union))
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
 _EXACT = {bool: "bool", int: "int", float: "float", type(None): "None"}
 """The JSON values that stay what they are in a union that has their type."""
+_BINARY = re.compile(r"\bbyte(s|array)\b")
 _UNCHANGED = frozenset({str, int, bool, type(None)})
 
 
@@ -59,6 +62,9 @@ class _Compiler:
         origin, parts = typing.get_origin(hint) or hint, typing.get_args(hint)
         if isinstance(hint, typing.TypeVar):
             return variables.get(hint) or self.compile(hint.__bound__ or Any, {})
+        if isinstance(hint, typing.ForwardRef):  # left by the evaluation of a recursive alias
+            name = hint.__forward_arg__
+            raise Mismatch(f"the alias {name} contains itself; use `type {name} = ...`, or Any")
         if hasattr(hint, "__metadata__"):
             return record_types.constrained(hint) or self.compile(hint.__origin__, variables)
         if hasattr(hint, "__supertype__") or getattr(origin, "_name", "") in _QUALIFIERS:
@@ -264,19 +270,34 @@ def _union(members: list[Converter]) -> Converter:
 
     def dump(value: Any) -> Any:
         member, found = first("dump", value)
-        if member is not others[0] and type(found) is dict and type(value) is not dict:
-            taker = first("load", found)[0]
-            if taker is not member:
-                raise Mismatch(
-                    f"this {member.name} would arrive as {taker.name}, whose JSON is the same; "
-                    'give each a field such as kind: Literal["..."]'
-                )
+        if member is not others[0] and type(found) in (dict, list, str) and type(value) is not dict:
+            taker, taken = first("load", found)
+            if taker is not member and taken != value:
+                _check_substitute(member, taker, found, taken)
         return found
 
     def schema(definitions: dict[str, Any]) -> dict[str, Any]:
         return {"anyOf": [member.schema(definitions) for member in members]}
 
     return Converter(name, dump, lambda value: first("load", value)[1], schema)
+
+
+def _check_substitute(member: Converter, taker: Converter, sent: Any, taken: Any) -> None:
+    """Refuse a value that an earlier member of its union would read as something else.
+
+    The same text in another class passes, such as a `Path` for `str | Path`.
+    """
+    if type(sent) is dict:
+        remedy = 'give each a field such as kind: Literal["..."]'
+    elif bool(_BINARY.search(member.name)) != bool(_BINARY.search(taker.name)):
+        remedy = "bytes are sent as base64 text, so annotate only one of them"
+    elif taker.dump(taken) != sent:
+        remedy = f"that changes it to {reprlib.repr(taken)}, so put {member.name} first"
+    else:
+        return
+    raise Mismatch(
+        f"this {member.name} would arrive as {taker.name}, whose JSON is the same; {remedy}"
+    )
 
 
 ANY = Converter("Any", _plain, lambda value: value, lambda _: {})

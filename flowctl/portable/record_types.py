@@ -5,16 +5,19 @@ from __future__ import annotations
 import dataclasses
 import difflib
 import json
+import math
 import re
 import sys
 import typing
 from collections.abc import Collection
+from contextlib import suppress
 from importlib import import_module
 from typing import Any, Callable
 
 from flowctl.portable.scalar_types import Converter, Mismatch, expected
 
 _EXTRAS: dict[str, Any] = {"include_extras": True} if sys.version_info >= (3, 9) else {}
+_FIELDS = ("__dataclass_fields__", "model_fields", "__struct_fields__")
 _REFERENCE = re.compile(r'"#/(?:\$defs|definitions)/([^"/]+)"')
 
 
@@ -140,7 +143,7 @@ def object_schema(properties: dict[str, Any], required: list[str]) -> dict[str, 
 def _check_subclass(value: Any, cls: Any) -> None:
     if not isinstance(value, cls):
         raise expected(cls.__name__, value)
-    for attribute in ("__dataclass_fields__", "model_fields", "__struct_fields__"):
+    for attribute in _FIELDS:
         known = getattr(cls, attribute, ())
         if lost := [name for name in getattr(type(value), attribute, ()) if name not in known]:
             own = type(value).__name__
@@ -176,10 +179,49 @@ def _library(
             found = dump(value)
         except Exception as error:
             raise _mismatch(error) from None
-        checked_load(found)  # models can be constructed and changed without their checks
+        arrived = checked_load(found)  # models can be constructed and changed without their checks
+        _check_arrival(value, arrived)
         return found
 
     return Converter(name, checked_dump, checked_load, lambda defs: _merge(schema(), defs))
+
+
+def _check_arrival(sent: Any, arrived: Any) -> None:
+    """Refuse what a library drops silently: NaN and infinity, and fields that it writes but does not read."""
+    with suppress(ValueError):  # arrays have no truth value
+        if sent == arrived:
+            return
+    if isinstance(sent, float) and arrived is None and not math.isfinite(sent):
+        raise expected("a finite number", sent)
+    own, theirs = _parts(sent), _parts(arrived)
+    for step in filter(theirs.__contains__, own):
+        try:
+            if _is_unread(sent, arrived, step[1:]) and own[step] != theirs[step]:
+                raise Mismatch(
+                    "would arrive as its default, because the model writes it under a name "
+                    "that it does not read; give it one `alias` for both"
+                )
+            _check_arrival(own[step], theirs[step])
+        except Mismatch as error:
+            raise error.inside(step) from None
+
+
+def _parts(value: Any) -> dict[str, Any]:
+    """Return the items or fields of a value by their step in a path, without those that a model excludes."""
+    if isinstance(value, (dict, list, tuple)):
+        items = value.items() if isinstance(value, dict) else enumerate(value)
+        return {f"[{key!r}]": item for key, item in items}
+    names = [name for attribute in _FIELDS for name in getattr(type(value), attribute, ())]
+    fields = getattr(type(value), "model_fields", {})
+    kept = (name for name in names if not getattr(fields.get(name), "exclude", False))
+    return {f".{name}": getattr(value, name, None) for name in kept}
+
+
+def _is_unread(sent: Any, arrived: Any, name: str) -> bool:
+    """Return whether pydantic found no value for a field that has an alias for only one direction."""
+    field = getattr(type(sent), "model_fields", {}).get(name)
+    differs = field is not None and field.validation_alias != field.serialization_alias
+    return differs and name not in getattr(arrived, "model_fields_set", (name,))
 
 
 def _mismatch(error: Any) -> Mismatch:

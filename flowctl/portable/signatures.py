@@ -57,7 +57,11 @@ class Signature:
             for item in self.parameters
             if item.default is _P.empty and item.name not in (self._rest, self._others)
         ]
-        self._by_place = self._rest or any(item.kind is _P.POSITIONAL_ONLY for item in every)
+        self._by_place = (
+            self._rest
+            or any(item.kind is _P.POSITIONAL_ONLY for item in every)
+            or _has_positional_wrapper(function, skipped, every)
+        )
         self._dumps, self._loads = self._steps("dump"), self._steps("load")
         self.yields: Converter = ANY
         self.result = self._of_result(found.return_annotation, inner)
@@ -125,6 +129,26 @@ class Signature:
             return Any
         holder = types.SimpleNamespace(__annotations__={"value": annotation})
         return hints(holder, self._names)["value"]
+
+
+def _has_positional_wrapper(function: Any, skipped: int, every: list[inspect.Parameter]) -> bool:
+    """Return whether a decorator takes the arguments by position only, as `wrapper(*args)` does."""
+    placed = [item.name for item in every if item.kind in _PLACED]
+    named = [item.name for item in every if item.kind is _P.KEYWORD_ONLY]
+
+    def accepts(count: int, names: list[str]) -> bool:
+        try:
+            own = inspect.signature(function, follow_wrapped=False, **_FORMAT)
+            own.bind(*range(skipped + count), **dict.fromkeys(names))
+        except (TypeError, ValueError):  # the latter if it is written in C
+            return False
+        return True
+
+    while hasattr(function, "__wrapped__"):
+        if not accepts(0, placed + named) and accepts(len(placed), named):
+            return True
+        function = function.__wrapped__
+    return False
 
 
 def arguments_of(value: Any, parameters: Parameters) -> dict[str, Any]:

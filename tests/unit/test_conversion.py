@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import enum
+import functools
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -101,6 +102,19 @@ class Customer(pydantic.BaseModel, strict=True):
 
 class Login(pydantic.BaseModel):
     password: pydantic.SecretStr
+
+
+class Reading(pydantic.BaseModel):
+    count: int = pydantic.Field(default=0, serialization_alias="n")
+    level: float | None = None
+    cache: float | None = pydantic.Field(default=None, exclude=True)
+
+
+class Sample(msgspec.Struct):
+    levels: list[float | None]
+
+
+Nested = list["Nested"]
 
 
 class Parcel(msgspec.Struct):
@@ -206,6 +220,14 @@ def test_other_senders_may_write_the_usual_forms(annotation: Any, wire: Any, val
         (Address, {"zip": 1}, "expected Address, got dict"),
         (Address, Address.model_construct(zip=0), "zip: Input should be greater than 0"),
         (Parcel, Parcel(b"", 0), "weight: Expected `int` >= 1"),
+        (str | bytes, b"ab", "this bytes would arrive as str"),
+        (bytes | str, "abcd", "this str would arrive as bytes"),
+        (list[str] | list[bytes], [b"ab"], "bytes are sent as base64"),
+        (Path | str, "https://a/b", "changes it to PosixPath('https:/a/b'), so put str first"),
+        (Decimal | str, "007", "this str would arrive as Decimal"),
+        (list[Reading], [Reading(count=4)], "[0].count: would arrive as its default"),
+        (Reading, Reading(level=float("inf")), "level: expected a finite number"),
+        (Sample, Sample([1, float("nan")]), "levels[1]: expected a finite number"),
         (np.int8, 300, "a value that fits in int8"),
     ],
 )
@@ -249,6 +271,48 @@ def test_wrong_json_is_refused_with_its_place(annotation: Any, wire: Any, compla
 def test_types_that_would_lose_data_are_refused(annotation: Any, complaint: str) -> None:
     with pytest.raises(Mismatch, match=complaint):
         converter(annotation)
+
+
+@pytest.mark.parametrize(
+    ("annotation", "value", "arrived"),
+    [
+        (str | Path, Path("a/b"), "a/b"),
+        (date | str, "2030-01-31", date(2030, 1, 31)),
+        (bytes | str, "not base64!", "not base64!"),
+        (list[int] | set[int], {1}, [1]),
+        (list[str] | list[bytes], [], []),
+        (Reading, Reading(level=1, cache=float("inf")), Reading(level=1)),
+    ],
+)
+def test_a_value_may_arrive_in_another_form_if_nothing_is_lost_by_accident(
+    annotation: Any, value: Any, arrived: Any
+) -> None:
+    found = converter(annotation)
+    assert found.load(found.dump(value)) == arrived
+
+
+def test_an_alias_that_contains_itself_is_named() -> None:
+    def function(value: Nested) -> None: ...
+
+    with pytest.raises(Mismatch, match="contains itself; use `type Nested = "):
+        Signature(function)
+
+
+def test_a_decorator_gets_the_arguments_in_a_form_that_it_accepts() -> None:
+    def function(day: date, size: int = 1) -> tuple[date, int]:
+        return day, size
+
+    wrappers = [
+        lambda *args: function(*args),
+        lambda first, *args, **kwargs: function(first, *args, **kwargs),
+        lambda **kwargs: function(**kwargs),
+        lambda day: function(day),
+    ]
+    for wrapper in map(functools.wraps(function), wrappers):
+        outer = functools.wraps(wrapper)(functools.partial(wrapper))
+        for decorated in (wrapper, functools.cache(outer)):
+            args, kwargs = Signature(decorated).load({"day": "0001-01-01"})
+            assert decorated(*args, **kwargs) == (date.min, 1)
 
 
 def test_all_kinds_of_parameters_pass_as_one_object() -> None:
