@@ -192,3 +192,17 @@ def test_older_calls_are_loaded_on_scroll_or_filter(home: Home) -> None:
         await screen.until_shows("the newest 300 of 1,200")
 
     home.play(play)
+
+
+def test_a_tick_while_a_filtered_list_is_reopened_does_not_end_the_cockpit(ran: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await screen.press("9", "\\")
+        await screen.until_shows("3 calls")
+        await screen.press("/", *"mail", "enter", "enter")
+        await screen.until_shows("Traceback")
+        screen.clock.pass_by(60)  # the remembered rows are stale
+        screen.main_screen.press("escape")
+        screen.main_screen.tick()  # before the list is mounted
+        await screen.until_shows("1 of 3 calls")
+
+    ran.play(play)

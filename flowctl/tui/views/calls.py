@@ -183,6 +183,8 @@ class CallsView(ListView, Repeating):
         )  # fmt: skip
 
     _depth = DEPTHS[0]
+    _last_filter: CallFilter | None = None
+    """None before the first read: a reopened view filters its remembered rows earlier."""
 
     def call_filter(self) -> CallFilter:
         """Return the database filter; status, processor and run in the text filter apply to all calls."""
