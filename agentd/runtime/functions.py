@@ -96,7 +96,7 @@ class Python:
 
     def reset(self) -> None:
         """Go back to the state in which loading left the process."""
-        linecache.cache.update(self._texts)  # the code of all processors has the same file name
+        linecache.cache.update(self._texts)  # processors may have the same module name
         if self._state is not None:
             self._state.restore()
 
@@ -145,7 +145,7 @@ class Python:
         if setup.get("scratch"):
             folder, module.__file__ = _save(setup["code"], self._name, setup["scratch"])
             sys.path.append(folder)
-        self._execute(setup["code"], "<processor code>", module)
+        self._execute(setup["code"], f"<code of {self._name}>", module)
         return module
 
     def _execute(self, code: str, filename: str, module: types.ModuleType) -> None:

@@ -166,9 +166,10 @@ _OBJECT = """\
 def {function}(*_):
     import importlib, linecache, sys
     module = sys.modules[__name__]
-    code = "".join(linecache.getlines("<processor code>"))
+    file = "<code of " + __name__ + ">"
+    code = "".join(linecache.getlines(file))
     if code:
-        exec(compile(code, "<processor code>", "exec", dont_inherit=True), vars(module))
+        exec(compile(code, file, "exec", dont_inherit=True), vars(module))
     else:
         module = importlib.reload(module)
     owner = getattr(module, {cls!r})() if {cls!r} else module

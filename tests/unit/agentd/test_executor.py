@@ -389,7 +389,7 @@ def test_modules_are_imported_from_the_given_paths_not_from_flowctl(
 @pytest.mark.parametrize(
     ("code", "kind", "expected"),
     [
-        ("def f(:\n", "SyntaxError", "<processor code>"),
+        ("def f(:\n", "SyntaxError", "<code of "),
         ("import nowhere_to_be_found\n", "ModuleNotFoundError", "nowhere_to_be_found"),
         ("1 / 0\n", "ZeroDivisionError", "1 / 0"),
         ("import sys\nsys.exit(4)\n", "SystemExit", "4"),
