@@ -96,6 +96,19 @@ def test_failing_card_shows_its_cause_and_one_key_retries(
     assert not queues.count_waiting(failing.control, [DEAD])
 
 
+def test_the_graph_returns_after_the_terminal_was_tiny(failing: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await screen.press("3")
+        await screen.until_shows("store has dead letters")
+        await screen.press("n")
+        await screen.until_shows("PRICES[item]")
+        for size in ((10, 3), (4, 20), (1, 1), (120, 40)):
+            await screen.pilot.resize_terminal(*size)
+        await screen.until_shows("2 dead letters ─╮")
+
+    failing.play(play, size=(120, 40))
+
+
 def test_page_of_a_dead_letter_shows_its_traceback(failing: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(f":peek q/{DEAD}")
