@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from flowctl.graph.bottleneck import BUSY
 from flowctl.graph.labels import amount, cut, first_fit, rate
-from flowctl.graph.live import ProcessorLive
+from flowctl.graph.live import SILENT, ProcessorLive
 from flowctl.text.braille import DOTS_BELOW
 from flowctl.text.formatting import duration
 
@@ -64,6 +64,7 @@ _STATES = {
     "paused": Fact("‖", ("paused",), Role.WARN),
     "stopping": Fact("■", ("stopping",), Role.WARN),
     "stopped": Fact("■", ("stopped",), Role.DIM),
+    SILENT: Fact("✗", ("agent is silent", "no agent", "silent"), Role.BAD),
     "error": Fact("✗", ("cannot start", "error"), Role.BAD),
 }
 
@@ -83,6 +84,11 @@ def state(numbers: ProcessorLive) -> Fact:
         part = f"{running} of {desired}"
         return Fact("●", (f"{part} running", part), Role.WARN)
     return Fact("●", (f"{running} running", "running", "ok"), Role.GOOD)
+
+
+def without_rate(numbers: ProcessorLive) -> str:
+    """Return what a processor does if no call has ended recently."""
+    return "working" if numbers.utilisation else "idle"
 
 
 def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
@@ -137,7 +143,7 @@ def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     """Return a chart of the calls per second, with the present rate and the mean duration."""
     if not height or numbers.rate is None:
         return [()] * height
-    pace = f"{rate(numbers.rate)}/s" if numbers.rate else "idle"
+    pace = f"{rate(numbers.rate)}/s" if numbers.rate else without_rate(numbers)
     took = _mean(numbers.seconds)
     role = Role.RATE if numbers.rate else Role.DIM
     if height > 1:

@@ -74,8 +74,10 @@ def wrap_words(whole: Line, width: int) -> list[Line]:
     ['one two ', 'three']
     >>> [piece.text for piece in wrap_words(line("abcdef"), 4)]
     ['abcd', 'ef']
+    >>> [piece.text for piece in wrap_words(line("ab"), 0)]
+    ['a', 'b']
     """
-    found, cells = [], whole.cells()
+    found, cells, width = [], whole.cells(), max(1, width)
     while len(cells) > width:
         edge = seam(cells, width)
         space = next((n for n in range(edge, width // 2, -1) if cells[n - 1][0] == " "), edge)

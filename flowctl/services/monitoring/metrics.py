@@ -18,7 +18,7 @@ from flowctl.model.cluster.charts import CHARTS, Chart, Series, Unit, Values, pe
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.summaries import QueueRow
-from flowctl.services.cluster import processors
+from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 
@@ -121,6 +121,10 @@ def charts(
     shown = {chart: _SERIES[chart] for chart in CHARTS[kind] if not only or chart in only}
     needed = {metric for _, metrics in shown.values() for metric in metrics.values()}
     found = _measure(samples, steps, interval, needed)
+    if end > last and (lease := fleet.last_lease(control)) and lease.expires_at <= now:
+        # Without a scheduler, a missing sample does not mean that nothing happened.
+        known = max(0, round(steps.place(last)))
+        found = {key: (*row[:known], *[None] * len(row[known:])) for key, row in found.items()}
     since, until = (datetime.fromtimestamp(at, now.tzinfo) for at in (begin, end))
     return {
         chart: Chart(name=chart, unit=unit, begin=since, end=until, series=_series(metrics, found))

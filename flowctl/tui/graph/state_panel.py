@@ -11,7 +11,7 @@ from typing import NamedTuple
 from flowctl.graph import cards
 from flowctl.graph.bottleneck import Limit
 from flowctl.graph.labels import rate, span
-from flowctl.graph.live import PlugLive, ProcessorLive
+from flowctl.graph.live import SILENT, PlugLive, ProcessorLive
 from flowctl.model.networks.flow import (
     Plug,
     Processor,
@@ -82,6 +82,8 @@ class Selected:
 
     def _notes(self, processor: Processor, numbers: ProcessorLive) -> Iterator[Note]:
         notes = [*self._obstacles(processor), *self._failures(numbers)]
+        if numbers.status == SILENT:
+            notes.insert(0, Note("✗", numbers.finding, Tone.BAD))
         if (limit := self.reading.limit) and limit.processor == processor.name:
             notes.append(self._bottleneck(processor, limit))
         if numbers.incomplete:
@@ -91,7 +93,7 @@ class Selected:
             )
         if not notes:
             state = cards.state(numbers)
-            keeps_up = "Keeps up" if numbers.rate else "Idle"
+            keeps_up = "Keeps up" if numbers.rate else cards.without_rate(numbers).capitalize()
             text = keeps_up if state.role is cards.Role.GOOD else state.wordings[0].capitalize()
             notes.append(Note(state.sign, text, Tone(state.role)))
         yield from notes
@@ -145,6 +147,11 @@ class Selected:
     def _other_notes(self, processor: str) -> Iterator[Note]:
         if not self.reading.broker:
             yield Note("✗", "The broker does not respond: depths are unknown", Tone.BAD)
+        numbers = self.reading.overlay.processors
+        dead = [name for name, item in numbers.items() if item.dead_letters and name != processor]
+        if dead:
+            keys = self._keys(("graph.next", "next problem"))
+            yield Note("✗", f"{dead[0]} has dead letters", Tone.DIM, "", keys)
         if (limit := self.reading.limit) and limit.processor != processor:
             keys = self._keys(("graph.bottleneck", "show why"))
             yield Note("▲", f"{limit.processor} limits the flow", Tone.DIM, "", keys)
@@ -152,7 +159,8 @@ class Selected:
     def _facts(self, processor: Processor, numbers: ProcessorLive) -> Iterator[tuple[str, Span]]:
         spec, activity = processor.spec, self.activity
         busy = "" if numbers.utilisation is None else f", {100 * numbers.utilisation:.0f}% busy"
-        yield "concurrency", Span(f"{numbers.running or 0} of {numbers.desired}{busy}")
+        running = "?" if numbers.running is None else numbers.running
+        yield "concurrency", Span(f"{running} of {numbers.desired}{busy}")
         yield "calls", Span(f"{rate(numbers.rate)}/s" if numbers.rate else "", Tone.OUT)
         yield "duration", Span(_durations(activity), Tone.TIME)
         for label in ("waiting", "retrying", "delayed"):

@@ -10,18 +10,20 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput, NotFound
+from flowctl.graph import cards
 from flowctl.graph.build import VertexKind
 from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.cluster.charts import Traffic
-from flowctl.model.cluster.reports import Sample
-from flowctl.model.states import CallStatus
+from flowctl.model.cluster.placement import Create
+from flowctl.model.cluster.reports import Sample, WorkerBeat
+from flowctl.model.states import AgentStatus, CallStatus, WorkerStatus
 from flowctl.model.summaries import Trend
 from flowctl.services.control import Control, open_control
 from flowctl.services.monitoring import checks, flow_graphs, queue_rates
 from flowctl.services.monitoring.card_numbers import CardMeter
 from flowctl.services.monitoring.flow_graphs import GraphSelection
 from flowctl.services.queues import queues
-from tests.stores import NOON, apply, call, finished_commit, message, migrate, outgoing, shop
+from tests.stores import NOON, apply, beat, call, finished_commit, message, migrate, outgoing, shop
 
 PLUG = "parse.rows-store.save"
 QUEUE = f"shop.{PLUG}"
@@ -190,6 +192,28 @@ def test_cards_have_all_held_work_and_recent_traffic(control: Control) -> None:
         )
         assert card.history[-3:] == pytest.approx((0.0, 4.0, 4.0), abs=0.2)
     assert overlay.processors["parse"].dead_letters == 0
+
+
+@pytest.mark.parametrize(
+    ("status", "words"),
+    [(AgentStatus.RUNNING, "working"), (AgentStatus.SUSPECT, "agent is silent")],
+)
+def test_a_card_trusts_the_report_of_a_worker_only_while_its_agent_responds(
+    control: Control, status: AgentStatus, words: str
+) -> None:
+    store, where = control.store, {"network": "shop", "processor": "store", "agent": "h1"}
+    beat(store, "h1")
+    store.fleet.place([Create(**where, deployment="d", concurrency=2)], term=None)
+    store.fleet.beat_worker(
+        WorkerBeat(
+            name="w", deployment="d", **where, pid=1, executors=2, busy=1, restarts=0, cpu_percent=0.0,
+            memory=0, commit="", reason="", status=WorkerStatus.RUNNING,
+        )
+    )  # fmt: skip
+    beat(store, "h1", status=status)
+    overlay = CardMeter().measure(control, store.flows.topology("shop")).overlay
+    for card in (overlay.processors["store"], overlay.sockets["store.save"]):
+        assert words in (cards.state(card).wordings[0], cards.without_rate(card))
 
 
 def test_joins_are_reported_after_a_failure_or_a_long_wait(control: Control) -> None:

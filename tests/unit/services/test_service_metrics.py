@@ -82,6 +82,21 @@ def test_the_messages_that_wait_for_a_processor_are_those_of_all_its_queues(
     assert found["out"] == (0.0, 0.0, 0.0)
 
 
+def test_the_time_after_the_scheduler_ended_is_unknown_and_not_zero(control: Control) -> None:
+    stores.apply(control.store, stores.shop())
+    (plug,) = control.store.flows.plugs("shop")
+    now = control.clock.now()
+    control.store.scheduling.sample(
+        [
+            Sample(at=now - timedelta(seconds=ago), kind="queue", object=plug.queue, metric="ready", value=4.0)
+            for ago in (90, 60)
+        ]
+    )  # fmt: skip
+    control.store.scheduling.acquire("s1", -50.0)
+    found = values_of(control, "shop/store", points=3)
+    assert (found["waiting"], found["out"]) == ((4.0, None, None), (0.0, None, None))
+
+
 def test_embedded_network_has_the_metrics_of_its_copies(
     control: Control,
 ) -> None:
