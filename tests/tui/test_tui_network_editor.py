@@ -14,6 +14,8 @@ from flowctl.services.control import Control
 from flowctl.services.networks import recipes
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.commands.helping import filter_options
+from flowctl.tui.core.targets import Target
+from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.views.graph import Graph
 from tests import screen
 from tests.editors import confirm_draft, save_in_editor
@@ -251,7 +253,7 @@ def test_code_with_errors_is_edited_again(home: Home) -> None:
         await shown.press("enter", "enter")
         await shown.until_shows("line 1: invalid syntax")
         assert "def total(:" in shown.text
-        await shown.press("#", "escape")
+        await shown.press("#", "ctrl+s")
         await shown.until_shows("it defines no function")
         await shown.press("ctrl+g")
         assert not shown.main_screen.drafts.all()
@@ -342,7 +344,7 @@ def test_another_person_in_a_browser_types_code_but_uses_no_files(home: Home) ->
         await shown.type("def total(order):")
         await shown.press("enter")
         await shown.type("return order")
-        await shown.press("escape")
+        await shown.press("ctrl+s")
         await shown.until_shows("draft: 1 processor added")
         await shown.press("enter")
         await confirm_draft(shown)
@@ -408,7 +410,8 @@ def test_every_setting_is_changed_in_a_form(home: Home) -> None:
 def test_added_object_is_shown_from_within_a_processor_too(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
-        await shown.press("enter")
+        inside = ViewPlace("graph", Target("processor", "parse", "shop"))
+        shown.main_screen.navigation.go(inside, inside=True)
         await shown.until_shows("as sockets within 1 plug of parse")
         await add(shown, "tax", TOTAL)
         assert view(shown).graph_widget.cursor == Item("tax.total")
