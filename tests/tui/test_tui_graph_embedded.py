@@ -22,6 +22,8 @@ def test_a_network_is_one_card_that_opens_it(home: Home) -> None:
         graph = screen.main_screen.view
         assert isinstance(graph, Graph)
         graph.go_to(Item("pay"))
+        await screen.until_shows("network billing")
+        assert "scaled to concurrency 0" not in screen.text
         await screen.press("enter")
         await screen.until_shows("price")
         opened = screen.main_screen.view

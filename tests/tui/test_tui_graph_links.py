@@ -22,7 +22,7 @@ def test_groups_are_framed_and_another_network_opens(home: Home) -> None:
         assert isinstance(graph, Graph)
         assert "· intake ·" in screen.text
         graph.go_to(Item("parse"))
-        await screen.until_shows("* Reads orders.")
+        await screen.until_shows("description Reads orders.")
         graph.go_to(Item("billing/"))
         assert graph.target() == Target("network", "billing")
         await screen.until_shows("in another network")

@@ -205,8 +205,10 @@ def test_enter_does_not_apply_a_draft_that_failed(home: Home) -> None:
         edit(shown, "def do(x):\n    return x / 0  # " + "long " * 20 + "end\n")
         await shown.press("E", "e", "/", *"parse", "enter", "t", "1", "enter")
         await shown.until_shows("ZeroDivisionError: division by zero")
-        await shown.until_shows(" end ")
-        wrapped = next(row for row in shown.lines() if " end " in row)
+        await shown.until_shows("Calls of the run on this machine")
+        wrapped = await shown.until(
+            lambda: next((row for row in shown.lines()[:-1] if " end " in row), ""), "the long line"
+        )
         assert "│ " + " " * 8 in wrapped  # it stays below its title
         await shown.press("enter", "enter")
         await shown.until_shows("the last trial of this draft failed")
