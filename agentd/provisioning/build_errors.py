@@ -16,6 +16,8 @@ _EXCEPTION = re.compile(r"(?:[\w.]*(?:Error|Exception|Exit)|error): .+")
 _PIP_PACKAGE = re.compile(r"Collecting (\S+)|Building wheel for (\S+)")
 _NETWORK = re.compile(r".* connection broken by '.*(Failed to .+?)[\"']*\)': ")
 """A network error that kept pip from finding any version."""
+_NO_LOGIN = re.compile(r"hint: (An index URL .+ \(40[13] \w+\))")
+"""Why uv found no version; its error names only the package."""
 _NO_REASON = "Could not read from remote repository."
 """The last line of git after ssh or the server has reported the reason."""
 _NO_ENSUREPIP = "ensurepip is not"
@@ -32,6 +34,8 @@ def reason_in(output: Sequence[str]) -> str:
     lines = [line.strip() for line in output if line.strip()]
     if any(_NO_ENSUREPIP in line for line in lines):
         return "the venv module of Python lacks ensurepip: install the package python3-venv"
+    for refused in filter(None, map(_NO_LOGIN.match, lines)):
+        return f"{refused[1]}: add the login to ~/.netrc of the user of the agent"[:MAX_LENGTH]
     number, head = next(
         ((n, found) for n, line in enumerate(lines) if (found := _head(line))), (0, "")
     )

@@ -44,7 +44,10 @@ def open_source(setup: dict[str, Any]) -> Python | Command:
         from .programs import Command  # its imports take time
 
         return Command(setup)
-    sys.path[:0] = setup.get("paths") or []
+    # Python has resolved relative folders at its start, in another directory than that of the code.
+    named = filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))
+    relative = [os.path.abspath(folder) for folder in named if not os.path.isabs(folder)]
+    sys.path[:0] = [*(setup.get("paths") or []), *relative]
     provide_flowctl()
     sys.argv[:] = [setup.get("module") or "processor"]
     from flowctl.portable import (
