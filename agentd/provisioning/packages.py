@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -27,6 +28,9 @@ from flowctl.text import texts
 _LINKS = "--find-links ./"
 _BUILD_FILES = ("pyproject.toml", "setup.py", "setup.cfg", "requirements*.txt", "requirements/*.txt", "*.whl", "*.tar.gz")  # fmt: skip
 """The files of a folder whose change requires that its packages are installed again."""
+_NATIVE = (".c", ".cc", ".cpp", ".cxx", ".h", ".hpp", ".pyx", ".pxd", ".pxi", ".rs", ".f90")
+"""Endings of the sources of extension modules; the same holds for them."""
+_BUILD_OUTPUT = ("build", "target", "__pycache__")
 
 
 @dataclass(frozen=True)
@@ -62,6 +66,7 @@ class Packages:
     installations: tuple[Installation, ...]
     versions: dict[str, str]
     """The packages that are imported from the checkout."""
+    entry_points: dict[str, str]
     paths: tuple[str, ...]
     requirements: tuple[str, ...]
     """Those of the processor."""
@@ -81,6 +86,8 @@ class Packages:
                 (folder := site / f"{stem}-{version}.dist-info").mkdir()
                 text = f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n"
                 (folder / "METADATA").write_text(text)
+                if name in self.entry_points:
+                    (folder / "entry_points.txt").write_text(self.entry_points[name], "utf-8")
 
 
 class CodePackages:
@@ -120,7 +127,8 @@ class CodePackages:
             inputs += [
                 steps,
                 found.versions,
-                *map(self._local_digest, filter(None, map(_local, listed))),
+                *filter(None, [found.entry_points]),
+                *(self._local_digest(path, found) for path in map(_local, listed) if path),
             ]
         located = [replace(step, lines=tuple(map(self._locate, step.lines))) for step in steps]
         folders = (inside(self._checkout, folder, self._log) for folder in found.folders)
@@ -128,7 +136,9 @@ class CodePackages:
             [*self._code.paths, *(str(path) for path in folders if path.is_dir())]
         )
         installations = (*located, *([Installation(own)] if own else []))
-        return Packages(installations, found.versions, tuple(paths), own, tuple(inputs))
+        return Packages(
+            installations, found.versions, found.entry_points, tuple(paths), own, tuple(inputs)
+        )
 
     def _read(self, path: str) -> str | None:
         file = (self._checkout / path).resolve()
@@ -140,7 +150,7 @@ class CodePackages:
             return f"--find-links {inside(self._checkout, _local(line), self._log).as_uri()}"
         return resolve_relative(str(self._checkout), line) if _local(line) else line
 
-    def _local_digest(self, path: str) -> str:
+    def _local_digest(self, path: str, found: Dependencies) -> str:
         place = inside(self._checkout, path, self._log)
         if not place.exists():
             raise BuildFailed(f'dependencies: there is no "{path}", or it is not uploaded')
@@ -149,7 +159,26 @@ class CodePackages:
             if place.is_file()
             else [file for name in _BUILD_FILES for file in sorted(place.glob(name))]
         )
-        return hashlib.sha256(b"\0".join(file.read_bytes() for file in files)).hexdigest()
+        contents = [file.read_bytes() for file in files]
+        is_compiled = path.removeprefix("./") in found.compiled
+        for file in _source_files(place):
+            if is_compiled or file.suffix.lower() in _NATIVE:
+                contents += [bytes(file.relative_to(place)), file.read_bytes()]
+        return hashlib.sha256(b"\0".join(contents)).hexdigest()
+
+
+def _source_files(top: Path) -> Iterator[Path]:
+    """Yield the files of a package, without those that its build writes into the checkout."""
+    for folder, below, names in os.walk(top):
+        below[:] = sorted(
+            name
+            for name in below
+            if name not in _BUILD_OUTPUT and name[0] != "." and not name.endswith(".egg-info")
+        )
+        for file in (Path(folder, name) for name in sorted(names)):
+            is_generated = file.suffix in (".c", ".cpp") and f"{file.stem}.pyx" in names
+            if not (is_generated or file.is_symlink()):
+                yield file
 
 
 def _local(line: str) -> str:

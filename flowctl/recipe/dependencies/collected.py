@@ -38,6 +38,8 @@ class Dependencies:
     python: str
     """The full version of the interpreter, for markers."""
     file: str = ""
+    home: str = "."
+    """The folder of the code of the processor."""
     pinned: dict[str, list[str]] = field(default_factory=dict)
     """Requirements whose own dependencies are listed too, by their index; the default one is empty."""
     packages: list[str] = field(default_factory=list)
@@ -49,6 +51,10 @@ class Dependencies:
     """The import path of the packages in the project. They are not installed, so edits need no build."""
     versions: dict[str, str] = field(default_factory=dict)
     """The versions of these packages by name, for `importlib.metadata`."""
+    entry_points: dict[str, str] = field(default_factory=dict)
+    """The content of `entry_points.txt` of those that have any."""
+    compiled: list[str] = field(default_factory=list)
+    """The folders of packages with extension modules: they are installed, and again after each edit."""
     warnings: list[str] = field(default_factory=list)
 
     def table(self, file: str) -> Table:

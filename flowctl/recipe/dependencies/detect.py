@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import posixpath
 import re
+import tomllib
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import PurePosixPath
 
 from flowctl.errors import InvalidInput
@@ -44,7 +45,8 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
     Raises:
         InvalidInput: a file is missing or invalid, or lacks an extra or a group.
     """
-    found, folder = Dependencies(read, python), posixpath.normpath(source.path)
+    folder = posixpath.normpath(source.path)
+    found = Dependencies(read, python, home=folder)
     with _errors_of("pyproject.toml"):
         if source.dependencies or source.snapshot:
             pyproject.add_folder(found, folder)
@@ -57,11 +59,30 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
         _read_file(found, folder, extras, groups)
     if not found.file:
         found.versions.clear()  # without packages it needs no environment
+        found.entry_points.clear()
     if source.module.startswith("src."):  # then it is a package, whose modules must not hide others
         found.folders = [
             path for path in found.folders if path != posixpath.normpath(f"{folder}/src")
         ]
     return found
+
+
+def check_workspace(found: Dependencies, outer: str, top: str, member: str) -> None:
+    """Refuse to take members of a workspace from an index; `outer` is the pyproject.toml in its folder `top`.
+
+    Raises:
+        InvalidInput: the project, which is the folder `member` of the workspace, needs another member.
+    """
+    names = normal(re.split(r"[^\w.-]", line)[0] for line in found.packages if "@" not in line)
+    siblings: list[str] = []
+    with suppress(ValueError, AttributeError, TypeError):  # the file may belong to something else
+        sources = dig(tomllib.loads(outer), "tool", "uv", "sources")
+        siblings = [name for name, keys in sources.items() if "workspace" in keys]
+    for name in sorted(set(names) & set(normal(siblings))):
+        raise InvalidInput(
+            f"{name} is a member of the workspace {top}, of which only {member} is uploaded",
+            remedy=f"upload the workspace: `project: {top}` with `path: {member}`",
+        )
 
 
 def _read_file(

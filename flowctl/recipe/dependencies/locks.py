@@ -62,11 +62,9 @@ def _reachable(
 
 
 def _add_path(found: Dependencies, name: str, path: str) -> None:
-    if place := found.inside(posixpath.dirname(found.file), path, name):
-        if place.lower().endswith(ARCHIVES):
-            found.pin(f"./{place}")
-        else:
-            pyproject.add_folder(found, place)
+    place = found.inside(posixpath.dirname(found.file), path, name)
+    if place and (place.lower().endswith(ARCHIVES) or not pyproject.add_folder(found, place)):
+        found.pin(f"./{place}")
 
 
 def read_uv(found: Dependencies, folder: str, extras: Sequence[str], groups: Sequence[str]) -> None:

@@ -5,12 +5,15 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterator, Sequence
+from fnmatch import fnmatchcase
+from pathlib import PurePosixPath
 from typing import Any
 
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
+from flowctl.errors import NotText
 from flowctl.recipe.dependencies.collected import (
     Dependencies,
     Table,
@@ -22,6 +25,11 @@ from flowctl.recipe.dependencies.collected import (
 )
 
 _CLAUSE = re.compile(r"(\^|~=|~|[<>=!]=|[<>=])?\s*(\d[\w.*+!-]*)")
+_COMPILERS = ("maturin", "scikit_build_core", "mesonpy")
+"""Build backends for extension modules."""
+_EXTENSIONS = re.compile(r"^[^#\n]*\b(ext_modules|rust_extensions|cffi_modules)\b", re.MULTILINE)
+_PACKAGE_DIR = re.compile(r"""package_dir\s*=\s*(?:\{\s*['"]{2}\s*:\s*['"]|=\s*)([\w./-]+)""")
+"""The folder of all packages, in setup.py or setup.cfg."""
 
 
 def file_in(folder: str) -> str:
@@ -81,9 +89,15 @@ def specifiers(constraint: str) -> str:
     return ",".join(found)
 
 
-def add_folder(found: Dependencies, folder: str) -> None:
-    """Make the package in a folder of the project importable where its build backend would look for it."""
-    table = found.table(file_in(folder))
+def add_folder(found: Dependencies, folder: str) -> bool:
+    """Make the package in a folder of the project importable where its build backend would look for it.
+
+    Return False for one with extension modules, which the caller must install instead.
+    """
+    table, setup = found.table(file_in(folder)), _setup_text(found, folder)
+    if not PurePosixPath(found.home).is_relative_to(folder) and _is_compiled(table, setup):
+        found.compiled.append(folder)
+        return False
     tool = dig(table, "tool")
     packages = dig(tool, "setuptools", "packages")
     places = [
@@ -92,6 +106,7 @@ def add_folder(found: Dependencies, folder: str) -> None:
         *(package.get("from") for package in dig(tool, "poetry", "packages")),
         *map(posixpath.dirname, dig(tool, "hatch", "build", "targets", "wheel", "packages")),
         dig(tool, "uv", "build-backend", "module-root"),
+        *_PACKAGE_DIR.findall(setup),
     ]
     if not any(places) and found.read(posixpath.normpath(f"{folder}/src/__init__.py")) is None:
         places = ["src"]
@@ -101,6 +116,38 @@ def add_folder(found: Dependencies, folder: str) -> None:
     if re.fullmatch(r"[a-z0-9-]+", name := own_name(table)):
         version = dig(table, "project", "version") or dig(tool, "poetry", "version") or "0"
         found.versions[name] = re.sub(r"[^\w.+!]", "_", version)
+        if text := "".join(_entry_points(table)):
+            found.entry_points[name] = text
+    return True
+
+
+def _setup_text(found: Dependencies, folder: str) -> str:
+    try:
+        files = (posixpath.normpath(f"{folder}/{name}") for name in ("setup.py", "setup.cfg"))
+        return "\n".join(found.read(file) or "" for file in files)
+    except NotText:  # Python files may declare another encoding
+        return ""
+
+
+def _is_compiled(table: Table, setup: str) -> bool:
+    return bool(
+        str(dig(table, "build-system", "build-backend")).startswith(_COMPILERS)
+        or dig(table, "tool", "setuptools", "ext-modules")
+        or dig(table, "tool", "setuptools-rust")
+        or _EXTENSIONS.search(setup)
+    )
+
+
+def _entry_points(table: Table) -> Iterator[str]:
+    project, poetry = dig(table, "project"), dig(table, "tool", "poetry")
+    groups = {
+        "console_scripts": dig(project, "scripts") or dig(poetry, "scripts"),
+        "gui_scripts": dig(project, "gui-scripts"),
+        **(dig(project, "entry-points") or dig(poetry, "plugins")),
+    }
+    for group, items in groups.items():
+        if points := [f"{name} = {to}\n" for name, to in items.items() if isinstance(to, str)]:
+            yield f"[{group}]\n{''.join(points)}"
 
 
 def requirements(
@@ -183,26 +230,71 @@ def direct_line(name: str, keys: Table) -> str:
 
 
 def lines(
-    found: Dependencies, table: Table, extras: Sequence[str], groups: Sequence[str]
+    found: Dependencies, folder: str, extras: Sequence[str], groups: Sequence[str]
 ) -> Iterator[str]:
     """Yield the requirements of a project without a lock file, and add its indexes to `found`."""
-    tool = dig(table, "tool")
-    for index in (*dig(tool, "uv", "index"), *dig(tool, "poetry", "source")):
-        if re.fullmatch(r"https?://\S+", url := index.get("url", "")):
-            found.options.append(
-                f"--{'index' if index.get('default') else 'extra-index'}-url {url}"
-            )
-    sources = {canonicalize_name(name): item for name, item in dig(tool, "uv", "sources").items()}
+    table, sources = found.table(file_in(folder)), dict[str, list[Table]]()
+    explicit: dict[str, str] = {}
+    for place in (folder, *_workspace(found, folder)):
+        tool = dig(found.table(file_in(place)), "tool")
+        explicit |= _add_indexes(found, tool)
+        sources = dict(_sources(tool, posixpath.relpath(f"/{place}", f"/{folder}"))) | sources
     for item in requirements(found, table, extras, groups):
         if is_flowctl(item.name):
             continue
         given = sources.get(canonicalize_name(item.name), [])
-        places = (
-            keys
-            for keys in (given if isinstance(given, list) else [given])
-            if found.applies(keys.get("marker", ""))
-        )
+        keys = next((keys for keys in given if found.applies(keys.get("marker", ""))), {})
+        # Installers would search such an index for all packages, and PyPI for this one.
+        if (index := keys.get("index", "")) in explicit:
+            raise ValueError(
+                f'{item.name} comes from the explicit index "{index}", which needs a lock file; '
+                f"run `{explicit[index]} lock`"
+            )
         named = item.name + f"[{','.join(sorted(item.extras))}]" * bool(item.extras)
-        yield direct_line(named, next(places, {})) or (
-            f"{named} @ {item.url}" if item.url else str(item)
+        yield direct_line(named, keys) or (f"{named} @ {item.url}" if item.url else str(item))
+
+
+def _workspace(found: Dependencies, folder: str) -> list[str]:
+    """Return the top folder of the workspace of which a folder is a member, if there is one."""
+    for top in map(str, PurePosixPath(folder).parents):
+        if keys := dig(found.table(file_in(top)), "tool", "uv", "workspace"):
+            member = posixpath.relpath(f"/{folder}", f"/{top}")
+            is_listed, is_excluded = (
+                any(fnmatchcase(member, posixpath.normpath(pattern)) for pattern in dig(keys, key))
+                for key in ("members", "exclude")
+            )
+            return [top] if is_listed and not is_excluded else []
+    return []
+
+
+def _add_indexes(found: Dependencies, tool: Table) -> dict[str, str]:
+    """Add the indexes that serve all packages; return the names of the others, each with its tool."""
+    explicit = {}
+    for name, key in (("uv", "index"), ("poetry", "source")):
+        for index in dig(tool, name, key):
+            if not re.fullmatch(r"https?://\S+", url := index.get("url", "")):
+                continue
+            if index.get("explicit") or index.get("priority") == "explicit":
+                explicit[index["name"]] = name
+            else:
+                option = "index" if index.get("default") else "extra-index"
+                found.options.append(f"--{option}-url {url}")
+    return explicit
+
+
+def _sources(tool: Table, start: str) -> Iterator[tuple[str, list[Table]]]:
+    """Yield the packages that have a source of uv or an index of Poetry; paths begin with `start`."""
+    poetry = dig(tool, "poetry")
+    for group in (poetry, *dig(poetry, "group").values()):
+        for name, value in dig(group, "dependencies").items():
+            for keys in value if isinstance(value, list) else [value]:
+                if isinstance(keys, dict) and "source" in keys:
+                    yield canonicalize_name(name), [{"index": keys["source"]}]
+    for name, value in dig(tool, "uv", "sources").items():
+        yield (
+            canonicalize_name(name),
+            [
+                keys | ({"path": posixpath.join(start, keys["path"])} if "path" in keys else {})
+                for keys in (value if isinstance(value, list) else [value])
+            ],
         )

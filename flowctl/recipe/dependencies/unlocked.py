@@ -36,11 +36,13 @@ class UnlockedReader:
         if not self._is_new(folder, *extras):
             return
         table = found.table(file)
-        pyproject.add_folder(found, folder)
+        is_imported = pyproject.add_folder(found, folder)
         if pyproject.is_static(table) or groups:
-            for line in list(pyproject.lines(found, table, extras, groups)):
+            for line in list(pyproject.lines(found, folder, extras, groups)):
                 self._add(line, folder)
         if pyproject.is_static(table):
+            if not is_imported:
+                found.pin(f"./{folder}")
             return
         if not table and found.read(posixpath.normpath(f"{folder}/setup.py")) is None:
             raise ValueError(f'"{folder}" has no pyproject.toml or setup.py, or is not uploaded')

@@ -77,6 +77,11 @@ class ProjectCode:
             required = detect.required_python(spec.source, read)
             version = spec.python if spec.python[:1].isdigit() else platform.python_version()
             found = detect.read_dependencies(spec.source, read, version)
+            for top in Path(spec.source.project).parents if found.packages else ():
+                with suppress(OSError, NotText):
+                    outer = texts.decode((top / "pyproject.toml").read_bytes(), "pyproject.toml")
+                    member = os.path.relpath(spec.source.project, top)
+                    detect.check_workspace(found, outer, str(top), member)
         except InvalidInput as error:
             raise Refused(f"processor {spec.name}: {error.message}", remedy=error.remedy) from error
         patches = (

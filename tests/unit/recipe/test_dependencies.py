@@ -190,3 +190,57 @@ def test_errors_name_the_file(files: dict[str, str], keys: dict[str, Any], messa
     with pytest.raises(InvalidInput) as caught:
         read(files, **keys)
     assert message in str(caught.value)
+
+
+NEEDS = '[project]\nname = "shop"\ndependencies = ["acme", "six"]\n'
+UV_INDEX = '[[tool.uv.index]]\nname = "own"\nurl = "https://example.org/s"\nexplicit = true\n'
+POETRY_INDEX = """
+[tool.poetry.dependencies]
+acme = {version = "*", source = "own"}
+[[tool.poetry.source]]
+name = "own"
+url = "https://example.org/s"
+priority = "explicit"
+"""
+
+
+@pytest.mark.parametrize(
+    ("text", "tool"),
+    [(NEEDS + UV_INDEX + '[tool.uv.sources]\nacme = {index = "own"}', "uv"), (POETRY_INDEX, "poetry")],
+)  # fmt: skip
+def test_a_package_of_an_explicit_index_needs_a_lock_file(text: str, tool: str) -> None:
+    with pytest.raises(InvalidInput, match=f'acme comes from .* "own".* run `{tool} lock`'):
+        read({"pyproject.toml": text})
+
+
+def test_an_explicit_index_serves_no_other_package() -> None:
+    assert read({"pyproject.toml": NEEDS + UV_INDEX}).options == []
+
+
+def test_a_member_has_the_sources_of_its_workspace() -> None:
+    top = '[tool.uv.workspace]\nmembers = ["apps/*"]\n[tool.uv.sources]\nacme = '
+    files = {"apps/shop/pyproject.toml": NEEDS, "other/pyproject.toml": NEEDS, **COMMON}
+    files["pyproject.toml"] = top + '{path = "libs/common"}'
+    assert read(files, path="apps/shop").packages == ["base", "six"]
+    assert read(files, path="other").packages == ["acme", "six"]
+    files["pyproject.toml"] = top + "{workspace = true}"
+    with pytest.raises(InvalidInput, match="acme is a member of a workspace; run `uv lock`"):
+        read(files, path="apps/shop")
+
+
+@pytest.mark.parametrize("lock", [{}, {"uv.lock": UV_LOCK}])
+def test_a_local_package_with_extension_modules_is_installed(lock: dict[str, str]) -> None:
+    setup = "setup(ext_modules=[])"
+    files = {"pyproject.toml": PYPROJECT, "setup.py": setup, "libs/common/setup.py": setup}
+    found = read(files | COMMON | lock)
+    assert [line for line in pins(found) if line.startswith(".")] == ["./libs/common"]
+    assert found.folders[0] == "."
+    assert "libs/common" not in found.folders
+
+
+@pytest.mark.parametrize(
+    "setup",
+    [{"setup.py": "package_dir={'': 'lib'}"}, {"setup.py": "", "setup.cfg": "package_dir =\n  =lib"}],
+)  # fmt: skip
+def test_edits_in_the_package_folder_of_setuptools_are_imported(setup: dict[str, str]) -> None:
+    assert "lib" in read(setup).folders

@@ -146,6 +146,17 @@ def test_earlier_daemons_read_a_path_source_that_they_cannot_run(
     assert not source["path"].startswith("/")
 
 
+def test_a_member_of_a_workspace_is_refused_without_its_siblings(
+    me: Control, project: Path
+) -> None:
+    write(project.parent, {"pyproject.toml": "[tool.uv.sources]\nmy_core = {workspace = true}"})
+    write(project, {"pyproject.toml": '[project]\ndependencies = ["my-core[x]>=1"]'})
+    with pytest.raises(Refused, match="my-core is a member of the workspace"):
+        plan(me, project)
+    write(project, {"pyproject.toml": '[project]\ndependencies = ["six"]'})
+    plan(me, project)
+
+
 def test_an_ignored_module_is_refused(me: Control, project: Path) -> None:
     write(project, {".gitignore": "shop/"})
     with pytest.raises(Refused, match=f"{TASKS} is not part of the upload"):
