@@ -12,11 +12,13 @@ PAGES = sorted(
         *ROOT.glob("*.md"),
         *DOCS.rglob("*.md"),
         *(path for folder in ("flowctl", "agentd", "schedulerd", "recipes", "tests/bench")
-          for path in (ROOT / folder).rglob("README.md")),
+          for path in (ROOT / folder).rglob("README.md") if ".venv" not in path.parts),
     }
 )  # fmt: skip
 FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 """A block of code: its language and its text."""
+COMMAND = re.compile(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", re.MULTILINE)
+"""A command in a block of a console, and its output."""
 GENERATED = re.compile(r"<!-- generated: (\w+) -->\n.*?<!-- end -->", re.DOTALL)
 """A block that `make reference` writes, with its name."""
 
