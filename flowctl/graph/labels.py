@@ -26,7 +26,7 @@ _ON_LINE = {Level.FULL: 19, Level.SHORT: 9, Level.RATE: 6, Level.NONE: 0}
 _BESIDE_LINE = {Level.FULL: 38, Level.SHORT: 20, Level.RATE: 6, Level.NONE: 0}
 _STILL = {Level.FULL: 28, Level.SHORT: 12, Level.RATE: 0, Level.NONE: 0}
 _ARROWS = {Trend.GROWING: " ▲", Trend.SHRINKING: " ▼", Trend.STEADY: ""}
-_PLAIN = {**str.maketrans("▲▼→…●○◌◇◆■‖✗↻·", "^v>~*ooo##=x@."), **PLAIN_DOTS}
+_PLAIN = str.maketrans("▲▼→…●○◌◇◆■‖✗↻·", "^v>~*ooo##=x@.")
 
 
 def label_width(graph: Graph, level: Level, *, live: bool, flat: bool = True) -> int:
@@ -70,7 +70,7 @@ def first_fit(width: int, *texts: str) -> str:
 
 def plain(text: str) -> str:
     """Return a text in ASCII; unknown characters become question marks."""
-    return text.translate(_PLAIN).encode("ascii", "replace").decode()
+    return text.translate(_PLAIN).translate(PLAIN_DOTS).encode("ascii", "replace").decode()
 
 
 def cut(text: str, width: int) -> str:

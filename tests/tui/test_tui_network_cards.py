@@ -69,8 +69,8 @@ def test_a_trial_marks_the_card_of_a_network(home: Home) -> None:
         await shown.press("enter")
         await shown.until_shows("trial: 3 calls")
         assert view.graph_widget.cursor == Item("vat")
-        assert "vat  12 -> 25" in shown.text
-        assert shown.text.count("= 25") == 2  # also on `store`
+        assert "vat  12 → 25" in shown.text
+        assert shown.text.count("✓ 25") == 2  # also on `store`
         assert "printed cents 24" in shown.text
         view.go_to(Item("parse"))
         await shown.until_shows("parse  not reached")
@@ -103,7 +103,7 @@ def test_a_network_is_tried_before_it_is_applied(home: Home) -> None:
         await shown.press("enter")
         await shown.until_shows("Calls of the run on this machine")
         await shown.press("escape")
-        await shown.until_shows("! ZeroDivision")
+        await shown.until_shows("✗ ZeroDivision")
         assert view.graph_widget.cursor == Item("tax")
 
     home.play(play, size=(120, 30))

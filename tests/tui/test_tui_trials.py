@@ -131,7 +131,7 @@ def test_an_input_is_typed_again_or_taken_from_a_waiting_message(home: Home) -> 
         await shown.type("from the")
         await shown.press("down", "enter")
         await shown.until_shows("trial: 1 call")
-        assert '= "from the' in shown.text
+        assert '✓ "from the' in shown.text
 
     home.play(play, size=(120, 30))
     assert queues.count_waiting(home.control, [socket.queue]) == {socket.queue: 1}
@@ -205,7 +205,8 @@ def test_enter_does_not_apply_a_draft_that_failed(home: Home) -> None:
         edit(shown, "def do(x):\n    return x / 0  # " + "long " * 20 + "end\n")
         await shown.press("E", "e", "/", *"parse", "enter", "t", "1", "enter")
         await shown.until_shows("ZeroDivisionError: division by zero")
-        wrapped = next(row for row in shown.lines() if " end " in row)
+        await shown.until_shows("Calls of the run on this machine")
+        wrapped = next(row for row in shown.content() if " end " in row)
         assert "│ " + " " * 8 in wrapped  # it stays below its title
         await shown.press("enter", "enter")
         await shown.until_shows("the last trial of this draft failed")
