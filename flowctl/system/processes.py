@@ -6,6 +6,7 @@ psutil is imported at first use, so that workers and commands start without it.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 
 def arguments(pid: int) -> list[str]:
@@ -37,3 +38,15 @@ def own_mapped_files() -> list[str]:
     import psutil
 
     return [region.path for region in psutil.Process().memory_maps()]
+
+
+def kill_tree(pid: int, argument: str) -> None:
+    """Kill a process and its descendants, if one of its arguments begins with this text."""
+    import psutil
+
+    with suppress(psutil.Error):
+        first = psutil.Process(pid)
+        if any(word.startswith(argument) for word in first.cmdline()):
+            for process in (first, *first.children(recursive=True)):
+                with suppress(psutil.NoSuchProcess):
+                    process.kill()

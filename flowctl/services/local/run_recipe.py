@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import io
+import json
 import os
 import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from msgspec import Struct, structs
@@ -33,6 +34,7 @@ from flowctl.services.hosts import local_daemons
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import queues
+from flowctl.system.processes import kill_tree
 from flowctl.text import texts
 
 NULL = Payload(body=b"null")
@@ -343,6 +345,14 @@ def running_daemons(
         raise
     finally:
         local_daemons.stop(settings.paths, members, control.clock, force=force)
+        end_workers(settings.paths.run)
+
+
+def end_workers(folder: Path) -> None:
+    """Kill the workers that a killed agent left in a private home; they would write its files again."""
+    for file in folder.glob("agentd-*/*.status"):
+        with suppress(OSError, ValueError, KeyError):
+            kill_tree(json.loads(file.read_bytes())["pid"], f"{folder}/")
 
 
 def read_feed(text: str, *, stdin: Callable[[], bytes]) -> SocketInputs:

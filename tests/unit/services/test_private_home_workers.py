@@ -1,0 +1,24 @@
+"""The end of a private home whose agent was killed."""
+
+import json
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from flowctl.services.local.run_recipe import end_workers
+
+
+def test_only_workers_of_this_home_are_killed(tmp_path: Path) -> None:
+    (folder := tmp_path / "agentd-local").mkdir()
+    command = [sys.executable, "-c", "import sys; sys.stdin.read()"]
+    with (
+        subprocess.Popen([*command, folder / "own.status"], stdin=subprocess.PIPE) as own,
+        subprocess.Popen(command, stdin=subprocess.PIPE) as other,
+    ):
+        (folder / "own.status").write_text(json.dumps({"pid": own.pid}))
+        (folder / "reused.status").write_text(json.dumps({"pid": other.pid}))
+        (folder / "cut.status").write_text("{")
+        end_workers(tmp_path)
+        assert own.wait(30) == -signal.SIGKILL
+    assert other.returncode == 0
