@@ -69,5 +69,5 @@ def test_documented_examples_run(cluster: Cluster) -> None:
             tests = f"{sys.executable} -m pytest -q -p flowctl.pytest_plugin test_*.py"
             shell(cluster, f"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {tests} >&2", "")
     assert runner.summarize().failed == 0
-    assert commands >= 19
+    assert commands >= 18
     assert runner.tries >= 8

@@ -31,7 +31,7 @@ client = TestClient(api)
 order = {"email": "ann@example.org", "items": {"tea": 2, "cup": 1}}
 orders = [order | {"id": str(uuid.uuid4()), "card": card} for card in ("valid", "flaky", "declined")]
 for address in [client.post("/orders", json=order).json()["receipt"] for order in orders]:
-    while (answer := client.get(address)).status_code in (404, 503):
+    while (answer := client.get(address)).status_code == 503:
         pass
     print(answer.status_code, answer.json().get("total"))
 """
