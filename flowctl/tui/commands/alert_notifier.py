@@ -57,7 +57,7 @@ class AlertNotifier:
     def _look(self, network: str | None, control: Control) -> None:
         """Read the active alerts, and the problems of a network unless the view has them."""
         active, began = alerts.list_alerts(control), control.clock.monotonic()
-        is_due = began >= self._next_check or {alert.name for alert in active} != self._known
+        is_due = began >= self._next_check or frozenset(a.name for a in active) != self._known
         self._screen.call_later(self._take, active)
         if network is not None and is_due:
             found = checks.run(checks.observe(control, network, may_write=False))
