@@ -27,6 +27,7 @@ from flowctl.services.control import Control
 from flowctl.services.logs.logs import Filter
 from flowctl.services.logs.remote_logs import MergedLogs
 from flowctl.services.monitoring import metrics
+from flowctl.services.monitoring.folded_graphs import fold_copies
 from flowctl.text.formatting import duration, printable
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.targets import Target
@@ -159,7 +160,9 @@ class SelectionPanels:
             return wrap_words(line((f"{item.name} is in another network", Tone.DIM)), width)
         known = self.feeds["calls"].value if target == self._target else None
         now = view.main_screen.cockpit.clock.now()
-        selected = Selected(target, seen.topology, seen.reading, known, self._key_of, now)
+        selected = Selected(
+            target, fold_copies(seen.topology), seen.reading, known, self._key_of, now
+        )
         found = [*head, *selected.lines(width)]
         spare = height - len(found) - 1
         if spare >= _LEAST_CODE and target == self._target:
