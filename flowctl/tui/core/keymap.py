@@ -195,7 +195,7 @@ def _reserved_keys() -> str:
 
 
 def _plain(keys: tuple[str, ...]) -> tuple[str, ...]:
-    return tuple(key for key in keys if not key.startswith("ctrl+") and not is_function_key(key))
+    return tuple(key for key in keys if "+" not in key[:-1] and not is_function_key(key))
 
 
 def is_function_key(key: str) -> bool:
