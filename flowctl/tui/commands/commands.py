@@ -74,6 +74,7 @@ SUBCOMMANDS = {
     "alerts": frozenset({"ls", "rules", "set"}),
     "errors": frozenset({"ls", "show", "retry", "rm"}),
     "host": frozenset({"install", "upgrade", "status", "remove", "passwd"}),
+    "library": frozenset({"ls", "search", "show", "add", "insert", "update", "delete"}),
     "queue": frozenset({"ls", "peek", "purge", "rm", "trash", "retry", "move"}),
     "schedule": frozenset({"ls", "set", "rm", "pause", "resume", "fire", "backfill"}),
     "task": frozenset({"ls", "functions", "code", "edit"}),
