@@ -100,7 +100,7 @@ faults: $(VENV)/.installed-dev  ## Try partitions, full disks, clock jumps and f
 
 screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit
 	rm -f tests/tui/pictures/*.svg
-	FLOWCTL_PICTURES=write $(PY) -m pytest -q tests/tui/test_tui_pictures.py
+	FLOWCTL_PICTURES=write $(PY) -m pytest -q tests/tui/test_tui_pictures.py tests/tui/test_tui_versions.py
 	$(PY) -m tests.screens
 
 versions:  ## Update the package versions in .ci; run the tests before you commit them
