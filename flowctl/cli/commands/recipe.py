@@ -124,9 +124,7 @@ def diff(
 
 @apply_app.command(
     name="apply",
-    epilog=(
-        "flowctl apply recipe.yaml --wait\nflowctl apply shop.tasks:app\nflowctl apply --plan shop.plan"
-    ),
+    epilog="flowctl apply shop.tasks:app --wait\nflowctl apply recipe.yaml",
 )
 def apply(
     ctx: typer.Context,

@@ -33,10 +33,7 @@ TABLES = ("hosts", "processors", "queues")
 
 @app.command(
     name="top",
-    epilog=(
-        "flowctl top\nflowctl top processors --watch\nflowctl top processor/price --since 1h\n"
-        "flowctl top page/shop/sales"
-    ),
+    epilog="flowctl top processors --watch\nflowctl top processor/price --since 1h",
 )
 def top(
     ctx: typer.Context,

@@ -22,6 +22,7 @@ ELSEWHERE = {
     ("nodes",): "a synonym of agents",
     ("env",): "it is stored in each processor",
     ("env_file",): "it is stored in each processor",
+    ("pages",): "charts are pinned on the monitor tab",
     ("variables",): "they are inserted when a file is read",
 }
 ANY = "*"

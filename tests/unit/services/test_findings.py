@@ -98,4 +98,4 @@ def test_the_cockpit_uses_the_same_words(home: Home) -> None:
             for text in texts:
                 await shown.until_shows(text)
 
-    home.play(play, size=(220, 40))
+    home.play(play, size=(300, 40))  # wide enough that no sentence wraps

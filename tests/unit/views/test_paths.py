@@ -23,7 +23,7 @@ def test_hops_come_in_the_order_of_time_and_add_up():
     assert [hop.name for hop in found] == ["a", "p", "b"]
     assert found[1].seconds == 2.0
     assert (found[2].calls, found[2].failed, found[2].seconds) == (2, 1, 1.0)
-    assert found[2].brief == "2x 1s !"
+    assert found[2].brief.text == "✗ failed in 1s"
     assert found[1].words == "2 messages, waited 2s at most"
     assert whole(found) == "3 calls, 1 failed, ran 1.5s"
 
