@@ -39,6 +39,8 @@ class ProcessorLoad(Struct, frozen=True, kw_only=True):
     """Calls per second allowed by its rate limit; 0 if it has none."""
     serves: bool = True
     """False if it is stopped, paused or failed."""
+    has_changed: bool = False
+    """Whether it was changed within the period: executors that are new then only seem to be idle."""
 
 
 class PlugRate(Struct, frozen=True, kw_only=True):
@@ -59,7 +61,8 @@ class Limit(Struct, frozen=True, kw_only=True):
     stuck: bool = False
     """Whether it processes nothing at all, so that more concurrency does not help."""
     enough: bool = False
-    """Whether its concurrency suffices for new calls, so that it only has to process the backlog."""
+    """Whether its concurrency suffices for new calls, so that at most a backlog remains."""
+    has_backlog: bool = True
     idle: bool = False
     """Whether executors are idle although many calls wait."""
     rated: bool = False
@@ -75,7 +78,8 @@ class Limit(Struct, frozen=True, kw_only=True):
         if self.idle:
             return "its host, the database or the broker is slow, not its code"
         if self.enough:
-            return "its concurrency suffices for new calls, it is processing the backlog"
+            rest = ", it is processing the backlog" if self.has_backlog else ""
+            return f"its concurrency suffices for new calls{rest}"
         return f"concurrency {self.concurrency} would balance it"
 
 
@@ -104,7 +108,13 @@ def find_limit(stages: Sequence[ProcessorLoad], flows: Sequence[PlugRate]) -> Li
 
 
 def _is_full(stage: ProcessorLoad, load: float) -> bool:
+    if stage.has_changed and _is_held(stage):
+        return True
     return load > BUSY * stage.concurrency or (stage.utilisation or 0.0) >= BUSY
+
+
+def _is_held(stage: ProcessorLoad) -> bool:
+    return bool(stage.concurrency) and stage.done > 0 and stage.depth >= HELD * stage.done
 
 
 def is_rated(stage: ProcessorLoad) -> bool:
@@ -119,11 +129,8 @@ def _rate_limit(stage: ProcessorLoad) -> Limit:
 
 def _idle_limit(stages: Sequence[ProcessorLoad]) -> Limit | None:
     """Return the processor with the longest queue despite idle executors, if it is long."""
-    waits = {
-        stage: stage.depth / stage.done for stage in stages if stage.concurrency and stage.done > 0
-    }
-    stage = max(waits, key=lambda name: waits[name], default=None)
-    if stage is None or waits[stage] < HELD:
+    stage = max(filter(_is_held, stages), key=lambda held: held.depth / held.done, default=None)
+    if stage is None:
         return None
     busy = f"only {100 * (stage.utilisation or 0.0):.0f}% busy"
     reason = f"{busy}, does {rate(stage.done)}/s, {stage.depth:,} waiting"
@@ -146,8 +153,10 @@ def _load_limit(stage: ProcessorLoad, offered: float, load: float) -> Limit:
     needed = max(stage.concurrency, math.ceil(load / SPARE))
     gets = f"gets {rate(offered)}/s" if offered >= _NOTHING else "gets nothing new"
     reason = f"{busy} busy, {gets}, can do {able}{held}"
-    enough = needed == stage.concurrency and stage.depth > 0
-    return Limit(processor=stage.name, reason=reason, concurrency=needed, enough=enough)
+    return Limit(
+        processor=stage.name, reason=reason, concurrency=needed,
+        enough=needed == stage.concurrency, has_backlog=stage.depth > 0,
+    )  # fmt: skip
 
 
 def service_time(stage: ProcessorLoad) -> float | None:

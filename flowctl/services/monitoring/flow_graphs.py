@@ -313,6 +313,7 @@ class FlowMeter:
             depth=waiting + sum(plugs[plug.name].depth or 0 for plug in carried),
             serves=processor.spec.enabled and processor.requested_status is Desired.RUNNING,
             rate=self._allowed_rate(processor),
+            has_changed=0 <= (self.now - processor.updated_at).total_seconds() < SPAN,
         )
 
     def _allowed_rate(self, processor: Processor) -> float:

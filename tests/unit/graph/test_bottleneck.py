@@ -142,6 +142,25 @@ def test_large_backlog_with_idle_executors_is_not_reported_as_keeping_up() -> No
     assert find_limit([replace(stage, depth=12)], []) is None
 
 
+def test_new_executors_are_not_taken_for_idle_ones() -> None:
+    stage = ProcessorLoad(
+        name="a", concurrency=3, utilisation=0.35, done=4.2, direct=10, depth=300, has_changed=True
+    )
+    found = find_limit([stage], [])
+    assert found is not None
+    assert found.advice == "its concurrency suffices for new calls, it is processing the backlog"
+    found = find_limit([replace(stage, direct=20)], [])
+    assert found is not None
+    assert found.advice == "concurrency 6 would balance it"
+    assert find_limit([replace(stage, depth=3)], []) is None
+
+
+def test_the_present_concurrency_is_not_recommended() -> None:
+    found = find_limit([ProcessorLoad(name="a", concurrency=1, utilisation=1.0)], [])
+    assert found is not None
+    assert found.advice == "its concurrency suffices for new calls"
+
+
 def test_rate_limited_processor_gets_no_scale_up_advice() -> None:
     stage = ProcessorLoad(
         name="a", concurrency=2, utilisation=0.01, done=1, direct=50, depth=59, rate=1.0
