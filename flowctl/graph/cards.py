@@ -123,20 +123,17 @@ def headline(numbers: ProcessorLive) -> Fact:
 
 
 def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
-    """Return two or more lines: the state, the recent calls, and the troubles or else the load.
-
-    Words may take one column more than `width`, which is the margin of the card.
-    """
+    """Return two or more lines: the state, the recent calls, and the troubles or else the load."""
     facts = list(troubles(numbers))
     shown = facts[: max(1, min(height - 1, 2), height - 2)]
-    last = [fact.row(width + 1) for fact in shown]
+    last = [fact.row(width) for fact in shown]
     more = f" +{len(facts) - len(shown)}"
-    if len(facts) > len(shown) and len(last[-1][0][0] + more) <= width + 1:
+    if len(facts) > len(shown) and len(last[-1][0][0] + more) <= width:
         last[-1] += ((more, Role.DIM),)
     if not last and height > (2 if width >= _CHART_IN_LINE else 3):
         last = [_load(numbers, width)]
     activity = _activity(numbers, width, height - 1 - len(last))
-    return [state(numbers).row(width + 1), *activity, *last]
+    return [state(numbers).row(width), *activity, *last]
 
 
 def _activity(numbers: ProcessorLive, width: int, height: int) -> list[Row]:

@@ -138,7 +138,7 @@ def _card_texts(
     height = len(inside) - len(fixed)
     rows: list[Row] = [()] * height
     if numbers and height == 1:
-        rows = [headline(numbers).row(inside[0].width)]
+        rows = [headline(numbers).row(inside[0].width - (not line))]
     elif numbers:
         rows[:_MOST_ROWS] = card_rows(numbers, inside[0].width - 1, min(height, _MOST_ROWS))
     for number, (slot, row) in enumerate(zip(inside, [*rows, *fixed], strict=True), 1):

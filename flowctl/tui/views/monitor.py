@@ -45,7 +45,7 @@ class Monitor(ChartGrid):
     """A row of page names, and the charts of the present page."""
 
     word, also = "monitor", ("pages",)
-    words = "Charts of a whole network, and its pages of pinned charts"
+    words = "Charts of a network, and its pages of pinned charts"
     key = "%"
     takes = one_network = True
     empty = "No networks yet."

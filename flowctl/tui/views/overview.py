@@ -192,7 +192,8 @@ class OverviewView(Dashboard):
         up = sum(agent.status is AgentStatus.RUNNING for agent in seen.agents)
         notes = {
             "networks": f"concurrency {running} of {sum(flow.concurrency for flow in seen.flows)}",
-            "queues": f"{sum(queue.held for queue in seen.queues):,} messages" * bool(seen.queues),
+            "queues": plural(sum(queue.held for queue in seen.queues), "message")
+            * bool(seen.queues),
             "hosts": f"{up} of {len(seen.agents)} up",
         }
         if len(seen.agents) > 1 and "usage" in (self._charts.value or ()):

@@ -94,7 +94,7 @@ def test_no_number_changes_the_size_of_a_card(
 ) -> None:
     rows = card(numbers, width, height)
     assert len(rows) == height
-    assert max(map(len, rows)) <= width + 1
+    assert max(map(len, rows)) <= width
     assert "?" not in plain("".join(rows))
 
 
