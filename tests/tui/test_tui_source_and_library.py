@@ -65,6 +65,13 @@ def test_only_allowed_repositories_are_read_and_not_for_browsers(
         read(is_remote=True)
 
 
+def test_an_empty_repository_has_no_commits(home: Home, tmp_path: Path) -> None:
+    repository = Repository(tmp_path / "repository")
+    repository.git("init", "--bare", str(tmp_path / "empty"))
+    source = Source(kind=SourceKind.GIT, url=(tmp_path / "empty").as_uri(), module="tax")
+    assert GitHistory(home.control, source, {repository.first}).commits() == []
+
+
 def test_hosts_with_different_commits_are_named() -> None:
     commits = {"h1": "a" * 40, "h2": f"{'b' * 40} sha256:1", "h3": "a" * 40, "h4": ""}
     workers = [fleets.worker("tax.1", agent=name, commit=text) for name, text in commits.items()]

@@ -12,7 +12,7 @@ from flowctl.errors import Denied, InvalidInput
 from flowctl.model.networks.commit import Commit
 from flowctl.model.networks.source import Source, is_commit
 from flowctl.services.control import Control
-from flowctl.services.sources.git_code import ALL_REFS, Repository
+from flowctl.services.sources.git_code import ALL_REFS, Repository, remote_commits
 
 MOST = 200
 """The number of commits that are listed, beside those with a tag or a branch."""
@@ -44,7 +44,11 @@ class GitHistory(Repository):
 
     def _load(self, ref: str) -> str:
         url = self._source.url
-        self._fetch(f"--depth={MOST}", "--", url, *ALL_REFS)
+        try:
+            self._fetch(f"--depth={MOST}", "--", url, *ALL_REFS)
+        except InvalidInput:
+            if remote_commits(url):  # without any, git fails and gives no reason
+                raise
         for commit in self._running:
             with suppress(InvalidInput):  # it was removed, or the server only sends branches
                 if commit not in self._git("rev-list", "--all").decode():
