@@ -81,6 +81,8 @@ class Cockpit(App[None], inherit_bindings=False):
     TITLE = "flowctl"
     shows_past = False
     """Whether the view shows the past, in which nothing can be changed."""
+    denied: frozenset[str] = frozenset()
+    """The IDs of the actions that the user has no right for, and that are not offered."""
 
     def __init__(
         self,

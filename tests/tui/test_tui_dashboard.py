@@ -58,6 +58,22 @@ def test_focus_tabs_and_enlarging(home: Home) -> None:
     home.play(play)
 
 
+def test_no_scroll_bar_remains_when_a_panel_shrinks_with_its_content(home: Home) -> None:
+    async def play(screen: Screen) -> None:
+        view = Three(ViewPlace("three"))
+        view.set_tiles(
+            *(Tile(name, Sheet(lambda _w, h: [line(f"{h} high")] * h)) for name in "abc")
+        )
+        screen.main_screen.mount_view(view)
+        await screen.until_shows("25 high")
+        await screen.pilot.resize_terminal(100, 24)
+        await screen.until(lambda: screen.text.count("19 high") == 38, "both panels")
+        await screen.press()
+        assert "┃" not in screen.text
+
+    home.play(play)
+
+
 TRACE = 'Traceback (most recent call last):\n  File "shop.py", line 5, in do\n    PRICES[item]\nKeyError: 1'
 DEAD = "shop.store.do.dead"
 

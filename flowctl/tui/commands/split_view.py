@@ -19,6 +19,7 @@ from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.textual_internals import call_after
 
 WIDE = 120
 """Minimum width to place the views side by side instead of one below the other."""
@@ -111,7 +112,7 @@ class SplitView(Widget, inherit_bindings=False):
             self.styles.display = "block" if pending else "none"
             if self._timer is not None:
                 self._timer.stop()
-            self._timer = self.set_timer(PAUSE, self._show)
+            self._timer = call_after(self, PAUSE, self._show)
         for beside in self.views:
             beside.paint_frame()
 

@@ -60,8 +60,11 @@ class Sheet(Scrollable):
         self.post_message(self.Moved())
 
     def on_resize(self) -> None:
-        """Paint for the new size."""
+        """Paint for the new size; the scroll bar is in the frame, and must follow."""
+        before = self.extent
         self.draw()
+        if self.extent != before and isinstance(self.parent, View):
+            self.parent.paint_frame()
 
 
 @dataclass(eq=False)
@@ -226,7 +229,7 @@ class Dashboard(View):
         cockpit = self.main_screen.cockpit
         action = cockpit.registry[name]
         is_active = action.scope in {"global", self.word, scope, *self.active_scopes}
-        is_refused = cockpit.readonly and action.group is Group.CHANGE
+        is_refused = name in cockpit.denied or (cockpit.readonly and action.group is Group.CHANGE)
         return cockpit.keymap.key_label(action) if is_active and not is_refused else ""
 
     def bring_to_front(self, tile: Tile) -> None:

@@ -52,6 +52,7 @@ class Application(Protocol):
     color_theme: ColorTheme
     threads: ThreadPool
     session_readonly: bool
+    denied: frozenset[str]
     """Whether read-only mode is on until the end of the session."""
     input_history: InputHistory
     settings: Settings

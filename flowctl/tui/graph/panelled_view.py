@@ -18,6 +18,7 @@ from flowctl.tui.core.targets import Target
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.graph.drafted_view import DraftedView
 from flowctl.tui.graph.selection_panels import SelectionPanels
+from flowctl.tui.widgets.textual_internals import call_after
 
 PAUSE = 0.12
 """Seconds until the panels read about a new selection, so that moving across the graph reads nothing."""
@@ -116,7 +117,7 @@ class PanelledView(DraftedView, Dashboard):
         if target != before:
             if self._pause:
                 self._pause.stop()
-            self._pause = self.set_timer(PAUSE, self._follow) if before else None
+            self._pause = call_after(self, PAUSE, self._follow) if before else None
             if before is None:
                 self._follow()
 

@@ -7,7 +7,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 from rich.console import Console
@@ -19,6 +19,8 @@ from textual._styles_cache import StylesCache
 from textual._xterm_parser import XTermParser
 from textual.driver import Driver
 from textual.screen import Screen
+from textual.timer import Timer
+from textual.widget import Widget
 
 ESCAPE = "\x1b"
 _LONGER = "[O" + ESCAPE
@@ -109,3 +111,11 @@ def use_keyboard(driver: type[Driver]) -> None:
     module: Any = sys.modules[driver.__module__]
     if hasattr(module, "XTermParser"):
         module.XTermParser = Keyboard
+
+
+def call_after(widget: Widget, seconds: float, callback: Callable[[], None]) -> Timer:
+    """Call a function once after a delay; `set_timer` drops it if the process stalls while the timer starts."""
+    timer = widget.set_timer(seconds, callback, pause=True)
+    timer._skip = False
+    timer.resume()
+    return timer
