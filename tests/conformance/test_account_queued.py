@@ -18,6 +18,7 @@ from flowctl.model.ids import new_id
 from flowctl.services.calls import queued
 from flowctl.services.control import Control, LazyBroker, open_control
 from flowctl.services.requested_queues import RequestedQueues
+from flowctl.tui.commands.rights import denied_actions
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
@@ -69,6 +70,13 @@ def test_a_call_is_found_when_it_is_recorded(team: Team, tmp_path: Path, name: s
     sent = new_id()
     with control_of(team, name, tmp_path, sent) as control:
         assert queued.find(control, sent).call.socket == "parse.rows"
+
+
+def test_the_cockpit_offers_no_retry_with_hidden_payloads(team: Team, tmp_path: Path) -> None:
+    with control_of(team, "queued_blind", tmp_path) as control:
+        denied = denied_actions(control)
+    assert {"processor.retry", "call.retry", "charts.pin"} <= denied
+    assert "socket.send" not in denied
 
 
 def test_without_a_record_the_error_names_the_reason(team: Team, tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ from flowctl.model.summaries import Overview
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.monitoring import alerts, checks
+from flowctl.tui.commands.rights import denied_actions
 from flowctl.tui.core.screen_protocols import PartScreen
 
 PERIOD = 5.0
@@ -52,13 +53,13 @@ class AlertNotifier:
     def forget(self) -> None:
         """Discard what was read of the former cluster."""
         self._known, self._next, self.count, self._problems = None, 0.0, 0, None
-        self._is_reading = False
+        self._is_reading, self._screen.cockpit.denied = False, frozenset()
 
     def _look(self, network: str | None, control: Control) -> None:
         """Read the active alerts, and the problems of a network unless the view has them."""
         active, began = alerts.list_alerts(control), control.clock.monotonic()
         is_due = began >= self._next_check or frozenset(a.name for a in active) != self._known
-        self._screen.call_later(self._take, active)
+        self._screen.call_later(self._take, active, denied_actions(control))
         if network is not None and is_due:
             found = checks.run(checks.observe(control, network, may_write=False))
             self._problems = sum(finding.is_failure for finding in found)
@@ -70,8 +71,9 @@ class AlertNotifier:
     def _fail(self, _error: FlowError) -> None:
         self._is_reading, self._problems = False, None
 
-    def _take(self, found: Sequence[Alert]) -> None:
+    def _take(self, found: Sequence[Alert], denied: frozenset[str]) -> None:
         """Report alerts that are new since the last read; the first read reports none."""
+        self._screen.cockpit.denied = denied
         names = {alert.name: alert for alert in found}
         fresh = [
             names[name] for name in names if self._known is not None and name not in self._known

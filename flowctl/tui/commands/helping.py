@@ -184,7 +184,8 @@ def _actions(screen: PartScreen, actions: Sequence[Action]) -> list[Option]:
     for action in actions:
         if action.group is Group.VIEWS and action.id != "menu":
             continue
-        if screen.cockpit.readonly and action.group is Group.CHANGE:
+        is_change = action.group is Group.CHANGE
+        if action.id in screen.cockpit.denied or (screen.cockpit.readonly and is_change):
             continue
         if action.when is not None and (target is None or not action.when(target)):
             continue

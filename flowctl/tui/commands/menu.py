@@ -53,7 +53,8 @@ def _others(screen: CommandScreen) -> list[Option]:
     dead = ViewPlace("queues", filter="role=dead ready>0")
     readonly = "on until you quit" if cockpit.readonly else "off; Enter turns it on"
     key = {name: cockpit.keymap.key_label(cockpit.registry[name]) for name in _ACTIONS}
-    remedy = "" if cockpit.readonly else f"; {key['queue.requeue']} retries them"
+    is_refused = cockpit.readonly or "queue.requeue" in cockpit.denied
+    remedy = "" if is_refused else f"; {key['queue.requeue']} retries them"
     act = {name: partial(screen.run, cockpit.registry[name]) for name in _ACTIONS}
     apply = _option("", "apply", "apply a recipe", partial(_start_command, screen, "apply -y "))
     target = screen.view.target()

@@ -205,9 +205,17 @@ class Navigation:
         self.go(ViewPlace("overview"))
 
     def set_network(self, name: str) -> None:
-        """Show only this network; an empty name means all."""
-        self._screen.network = name
-        self.show(self._screen.history.here)
+        """Show only this network; an empty name means all. A view of another network is left."""
+        screen = self._screen
+        screen.network, about = name, screen.view.place.about
+        shown = about and (about.name if about.kind == "network" else about.network)
+        if not name or not shown or shown == name:
+            self.show(screen.history.here)
+            return
+        words = (place.view for place in reversed(screen.history.trail))
+        self.go(
+            ViewPlace(next((w for w in words if not screen.cockpit.views[w].needs), "overview"))
+        )
 
     def do_leave(self) -> None:
         """Quit after a confirmation."""

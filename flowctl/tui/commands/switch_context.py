@@ -26,9 +26,12 @@ def choose(screen: CommandScreen, networks: Callable[[], Iterable[str]]) -> None
         return
 
     def options(text: str) -> list[Option]:
-        clusters = [_cluster(screen, context) for context in known if len(known) > 1]
-        shown = [_network(screen, name) for name in ("", *networks())]
-        return [option for option in (*clusters, *shown) if text.lower() in option[0].text.lower()]
+        named = [(context.name, _cluster(screen, context)) for context in known if len(known) > 1]
+        named += [(name, _network(screen, name)) for name in ("", *networks())]
+        typed = text.lower()
+        if typed:  # the words around a name match, too, but less
+            named.sort(key=lambda pair: (pair[0].lower() != typed, typed not in pair[0].lower()))
+        return [option for _, option in named if typed in option[0].text.lower()]
 
     screen.open_panel(Chooser("Choose a cluster or a network", options))
 

@@ -1,0 +1,28 @@
+"""The actions that are not offered to a token or account, because the services would refuse them."""
+
+from __future__ import annotations
+
+from flowctl.model.cluster.access import DAEMONS, RIGHTS, Right
+from flowctl.services.control import Control
+
+_REPEATING = ("call.retry", "call.replay", "call.edit", "calls.edit", "failure.retry")
+_REQUEUING = ("message.requeue", "queue.requeue", "processor.retry")
+_NEEDS = {
+    Right.SEND: (*_REPEATING, *_REQUEUING, "socket.send"),
+    Right.OPERATE: _REQUEUING,
+    Right.DEVELOP: (
+        "charts.pin", "page.unpin", "page.rename", "page.delete", "library.insert", "source.run",
+        "draft.add",
+    ),
+}  # fmt: skip
+
+
+def denied_actions(control: Control) -> frozenset[str]:
+    """Return the IDs of the actions that the user may run in no network."""
+    rights = RIGHTS[control.token.role] if control.token else frozenset(Right)
+    denied: set[str] = set()
+    account = control.store.accounts.cached and control.store.accounts.current()
+    if account and account.role not in DAEMONS:
+        rights &= account.rights
+        denied.update((*_REPEATING, *_REQUEUING) if account.hides_payloads else ())
+    return frozenset(denied.union(*(ids for right, ids in _NEEDS.items() if right not in rights)))
