@@ -22,6 +22,7 @@ from agentd.machine.daemon_actions import (
     KillWorker,
     RecordIdle,
     StartWorker,
+    UpdateProject,
     WatchQueues,
 )
 from agentd.machine.idle_deployments import is_waking, spare_interpreter
@@ -166,6 +167,8 @@ class Daemon:
                 self._start(command)
             case DrainWorker() | CutWorkerShort() | KillWorker():
                 self._end(command)
+            case UpdateProject():
+                self._worker_processes.update_project(command)
             case BuildEnvironment():
                 self._builders.build(command)
             case WatchQueues(key, queues):

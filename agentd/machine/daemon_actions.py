@@ -29,6 +29,14 @@ class StartWorker(Struct, frozen=True, kw_only=True):
     restarts: int
 
 
+class UpdateProject(Struct, frozen=True):
+    """Give a worker the files of a new version of its project; its status file confirms them."""
+
+    key: Key
+    version: Version
+    environment: BuiltEnvironment
+
+
 class DrainWorker(Struct, frozen=True):
     """Tell the worker to finish its calls and exit; answered by `Exited`."""
 
@@ -112,6 +120,7 @@ class Exit(Struct, frozen=True):
 Command = (
     BuildEnvironment
     | StartWorker
+    | UpdateProject
     | DrainWorker
     | CutWorkerShort
     | KillWorker

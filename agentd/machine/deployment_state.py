@@ -20,6 +20,7 @@ from agentd.machine.daemon_actions import (
     FinishDeployment,
     KillWorker,
     StartWorker,
+    UpdateProject,
 )
 from agentd.machine.exit_reasons import describe_exit, truncate
 from agentd.machine.inputs import BuiltEnvironment, Key, Version, WorkerReport
@@ -69,7 +70,9 @@ class WorkerProcess:
     killed: str = ""
     """Why it was killed; empty if it was not."""
     environment: BuiltEnvironment | None = None
-    """The environment that it was started with."""
+    """The environment that it was started with, or has changed to."""
+    offered: Version | None = None
+    """The last version whose project files it was given."""
     is_foreign: bool = False
     """Whether it was started for a deleted processor of the same name."""
 
@@ -273,10 +276,12 @@ def _supervise(
         or worker.is_foreign
         or _ignores_container(state, worker)
         or _lost_container(state, worker)
-        or (_is_built(state) and not _can_stay(state, worker))
+        or (_is_built(state) and not (_takes_project(state, worker) or _can_stay(state, worker)))
     ):
         worker.is_draining = True
         yield DrainWorker(state.key)
+    elif _is_built(state) and _takes_project(state, worker):
+        yield from _update_project(state, worker)
     elif _is_built(state):
         pass  # the worker has not read the new version yet
     elif state.outdated and not state.building and now >= state.retry_at:
@@ -308,6 +313,33 @@ def _lost_container(state: DeploymentState, worker: WorkerProcess) -> bool:
 def _fits(environment: BuiltEnvironment, assignment: Assignment) -> bool:
     """Return whether an environment has an image exactly if the processor has one."""
     return bool(environment.image) == bool(assignment.processor.spec.container.image)
+
+
+def _takes_project(state: DeploymentState, worker: WorkerProcess) -> bool:
+    """Return whether a worker can change to the new version of a project: its packages are the same."""
+    old, new, assignment = worker.environment, state.environment, state.assignment
+    if not (old and new and assignment and worker.report):
+        return False
+    return (
+        worker.report.project_generation >= 0
+        and bool(assignment.processor.spec.source.snapshot)
+        and worker.version.restarts == assignment.processor.restarts
+        and old.python == new.python
+        and not (old.image or new.image)
+    )
+
+
+def _update_project(state: DeploymentState, worker: WorkerProcess) -> Iterator[Command]:
+    """Offer each version, also one with the same files: the worker may have skipped the one before."""
+    version, environment = state.version, state.environment
+    assert version is not None
+    assert environment is not None
+    if worker.report and worker.report.project_generation == version.generation:
+        worker.version, worker.environment, worker.commit = version, environment, environment.commit
+        state.reached_concurrency = 0
+    elif worker.offered != version:
+        worker.offered = version
+        yield UpdateProject(state.key, version, environment)
 
 
 def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:

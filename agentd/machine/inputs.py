@@ -80,6 +80,8 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     executor_pids: tuple[int, ...] = ()
     executor_generation: int = -1
     """The generation that the executors serve; -1 from workers of older releases."""
+    project_generation: int = -1
+    """That of the project files that its executors load; -1 if it cannot change to other files."""
     assigns_gpus: bool = False
     """Whether it restricts executors to their GPUs, which workers of older releases do not."""
     runs_containers: bool = False
@@ -92,7 +94,7 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
 
         The scheduler must know that a worker is busy before it chooses one to remove.
         """
-        fields = ("status", "executors", "reason", "generation", "restarts")
+        fields = ("status", "executors", "reason", "generation", "restarts", "project_generation")
         is_changed = any(getattr(self, name) != getattr(before, name) for name in fields)
         return is_changed or (self.busy > 0 and not before.busy)
 

@@ -28,7 +28,7 @@ from agentd.execution.identity import read_identity
 from agentd.execution.os_user import remove_scratch
 from agentd.host import gpu_assignments, processes
 from agentd.host.processes import Identity
-from agentd.machine.daemon_actions import RecordIdle, StartWorker
+from agentd.machine.daemon_actions import RecordIdle, StartWorker, UpdateProject
 from agentd.machine.inputs import (
     UNKNOWN_VERSION,
     Adopted,
@@ -223,6 +223,7 @@ class WorkerProcesses:
     def _write_assignment(self, command: StartWorker, token: str) -> Path:
         path, status = self._path(command.name, "json"), self._path(command.name, "status")
         status.unlink(missing_ok=True)
+        is_project = bool(command.assignment.processor.spec.source.snapshot)
         assignment = WorkerIdentity(
             worker=command.name,
             deployment=command.key.deployment,
@@ -232,6 +233,7 @@ class WorkerProcesses:
             paths=command.environment.paths,
             status=str(status),
             commit=command.environment.commit,
+            generation=command.version.generation if is_project else -1,
             engine=command.environment.engine,
             image=command.environment.image,
             packages=command.environment.packages,
@@ -246,6 +248,23 @@ class WorkerProcesses:
         )
         write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
         return path
+
+    def update_project(self, command: UpdateProject) -> None:
+        """Write other project files into the assignment file of a worker; if that fails, end the worker."""
+        if command.key not in self._processes:
+            return
+        name, built = self._processes[command.key].name, command.environment
+        path, generation = self._path(name, "json"), command.version.generation
+        try:
+            assignment = msgspec.structs.replace(
+                read_identity(str(path)),
+                paths=built.paths, commit=built.commit, generation=generation,
+            )  # fmt: skip
+            write_atomically(path, msgspec.json.encode(assignment), is_durable=False)
+        except (OSError, Misconfigured) as error:
+            _log.warning("worker %s is replaced: %s", name, error)
+            self.drain(command.key)
+        wakeup.notify(self._path(name, "bell"))
 
     def drain(self, key: Key) -> None:
         """Tell a worker to finish its calls and exit."""

@@ -75,7 +75,7 @@ class StatusReporter:
         self._failed = 0
         self.reason = ""
         """Why the executors cannot start; empty if they can."""
-        self.executor_generation = 0
+        self.executor_generation, self.project_generation = 0, -1
         self.outage = ""
         """Why state or broker are unavailable; empty if they are available."""
         self._troubles: dict[str, str] = {}
@@ -122,6 +122,7 @@ class StatusReporter:
                 generation=view.generation,
                 restarts=view.restarts,
                 executor_generation=self.executor_generation,
+                project_generation=self.project_generation,
                 assigns_gpus=True,
                 runs_containers=True,
                 calls=self._calls,

@@ -10,9 +10,10 @@ import selectors
 from collections.abc import Iterable, Sequence
 from functools import partial
 from math import inf
+from pathlib import Path
 from typing import Any
 
-from agentd.execution.identity import Identity
+from agentd.execution.identity import Identity, read_identity
 from agentd.worker.assignment_watcher import AssignmentWatcher
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
@@ -33,6 +34,7 @@ from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.wakeup import Wakeup
 from flowctl.broker.base import Broken, Delivery
+from flowctl.errors import Misconfigured
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.cluster.placement import Assignment
 from flowctl.services.control import Control
@@ -55,10 +57,12 @@ class Worker:
     def __init__(self, control: Control, identity: Identity) -> None:
         self._clock, self._identity = control.clock, identity
         self._selector = selectors.DefaultSelector()
-        self._wakeup = Wakeup(self._selector, identity.wakeup_pipe, lambda: self._committer.wake())
+        self._wakeup = Wakeup(self._selector, identity.wakeup_pipe, self._on_agent_change)
         self._inbox = Inbox(self._wakeup.ring, self._after_other_thread)
         self.shutdown = Shutdown(self._clock, self._tick_now)
         self._reporter = StatusReporter(identity.status)
+        if self._wakeup.is_connected:
+            self._reporter.project_generation = identity.generation
         self._in_flight: dict[Key, ActiveCall] = {}
         """All calls that were received and are not released yet."""
         self._assignment: Assignment | None = None
@@ -194,13 +198,34 @@ class Worker:
         before, self._setup = self._setup, assignment
         timeouts = (socket.spec.timeout for socket in assignment.sockets)
         self._has_timeouts = bool(self._timeout()) or any(timeouts)
-        if before is None or needs_new_executors(before, assignment, self._identity):
+        is_new = before is None or needs_new_executors(before, assignment, self._identity)
+        if self._take_project(assignment.processor.generation) or is_new:
             self._reporter.executor_generation = assignment.processor.generation
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
             self._executors.pool.replace_all()
         self._executors.pool.size = assignment.deployment.concurrency
         self._tick()
+
+    def _on_agent_change(self) -> None:
+        self._committer.wake()
+        if self._setup and 0 <= self._identity.generation != self._setup.processor.generation:
+            self._set_up_executors(self._setup)
+
+    def _take_project(self, generation: int) -> bool:
+        """Change to the project files of a generation, once they are built; return whether executors lack them."""
+        old = self._identity
+        if old.generation in (-1, generation):
+            return False
+        try:
+            new = read_identity(str(Path(old.status).with_suffix(".json")))
+        except Misconfigured as error:
+            log.warning("%s", error)
+            return False
+        if new.generation != generation:
+            return False
+        self._identity, self._reporter.project_generation = new, generation
+        return new.paths != old.paths or self._reporter.executor_generation != generation
 
     def _drop(self, ended: Sequence[str], position: int, is_all: bool) -> None:
         """Cancel these calls, runs and canvases here; other deliveries are dropped on arrival."""

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from agentd.machine.inputs import Key, Tick, Version
+from agentd.machine.daemon_actions import UpdateProject
+from agentd.machine.inputs import Built, Key, Tick, Version
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from tests.agent_transcript import Playbook, make_assignment
+from tests.agent_transcript import SITE, Playbook, make_assignment
 
 PARSE = "parse.deploy1"
 WORKER = "h1.shop.parse.worker.1"
@@ -71,6 +74,31 @@ def test_a_new_generation_is_built_before_the_old_worker_ends() -> None:
     play.spawns(PARSE)
     assert play.writes(PARSE, WorkerStatus.RUNNING) == [f"report {PARSE} running"]
     assert play.machine.restarts == 0
+
+
+def test_worker_of_a_project_stays_unless_its_packages_change() -> None:
+    play, source = Playbook(), Source(kind=SourceKind.PROJECT, project="/shop", snapshot="a" * 64)
+    edited = replace(SITE, paths=("/edited",), commit="edited")
+
+    def version(generation: int) -> Assignment:
+        found = make_assignment(generation=generation)
+        spec = replace(found.processor.spec, source=source)
+        return replace(found, processor=replace(found.processor, spec=spec))
+
+    play.runs(version(1))
+    play.writes(PARSE, WorkerStatus.RUNNING, project_generation=1)
+    for generation in (2, 3):  # the second has the same files, which the worker has not taken yet
+        play.lists(version(generation))
+        offer = play.machine.handle(
+            Built(Key("shop", PARSE), Version(generation, 0), edited), play.now
+        )
+        assert offer[0] == UpdateProject(Key("shop", PARSE), Version(generation, 0), edited)
+        play.lives(5)
+        assert play.machine.deployments[Key("shop", PARSE)].outdated
+    play.writes(PARSE, WorkerStatus.RUNNING, project_generation=3)
+    assert (play.statuses[PARSE], play.seen[-1].beat.commit) == (DeploymentStatus.RUNNING, "edited")
+    play.lists(version(4))
+    assert play.builds(PARSE, replace(edited, python="/other"))[0] == f"drain {PARSE}"
 
 
 def test_a_change_during_a_build_is_built_after_it() -> None:
