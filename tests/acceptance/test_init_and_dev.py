@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -78,12 +79,25 @@ def test_dev_follows_a_new_project(tmp_path: Path) -> None:
         command = [*FLOWCTL, "--context", "shop-dev", "call", "tasks.greet", '"Ada"']
         return subprocess.check_output(command, env=env, text=True).strip()
 
+    def workers() -> set[str]:
+        return set(
+            re.findall(
+                r"worker \S+ started, pid (\d+)",
+                "".join(map(Path.read_text, home.glob("data/dev/shop/logs/*.log"))),
+            )
+        )
+
+    missing = subprocess.run([*FLOWCTL, "dev", "shop.tsks:app"], cwd=root, env=env, timeout=120)
+    assert missing.returncode == 2
+    tasks.write_text(code + "def (")
     with log.open("w") as output:
         dev = subprocess.Popen([*FLOWCTL, "dev"], cwd=root, env=env, stdout=output, stderr=output)
     try:
+        await_line("waiting for a change")
+        tasks.write_text(code)
         await_line("is ready")
         tasks.write_text("import shop.words\n" + code)
-        await_line("error: cannot import shop.tasks")
+        await_line("error: cannot import shop.tasks", 2)
         write(root, {"shop/words.py": "def ("})
         await_line("SyntaxError: invalid syntax (shop/words.py:1)")
         assert greet() == '"Hello, Ada!"'
@@ -93,6 +107,7 @@ def test_dev_follows_a_new_project(tmp_path: Path) -> None:
         (tmp_path / "saved").rename(tasks)
         await_line("is ready", 2)
         assert greet() == '"Hallo, Ada!"'
+        assert len(workers()) == 1
         daemons = local_daemons.alive(find_paths({"FLOWCTL_HOME": f"{home}/data/dev/shop"}))
     finally:
         dev.send_signal(signal.SIGHUP)

@@ -6,9 +6,10 @@ import fcntl
 import os
 import re
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from dataclasses import astuple
+from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,6 +19,7 @@ from flowctl.config.settings import Settings, load
 from flowctl.errors import Conflict, FlowError
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.networks.snapshots import MAX_FILES
 from flowctl.model.states import CallStatus
 from flowctl.services.access import contexts
 from flowctl.services.calls import calls
@@ -28,8 +30,10 @@ from flowctl.services.local import run_recipe
 from flowctl.services.local.fresh_recipes import RecipeReader, explain
 from flowctl.services.logs import logs
 from flowctl.services.networks import applying, embedded_recipes
+from flowctl.services.networks.python_flows import project_around
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.sources.project_files import file_statuses
+from flowctl.system.polling import poll
 from flowctl.text.formatting import first_of
 
 _PAUSE, _LONGEST_PAUSE = 0.1, 0.5
@@ -61,14 +65,13 @@ def running(place: str, folder: Path, report: Callable[[Status], None]) -> Itera
     Its state is kept for the next start, so that programs which have it open need no restart.
 
     Raises:
-        InvalidInput: the recipe cannot be read at the start.
+        InvalidInput: there is no such module or file.
         Conflict: it runs already.
     """
     with ExitStack() as stack:
         empty = stack.enter_context(run_recipe.private_home())  # for modules that open a `Flow`
         reader = RecipeReader(place, folder, os.environ | empty.environment())
-        recipe = stack.enter_context(closing(reader)).read()
-        assert recipe is not None
+        recipe = _read_when_valid(stack.enter_context(closing(reader)), place, folder, report)
         network = recipe.spec.name
         home = find_paths(os.environ).data / "dev" / network
         settings = run_recipe.private_settings(home, {**os.environ, "FLOWCTL_ADAPTORS": ""})
@@ -88,6 +91,49 @@ def running(place: str, folder: Path, report: Callable[[Status], None]) -> Itera
         stack.callback(thread.join)
         stack.callback(watcher.stop.set)
         yield Instance(settings, network, _publish(home, network))
+
+
+def _read_when_valid(
+    reader: RecipeReader, place: str, folder: Path, report: Callable[[Status], None]
+) -> Recipe:
+    """Return the recipe; while its files have an error, report it and wait for a change."""
+    module = place.partition(":")[0].replace(".", "/")
+    names = [f"{base}{module}{end}" for base in ("", "src/") for end in (".py", "/__init__.py")]
+    file = next((folder / name for name in (place, *names) if (folder / name).is_file()), None)
+    root, shown = project_around((file.parent if file else folder).resolve()), ""
+
+    def scan() -> _Stamps:
+        found: dict[str, os.stat_result] = {}
+        with suppress(OSError):
+            found.update(islice(file_statuses(str(root)), MAX_FILES))
+        return _stamps(found, [folder / place, *root.glob(".env*")])
+
+    while True:
+        before = scan()
+        try:
+            if recipe := reader.read():
+                return recipe
+        except FlowError as error:
+            if file is None:
+                raise
+            if explain(error) != shown:  # the report itself may change a file of the project
+                shown = explain(error)
+                report(Status(shown, is_error=True))
+                report(Status("waiting for a change of the files; Ctrl-C quits"))
+        reader.prepare()
+        next(_ for _ in poll(_LONGEST_PAUSE) if scan() != before)
+
+
+def _stamps(found: dict[str, os.stat_result], others: Iterable[Path]) -> _Stamps:
+    """Return what changes with each file; an editor that saves by renaming changes its inode."""
+    for file in others:
+        with suppress(OSError):
+            found[str(file)] = file.stat()
+    return {
+        path: (status.st_ino, status.st_size, status.st_mtime_ns, status.st_mode)
+        for path, status in found.items()
+        if not _OF_EDITORS.fullmatch(path.rpartition("/")[2])
+    }
 
 
 @contextmanager
@@ -220,7 +266,6 @@ class _Watcher:
         return self._control.clock.monotonic() - self._began
 
     def _scan(self) -> _Stamps:
-        """Return what changes with each file; an editor that saves by renaming changes its inode."""
         processors, paths = self._recipe.spec.processors, astuple(self._control.settings.paths)
         sources = [item.source for item in processors]
         folders = {(s.project or s.path, s.exclude) for s in sources if not s.url}
@@ -228,14 +273,5 @@ class _Watcher:
         for folder, exclude in folders:
             with suppress(OSError):  # a folder was removed meanwhile
                 found.update(file_statuses(folder, exclude, paths) if folder else ())
-        for file in {
-            self._file,
-            *(Path(file.path) for item in processors for file in item.env_file),
-        }:
-            with suppress(OSError):
-                found[str(file)] = file.stat()
-        return {
-            path: (status.st_ino, status.st_size, status.st_mtime_ns, status.st_mode)
-            for path, status in found.items()
-            if not _OF_EDITORS.fullmatch(path.rpartition("/")[2])
-        }
+        env_files = (Path(file.path) for item in processors for file in item.env_file)
+        return _stamps(found, {self._file, *env_files})
