@@ -24,6 +24,9 @@ _DEADLINE: ContextVar[float] = ContextVar("flowctl_deadline", default=inf)
 _since_boot = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
 """Unlike the monotonic clock, it counts sleep."""
 
+_DATETIME: list[type[datetime]] = [c for c in datetime.__mro__ if c.__module__ == "datetime"]
+"""The real class, where freezegun neither finds nor replaces it: msgspec cannot encode its subclass."""
+
 
 class Clock(Protocol):
     """Source of the time."""
@@ -42,7 +45,8 @@ class SystemClock:
 
     def now(self) -> datetime:
         """Return the current time, with time zone UTC."""
-        return datetime.now(UTC)
+        now = datetime.now(UTC)
+        return now if type(now) is _DATETIME[0] else _DATETIME[0].fromisoformat(now.isoformat())
 
     monotonic = staticmethod(
         time.monotonic
@@ -67,7 +71,7 @@ class ClusterClock(SystemClock):
     def now(self) -> datetime:
         """Return the current time, with time zone UTC."""
         offset = self.host_offset()
-        return datetime.fromtimestamp(time.time() - offset, UTC) if offset else datetime.now(UTC)
+        return datetime.fromtimestamp(time.time() - offset, UTC) if offset else super().now()
 
     def host_offset(self) -> float:
         """Return the seconds by which this host's clock is ahead; 0 if it is about right."""

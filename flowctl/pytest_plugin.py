@@ -5,6 +5,7 @@ pytest loads it in every project whose environment has flowctl, so it imports al
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
 
 _MARKER = "flowctl_cluster"
 _FLOW: pytest.StashKey[LocalFlow] = pytest.StashKey()
+_refused_in_threads: list[str] = []
+"""Messages about sends of the running test whose exception does not reach pytest."""
 
 
 class _Guard(sending.Dispatcher):
@@ -25,11 +28,13 @@ class _Guard(sending.Dispatcher):
         self.handle(request.task, "")
 
     def handle(self, task: Any, call_id: str) -> NoReturn:
-        # Not an `Exception`, which the code under test might catch.
-        pytest.fail(
+        message = (
             f"{task.name}() would reach a real cluster: add the fixture local_flow to the test, "
             f"or allow it with @pytest.mark.{_MARKER}"
         )
+        if threading.current_thread() is not threading.main_thread():
+            _refused_in_threads.append(message)
+        pytest.fail(message)  # not an `Exception`, which the code under test might catch
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -43,6 +48,7 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None]:
     """Let a marked test and its fixtures send to the cluster."""
+    _refused_in_threads.clear()
     with ExitStack() as stack:
         if item.get_closest_marker(_MARKER):
             stack.callback(sending.install, sending.install(None))
@@ -51,8 +57,10 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_runtest_call(item: pytest.Item) -> None:
-    """Fail a test that passed although one of its calls failed unnoticed."""
+    """Fail a test that passed although one of its calls failed, or was refused, unnoticed."""
     __tracebackhide__ = True
+    if _refused_in_threads:
+        pytest.fail(_refused_in_threads[0])
     if flow := item.stash.get(_FLOW, None):
         flow.check()
 

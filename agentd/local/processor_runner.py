@@ -10,7 +10,7 @@ import sys
 import threading
 import types
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
 from math import ceil, inf
@@ -23,7 +23,7 @@ from agentd.execution.identity import Identity
 from agentd.execution.variables import executor_variables
 from agentd.local.contained import ContainedCode
 from agentd.local.module_isolation import ModuleSwitcher, ProcessorContext, packages_of
-from agentd.local.shared_process import SharedPython, SharedSwitcher
+from agentd.local.shared_process import SharedPython, SharedSwitcher, installed_for_code
 from agentd.machine.inputs import BuiltEnvironment
 from agentd.provisioning.interpreters import own_interpreter
 from agentd.runtime import failures, main, values
@@ -140,7 +140,7 @@ class ProcessorRunner:
         if self.post_mortem:
             source = DebuggedSource(source)
         interrupts.error = None
-        with sending.installed(sends), _interrupt_after(limit, ear):
+        with _installed(sends, self.switcher), _interrupt_after(limit, ear):
             main.answer(ear, self.screen, source, call_head(item), item.input.body)
         if isinstance(interrupts.error, CallCancelled):
             raise KeyboardInterrupt
@@ -162,7 +162,7 @@ class ProcessorRunner:
     def stop(self) -> None:
         """End its program, container or background tasks in order."""
         self.switcher.show(self.context)
-        with sending.installed(sending.Refusing()):
+        with _installed(sending.Refusing(), self.switcher):
             self.source.stop()
 
     def _time_left(self, item: ActiveCall) -> float:
@@ -271,7 +271,8 @@ def _runner(
         private = (*context.sources, str(scratch_of(identity)))
         context.sources = () if is_imported(spec.source) else private
     switcher.show(context)
-    source, tasks = _load(assignment, identity, control, SharedPython if is_shared else Python)
+    with _installed(sending.Refusing(), switcher):
+        source, tasks = _load(assignment, identity, control, SharedPython if is_shared else Python)
     return ProcessorRunner(
         assignment=assignment,
         triage=triage,
@@ -283,6 +284,13 @@ def _runner(
         post_mortem=order.post_mortem,
         screen=RecordingConsole() if order.capture else PassthroughConsole(),
     )
+
+
+def _installed(
+    dispatcher: sending.Dispatcher, switcher: ModuleSwitcher | SharedSwitcher
+) -> AbstractContextManager[None]:
+    is_shared = isinstance(switcher, SharedSwitcher)
+    return installed_for_code(dispatcher) if is_shared else sending.installed(dispatcher)
 
 
 def _needs_process(identity: Identity) -> bool:
@@ -332,9 +340,8 @@ def _load(
     setup = setup_of(assignment, identity)
     is_command = assignment.processor.spec.source.kind is SourceKind.COMMAND
     try:
-        with sending.installed(sending.Refusing()):
-            source = Command(setup) if is_command else python(setup)
-            described = source.describe(setup["tasks"])
+        source = Command(setup) if is_command else python(setup)
+        described = source.describe(setup["tasks"])
     except (Exception, SystemExit) as error:
         sys.stderr.write(failures.failure_of(error)["traceback"])
         failure = failures.failure_of(error)

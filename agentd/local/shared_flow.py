@@ -39,6 +39,10 @@ class SharedFlow:
         """Run the calls that are due up to this simulated time."""
         with self._switching():
             self.queue.run(until)
+        for source in (runner.source for runner in self._runners):
+            if isinstance(source, SharedPython) and (outcome := source.test_outcome):
+                source.test_outcome = None
+                raise outcome
 
     def error(self, call_id: str) -> BaseException | None:
         """Return the exception of a call."""

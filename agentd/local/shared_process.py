@@ -6,8 +6,11 @@ import asyncio
 import logging
 import os
 import sys
+import threading
+import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
@@ -15,8 +18,14 @@ from agentd.local.module_isolation import ProcessorContext
 from agentd.runtime.functions import Python
 from agentd.runtime.values import Outcome
 from agentd.runtime.wire import Wire
+from flowctl.portable import sending
 
 log = logging.getLogger("flowctl")
+
+_PATIENCE = 5.0
+"""Seconds after which the running code is assumed to wait for an unknown thread that sends."""
+_IS_CODE: ContextVar[bool] = ContextVar("flowctl_is_code", default=False)
+_THREADS_OF_CODE: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
 
 
 class SharedPython(Python):
@@ -28,6 +37,8 @@ class SharedPython(Python):
         super().__init__(setup)
         self.errors: dict[str, BaseException] = {}
         """By call; that of its last attempt."""
+        self.test_outcome: BaseException | None = None
+        """What `pytest.fail`, `skip` or a time limit of the test raised in a call; no retry may hide it."""
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Run one call; its exception is logged."""
@@ -39,8 +50,50 @@ class SharedPython(Python):
             return super().run(wire, call, body)
         except BaseException as error:
             self.errors[call["id"]] = error
+            if isinstance(
+                error, getattr(sys.modules.get("_pytest.outcomes"), "OutcomeException", ())
+            ):
+                self.test_outcome = error
             log.warning("%s raised an exception", name, exc_info=error)
             raise
+
+
+class _ByThread:
+    """A dispatcher while code runs: other threads of the test wait for its end, and send as the test."""
+
+    def __init__(self, of_code: sending.Dispatcher) -> None:
+        self._of_code, self._of_test = of_code, sending.dispatcher()
+        self.ended = threading.Event()
+
+    def __getattr__(self, name: str) -> Any:
+        if not _is_code() and self.ended.wait(_PATIENCE):
+            return getattr(self._of_test, name)
+        return getattr(self._of_code, name)
+
+
+def _is_code() -> bool:
+    return _IS_CODE.get() or threading.current_thread() in _THREADS_OF_CODE
+
+
+@contextmanager
+def installed_for_code(dispatcher: sending.Dispatcher) -> Iterator[None]:
+    """Install a dispatcher for this thread and those that it starts, whose parent Python does not record."""
+    by_thread: Any = _ByThread(dispatcher)
+    start, token = threading.Thread.start, _IS_CODE.set(True)
+
+    def start_and_record(self: threading.Thread) -> None:
+        if _is_code():
+            _THREADS_OF_CODE.add(self)
+        start(self)
+
+    threading.Thread.start = start_and_record  # type: ignore[method-assign]
+    try:
+        with sending.installed(by_thread):
+            yield
+    finally:
+        threading.Thread.start = start  # type: ignore[method-assign]
+        _IS_CODE.reset(token)
+        by_thread.ended.set()
 
 
 class SharedSwitcher:

@@ -95,6 +95,8 @@ class LocalFlow:
             if spec.name in self._networks:
                 raise InvalidInput(f"network {spec.name} is loaded already")
             run_recipe.apply(self._control, replace(found, spec=spec))
+            if not self._networks:  # a test may have frozen the time since its fixtures began
+                self._start = SystemClock().now()
             self._networks[spec.name] = spec
             self._unloaded[spec.name] = recipe
             for processor in spec.processors:
@@ -250,7 +252,8 @@ class _LocalHandle(Handle[Any]):
         self._flow = flow
 
     def result(self, timeout: Duration | None = None) -> Any:
-        self._flow._wait(self._pending, timeout_seconds(timeout))
+        with self._flow._lock:
+            self._flow._wait(self._pending, timeout_seconds(timeout))
         with self._flow._with_cause():
             return super().result()
 

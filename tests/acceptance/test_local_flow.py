@@ -20,6 +20,7 @@ import pytest
 
 from flowctl import CallFailed, Flow, LocalFlow, TimedOut
 from flowctl.errors import Refused
+from flowctl.portable import sending
 
 TASKS = """
 import os, threading
@@ -165,6 +166,61 @@ def test_calls_share_thread_and_variables(tasks: Any, monkeypatch: pytest.Monkey
         assert (dict(os.environ), Path.cwd(), sys.path) == before
 
 
+def test_only_threads_of_a_call_send_as_that_call(tasks: Any) -> None:
+    is_running, is_sending = threading.Event(), threading.Event()
+
+    def charge(_amount: Decimal) -> None:
+        with ThreadPoolExecutor(1) as own:
+            assert type(own.submit(tasks.place.send).result()).__name__ == "SentCall"
+        is_running.set()
+        assert is_sending.wait(60)
+
+    def request() -> Any:
+        assert is_running.wait(60)
+        dispatcher = sending.dispatcher()  # while the call runs
+        is_sending.set()
+        return dispatcher.call(sending.Request(tasks.invert, {"n": 2}))
+
+    with LocalFlow(), ThreadPoolExecutor(1) as web, mock.patch.object(tasks, "charge", charge):
+        answer = web.submit(request)
+        tasks.pay.call(Decimal(1))
+        assert answer.result() == 0.5
+
+
+def test_outcome_of_pytest_in_a_call_ends_the_test(tasks: Any) -> None:
+    with (
+        LocalFlow() as flow,
+        mock.patch.object(tasks, "charge", side_effect=pytest.fail.Exception("too slow")),
+    ):
+        with pytest.raises(pytest.fail.Exception, match="too slow"):
+            tasks.pay.send(Decimal(1))
+        assert tasks.invert.call(2) == 0.5
+        assert len(flow.failures()) == 1
+
+
+@pytest.mark.process
+@pytest.mark.parametrize(
+    "order",
+    [
+        "freeze_time(DAY), flowctl.LocalFlow() as flow",
+        "flowctl.LocalFlow() as flow, freeze_time(DAY)",
+    ],
+)
+def test_clock_starts_at_a_frozen_time(project: Path, order: str) -> None:
+    code = f"""
+import flowctl, till_tasks as tasks
+from freezegun import freeze_time
+DAY = "2020-01-01 02:59"
+with {order}:
+    assert tasks.patient.call() == 3
+    assert flow.results(tasks.nightly) == [3]
+with flowctl.LocalFlow() as flow:
+    assert tasks.patient.call() == 3
+    assert not flow.failures()
+"""
+    subprocess.run([sys.executable, "-c", code], cwd=project, check=True)
+
+
 def test_task_can_be_replaced_by_a_mock(tasks: Any) -> None:
     with mock.patch.object(tasks, "charge"), mock.patch.object(tasks, "mail") as mail, LocalFlow():
         tasks.pay.call(Decimal(1))
@@ -198,6 +254,7 @@ def test_plugin_guards_and_reports(project: Path) -> None:
         "import sys, pytest\nfrom till_tasks import *\nfrom flowctl.portable import sending\n"
         "def test_light(): assert not {'flowctl.client', 'msgspec'} & sys.modules.keys()\n"
         "def test_forgot(): place.send()\n"
+        "def test_thread(): __import__('concurrent.futures').futures.ThreadPoolExecutor().submit(place.send).exception()\n"
         "def test_unnoticed(local_flow): pay.send(Decimal(1))\n"
         "def test_expected(local_flow): pay.send(Decimal(1)); assert local_flow.failures()\n"
         "@pytest.mark.flowctl_cluster\n"
@@ -206,6 +263,6 @@ def test_plugin_guards_and_reports(project: Path) -> None:
     command = [sys.executable, "-m", "pytest", "-p", "flowctl.pytest_plugin", "-W", "error"]
     env = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     shown = subprocess.run(command, cwd=project, env=env, capture_output=True, text=True).stdout
-    assert "2 failed, 3 passed in" in shown, shown
+    assert "3 failed, 3 passed in" in shown, shown
     assert "place() would reach a real cluster" in shown
     assert "E   ConnectionError: the real bank" in shown
