@@ -118,7 +118,7 @@ class CodePackages:
         check_packages(listed, allowed)
         for line in (
             *found.warnings,
-            *filter(None, [found.file and f"dependencies: {found.file}"]),
+            *filter(None, [found.outdated, found.file and f"dependencies: {found.file}"]),
         ):
             self._log.write(line)
         # Without these parts the keys equal those of earlier releases: existing builds stay valid.

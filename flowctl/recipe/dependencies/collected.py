@@ -56,6 +56,8 @@ class Dependencies:
     compiled: list[str] = field(default_factory=list)
     """The folders of packages with extension modules: they are installed, and again after each edit."""
     warnings: list[str] = field(default_factory=list)
+    outdated: str = ""
+    """How the lock file fails pyproject.toml. Plans refuse that; code that is applied keeps running."""
 
     def table(self, file: str) -> Table:
         """Return the content of a TOML file; it is empty if there is none."""

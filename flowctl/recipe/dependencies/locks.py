@@ -13,7 +13,7 @@ from urllib.parse import parse_qs, urlsplit
 from packaging.utils import canonicalize_name
 from packaging.version import Version
 
-from flowctl.recipe.dependencies import pyproject
+from flowctl.recipe.dependencies import outdated, pyproject
 from flowctl.recipe.dependencies.collected import (
     Dependencies,
     Table,
@@ -75,6 +75,7 @@ def read_uv(found: Dependencies, folder: str, extras: Sequence[str], groups: Seq
             "its format is unknown; upgrade flowctl, or name another file in `dependencies`"
         )
     roots, chosen = _uv_roots(found, lock, folder, extras, groups)
+    used: list[tuple[Table, str]] = []
 
     def edges(items: Iterable[Table]) -> Iterator[_Edge]:
         for item in items:
@@ -83,12 +84,15 @@ def read_uv(found: Dependencies, folder: str, extras: Sequence[str], groups: Seq
                 yield _Edge(item["name"], item.get("extra", ()), partial(_has, keys))
 
     def edges_of(package: Table, extra: str) -> Iterator[_Edge]:
+        used.append((package, extra))
         return edges(
             dig(package, *(("optional-dependencies", extra) if extra else ("dependencies",)))
         )
 
-    for package in _reachable(lock, edges(roots), edges_of, "uv"):
+    packages = {item["name"]: item for item in _reachable(lock, edges(roots), edges_of, "uv")}
+    for package in packages.values():
         _add_uv(found, package)
+    found.outdated = outdated.of_uv(found, used, packages, groups)
 
 
 def _has(keys: Table, package: Table) -> bool:
@@ -168,6 +172,7 @@ def read_poetry(found: Dependencies, extras: Sequence[str], groups: Sequence[str
     pyproject.add_folder(found, folder)
     for package in _reachable(found.table(found.file), roots, edges_of, "poetry"):
         _add_poetry(found, package)
+    found.outdated = outdated.of_poetry(found, table, needed)
 
 
 def _add_poetry(found: Dependencies, package: Table) -> None:

@@ -238,7 +238,7 @@ def lines(
     for place in (folder, *_workspace(found, folder)):
         tool = dig(found.table(file_in(place)), "tool")
         explicit |= _add_indexes(found, tool)
-        sources = dict(_sources(tool, posixpath.relpath(f"/{place}", f"/{folder}"))) | sources
+        sources = dict(sources_of(tool, posixpath.relpath(f"/{place}", f"/{folder}"))) | sources
     for item in requirements(found, table, extras, groups):
         if is_flowctl(item.name):
             continue
@@ -282,7 +282,7 @@ def _add_indexes(found: Dependencies, tool: Table) -> dict[str, str]:
     return explicit
 
 
-def _sources(tool: Table, start: str) -> Iterator[tuple[str, list[Table]]]:
+def sources_of(tool: Table, start: str) -> Iterator[tuple[str, list[Table]]]:
     """Yield the packages that have a source of uv or an index of Poetry; paths begin with `start`."""
     poetry = dig(tool, "poetry")
     for group in (poetry, *dig(poetry, "group").values()):

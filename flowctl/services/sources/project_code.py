@@ -77,6 +77,8 @@ class ProjectCode:
             required = detect.required_python(spec.source, read)
             version = spec.python if spec.python[:1].isdigit() else platform.python_version()
             found = detect.read_dependencies(spec.source, read, version)
+            if found.outdated:
+                raise InvalidInput(found.outdated)
             for top in Path(spec.source.project).parents if found.packages else ():
                 with suppress(OSError, NotText):
                     outer = texts.decode((top / "pyproject.toml").read_bytes(), "pyproject.toml")

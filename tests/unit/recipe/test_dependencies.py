@@ -244,3 +244,77 @@ def test_a_local_package_with_extension_modules_is_installed(lock: dict[str, str
 )  # fmt: skip
 def test_edits_in_the_package_folder_of_setuptools_are_imported(setup: dict[str, str]) -> None:
     assert "lib" in read(setup).folders
+
+
+RECORDED = {
+    "pyproject.toml": """
+[project]
+name = "shop"
+dependencies = ["web>=1", "forced<1", "loop", "common"]
+optional-dependencies = {pdf = ["pdf"]}
+[dependency-groups]
+dev = ["test"]
+[tool.uv.sources]
+loop = {git = "https://example.org/loop", tag = "v1"}
+""",
+    "uv.lock": """
+version = 1
+[[package]]
+name = "shop"
+source = {virtual = "."}
+dependencies = [{name = "web"}, {name = "forced"}, {name = "loop"}, {name = "common"}]
+optional-dependencies = {pdf = [{name = "pdf"}]}
+dev-dependencies = {dev = [{name = "test"}]}
+[package.metadata]
+requires-dist = [
+    {name = "web", specifier = ">=1"}, {name = "forced", specifier = "<1"}, {name = "common"},
+    {name = "loop", git = "https://example.org/loop?tag=v1"}, {name = "pdf", marker = "extra == 'pdf'"},
+]
+requires-dev = {dev = [{name = "test"}]}
+[[package]]
+name = "common"
+source = {editable = "libs/common"}
+dependencies = [{name = "base"}]
+metadata = {requires-dist = [{name = "base"}]}
+[[package]]
+name = "loop"
+source = {git = "https://example.org/loop?tag=v1#abc123"}
+"""
+    + "".join(
+        f'[[package]]\nname = "{name}"\nversion = "1.5"\nsource = {{registry = "https://pypi.org/simple"}}\n'
+        for name in ("web", "forced", "pdf", "test", "base")
+    ),
+    **COMMON,
+}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "difference"),
+    [
+        ("web>=1", "web>=1.2,<2", ""),
+        ("web>=1", "Web>=2", "has Web 1.5 instead of >=2"),
+        ("web>=1", "web[fast]>=1", "lacks web[fast]"),
+        ('"web>=1"', '"web>=1", "pdf"', "lacks pdf"),
+        ('["pdf"]', '["pdf<1"]', "has pdf 1.5 instead of <1"),
+        ('["test"]', '["test", "lint"]', "lacks lint"),
+        ('["base"]', '["base==2"]', "has base 1.5 instead of ==2"),
+        ('"v1"', '"v2"', "lacks v2 of loop"),
+        ('"web>=1"', '"web @ git+ssh://git@example.org/web@fix"', "lacks fix of web"),
+    ],
+)
+def test_a_uv_lock_is_outdated_if_it_does_not_meet_an_edit(
+    old: str, new: str, difference: str
+) -> None:
+    edited = {name: text.replace(old, new) for name, text in RECORDED.items() if name != "uv.lock"}
+    found = read(RECORDED | edited, extras=("pdf",), groups=("dev",))
+    assert found.outdated == (
+        difference and f"uv.lock: it is outdated and {difference}; run `uv lock`"
+    )
+
+
+@pytest.mark.parametrize(
+    ("new", "is_outdated"), [("^1.4", False), ("^1 || ^2", False), ("^2", True)]
+)
+def test_a_poetry_lock_is_outdated_if_its_version_is_excluded(new: str, is_outdated: bool) -> None:
+    found = read({"pyproject.toml": POETRY.replace("^1.2", new), "poetry.lock": POETRY_LOCK})
+    assert ("has web 1.5 instead of" in found.outdated) is is_outdated
