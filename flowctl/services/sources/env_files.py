@@ -7,7 +7,8 @@ import io
 import json
 import os
 import re
-from collections.abc import Mapping
+from collections import ChainMap
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -18,9 +19,10 @@ from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile
 from flowctl.services.control import Control
 from flowctl.text import texts
+from flowctl.text.formatting import first_of
 
 _NAME = re.compile(r"[^\s=\0]+")
-_REFERENCE = re.compile(r"\$\{(\w+)(?::-([^}]*))?\}")
+_REFERENCE = re.compile(r"\$\{(\w+)(?:(:?)([-?])([^}]*))?\}")
 _SINGLE_QUOTED = re.compile(r"[^=]*=[ \t]*'")
 
 
@@ -76,18 +78,28 @@ def plan(
     found = EnvFiles(
         replace(spec, processors=tuple(_with_paths(item, known) for item in spec.processors))
     )
-    for name, path in files.items():
+    read: dict[str, dict[str, str]] = {}
+    earlier = {name: _earlier(spec, name) for name in files}
+    for name, path in sorted(files.items(), key=lambda file: len(earlier[file[0]])):
         if name in stored and not os.path.lexists(path):
             found.warnings.append(f"there is no file {path}: its stored values stay in use")
             continue
-        values = parse(_read(Path(path)), path, os.environ)
-        value = json.dumps(values, sort_keys=True).ljust(MIN_LENGTH)
+        given = {key: text for other in earlier[name] for key, text in read.get(other, {}).items()}
+        read[name] = parse(_read(Path(path)), path, os.environ, given, found.warnings.append)
+        value = json.dumps(read[name], sort_keys=True).ljust(MIN_LENGTH)
         _check_size(len(value.encode()), path)
         salt = stored.get(name, "").partition(":")[0] or os.urandom(16).hex()
         digest = hashlib.scrypt(value.encode(), salt=salt.encode(), n=1 << 14, r=8, p=1)
         if (fingerprint := f"{salt}:{digest[:16].hex()}") != stored.get(name):
             found.changed[name] = value, fingerprint
     return found
+
+
+def _earlier(spec: NetworkSpec, name: str) -> list[str]:
+    """Return the files that come before this one in all processors that have it, as it is stored once."""
+    lists = ([file.secret for file in item.env_file] for item in spec.processors)
+    first, *others = (names[: names.index(name)] for names in lists if name in names)
+    return [found for found in first if all(found in names for names in others)]
 
 
 def _with_paths(spec: ProcessorSpec, known: Mapping[str, EnvFile]) -> ProcessorSpec:
@@ -113,32 +125,65 @@ def _check_size(size: int, path: str) -> None:
         )
 
 
-def parse(text: str, source: str, environ: Mapping[str, str]) -> dict[str, str]:
+def parse(
+    text: str,
+    source: str,
+    environ: Mapping[str, str],
+    earlier: Mapping[str, str] | None = None,
+    warn: Callable[[str], None] = lambda _: None,
+) -> dict[str, str]:
     """Return the variables of a dotenv file, without the settings of flowctl, which open the cluster.
 
-    `${NAME}` refers to an earlier line or to `environ`, and a name alone takes its value from there.
+    `${NAME}` refers to an earlier line, to the values of `earlier` files or to `environ`, and a name alone
+    takes its value from `environ`. Messages name only lines: any part of one may be a part of a password.
 
     >>> parse("export A=1 # one\\nB='${A}'\\nC=${A}${X:-2}\\nHOST\\nFLOWCTL_HOME=/x", ".env", {"HOST": "db"})
     {'A': '1', 'B': '${A}', 'C': '12', 'HOST': 'db'}
 
     Raises:
-        InvalidInput: a line is invalid; the message does not contain it.
+        InvalidInput: a line is invalid, or `${NAME:?}` has no value.
     """
+    values: dict[str, str] = {}
+    known = ChainMap(values, {**environ, **(earlier or {})})
+    unset: list[str] = []
+    for line, name, value, is_literal in _entries(text, source):
+        is_complete = value is not None or name in environ
+        if value is not None and not is_literal:
+            value, is_complete = _expand(value, known, f"{source}:{line}")
+        if value is not None or is_complete:
+            values[name] = environ[name] if value is None else value
+            _check_size(len(values[name]), source)
+        if not is_complete:
+            unset.append(str(line))
+    if unset:
+        place = f"{source}, line{'s' * (len(unset) > 1)} {first_of(unset)}"
+        warn(f"{place}: a variable is not set, and is left out; set it, or write ${{NAME:-}}")
+    return {name: value for name, value in values.items() if not name.startswith("FLOWCTL_")}
+
+
+def _entries(text: str, source: str) -> Iterator[tuple[int, str, str | None, bool]]:
+    """Yield the line, name and value of each variable, and whether it is in single quotes."""
     from dotenv.parser import parse_stream
 
-    values: dict[str, str] = {}
-
-    def insert(found: re.Match[str]) -> str:
-        return values.get(found[1], environ.get(found[1])) or found[2] or ""
-
-    for name, value, (written, line), is_invalid in parse_stream(io.StringIO(text, newline=None)):
+    for name, value, (written, start), is_invalid in parse_stream(io.StringIO(text, newline=None)):
+        line = start + written.count("\n", 0, len(written) - len(written.lstrip()))
         if is_invalid or "\0" in written or (name and not _NAME.fullmatch(name)):
-            line += written.count("\n", 0, len(written) - len(written.lstrip()))
             remedy = "write NAME=VALUE, with quotes around a value of several lines"
             raise InvalidInput(f"{source}:{line}: invalid line", remedy=remedy)
-        if name and value is not None:
-            values[name] = value if _SINGLE_QUOTED.match(written) else _REFERENCE.sub(insert, value)
-            _check_size(len(values[name]), source)
-        elif name and name in environ:
-            values[name] = environ[name]
-    return {name: value for name, value in values.items() if not name.startswith("FLOWCTL_")}
+        if name:
+            yield line, name, value, bool(_SINGLE_QUOTED.match(written))
+
+
+def _expand(value: str, known: Mapping[str, str], place: str) -> tuple[str, bool]:
+    """Return a value with its references replaced, and whether each had a value or a default."""
+
+    def insert(found: re.Match[str]) -> str:
+        name, skips_empty, operator, default = found.groups()
+        if name in known and (known[name] or not skips_empty):
+            return known[name]
+        if operator == "?":
+            raise InvalidInput(f"{place}: a required variable is not set", remedy="set it")
+        return default or ""
+
+    is_complete = all(found[1] in known or found[3] for found in _REFERENCE.finditer(value))
+    return _REFERENCE.sub(insert, value), is_complete

@@ -24,12 +24,17 @@ _NEVER = frozenset({".git", ".hg", ".svn", "__pycache__"})
 _ENVIRONMENT_MARKS = ("pyvenv.cfg", "conda-meta")
 _REMEDY = "list what the code does not need in .gitignore, or in `exclude` of the source"
 _SECRET_NAME = re.compile(
-    r"\.env(?:\..+)?(?<!\.example)(?<!\.sample)(?<!\.template)(?<!\.dist)|.+\.(?:env|key|p12|pfx|jks|keytab)"
+    r"\.env(?:[._-].+|~)?(?<!example)(?<!sample)(?<!template)(?<!dist)|.+\.(?:env|key|p12|pfx|jks|keytab)"
     r"|\.(?:netrc|pgpass|pypirc|git-credentials|htpasswd)|id_(?:rsa|dsa|ecdsa|ed25519)"
     r"|(?:credentials|secrets?)(?:\.(?:json|ya?ml|toml|ini|txt))?",
     re.IGNORECASE,
 )
 _PRIVATE_KEY = re.compile(rb"PRIVATE KEY(?: BLOCK)?-----(?:\s|\\n)+[\w+/]")
+_SHELL_SETTINGS = (".envrc", ".npmrc")
+_SECRET_VALUE = re.compile(rb"(?i)(?:secret|token|password|_key)\w{0,40}=['\"]?[^\s$'\"`]")
+_PACKAGE_LIST = re.compile(r".+\.(?:txt|in|toml|lock)|pip\.(?:conf|ini)|Pipfile|setup\.(?:py|cfg)")
+_LOGIN = re.compile(rb"https?://(?:[^\s/:@]{0,200}:[^\s/@$*{<][^\s/@]{0,4000}|[\w-]{20,200})@")
+"""A password or a token in a URL, but no placeholder."""
 _SQLITE = b"SQLite format 3\0"
 _END = "\0"
 """Ends patterns and paths, so that a pattern does not match what is inside of a matching folder."""
@@ -80,22 +85,33 @@ def _warnings(skipped: Collection[str], files: dict[str, tuple[FileKind, bytes]]
     if skipped:
         names = [path.encode(errors="replace").decode() for path in sorted(skipped)]
         yield f"not uploaded (link out of the project, or name not in UTF-8): {first_of(names)}"
-    secrets = [
-        path
+    plain = [
+        (path, path.rpartition("/")[2], content)
         for path, (kind, content) in sorted(files.items())
         if kind != "link"
-        and (_SECRET_NAME.fullmatch(path.rpartition("/")[2]) or _PRIVATE_KEY.search(content))
     ]
-    if secrets:
+    if secrets := [path for path, name, content in plain if _is_secret(name, content)]:
         yield (
             f"the upload contains what looks like secrets: {first_of(secrets)}; "
             "list such files in .gitignore, or use `env_file`"
+        )
+    lists = ((path, content) for path, name, content in plain if _PACKAGE_LIST.fullmatch(name))
+    if logins := [path for path, content in lists if _LOGIN.search(content)]:
+        yield (
+            f"the upload contains a URL with a password or token: {first_of(logins)}; "
+            "put the login of an index or repository into ~/.netrc of each agent"
         )
     if found := sorted(path for path, (_, content) in files.items() if content.startswith(_SQLITE)):
         yield (
             f"functions get a copy of the database {first_of(found)}; to share it, "
             "list it in .gitignore and open it by an absolute path"
         )
+
+
+def _is_secret(name: str, content: bytes) -> bool:
+    if name in _SHELL_SETTINGS and _SECRET_VALUE.search(content):
+        return True
+    return bool(_SECRET_NAME.fullmatch(name) or _PRIVATE_KEY.search(content))
 
 
 def _walk(

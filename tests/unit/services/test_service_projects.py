@@ -225,3 +225,45 @@ def test_an_invalid_line_of_an_env_file_is_reported_without_its_value() -> None:
     }
     with pytest.raises(InvalidInput, match=r"^\.env:3: invalid line$"):
         env_files.parse('A=1\n\nKEY="hunter22\n', ".env", {})
+
+
+def test_an_env_file_refers_to_earlier_files_and_reports_unset_names(
+    me: Control, project: Path
+) -> None:
+    later = "URL=${DB_AT}/a\nB=${NONE_-b}${EMPTY_-b}${EMPTY_:-c}${NONE_:-}\n\nC=x${NONE_}\nNONE_\n"
+    write(project, {".env": "DB_AT=db\nEMPTY_=\n", ".env.prod": later})
+    (warning,) = apply(me, project, env_file=[".env", ".env.prod"]).warnings
+    assert ".env.prod, lines 4, 5: a variable is not set" in warning
+    found = executor_variables(assignment(me), str(me.settings.secret_keys))
+    assert found.values == {"DB_AT": "db", "EMPTY_": "", "URL": "db/a", "B": "bc", "C": "x"}
+    with pytest.raises(InvalidInput, match=r"^\.env:2: a required variable is not set$"):
+        env_files.parse("A=\nB=${A:?needed}", ".env", {})
+
+
+def test_an_outdated_lock_file_is_refused(me: Control, project: Path) -> None:
+    lock = '[[package]]\nname = "web"\nversion = "1"'
+    write(project, {"pyproject.toml": '[project]\ndependencies = ["web>=2"]', "poetry.lock": lock})
+    with pytest.raises(Refused, match="outdated and has web 1 instead of >=2; run `poetry lock`"):
+        plan(me, project)
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "is_reported"),
+    [
+        ("more/prod.txt", "-i https://bob:hunter22@example.org/simple", True),
+        ("more/prod.txt", f"a @ git+https://hunter{'2' * 30}@example.org/a@v1", True),
+        ("more/prod.txt", "-i https://bob:${TOKEN}@example.org:8080/a@b", False),
+        ("more/prod.txt", "a @ git+ssh://git@example.org/a@v1", False),
+        ("pip.conf", "index-url = http://:hunter22@example.org", True),
+        (".envrc", "export API_TOKEN=hunter22", True),
+        (".envrc", 'layout python\nexport API_TOKEN="$(pass api)"', False),
+        (".npmrc", "//example.org/:_authToken=hunter22", True),
+        (".env~", "A=hunter22", True),
+        (".env-example", "A=", False),
+    ],
+)
+def test_a_login_in_the_upload_is_reported(
+    me: Control, project: Path, name: str, text: str, is_reported: bool
+) -> None:
+    warnings = "".join(plan(me, write(project, {name: text})).warnings)
+    assert (name in warnings, "hunter" in warnings) == (is_reported, False)
