@@ -257,10 +257,16 @@ def _union(members: list[Converter]) -> Converter:
         cls: member for cls, word in _EXACT.items() for member in members if member.name == word
     }
     others = [member for member in members if member.name != "None"]
+    classes = [member.name.partition("[")[0] for member in others]
+    # A value is written by the member for its own class, although a base class or a set would take it.
+    writers = {
+        word: [member for _, member in sorted(zip(classes, others), key=lambda c: c[0] != word)]
+        for word in classes
+    }
 
-    def first(direction: str, value: Any) -> tuple[Converter, Any]:
+    def first(direction: str, value: Any, order: list[Converter] = others) -> tuple[Converter, Any]:
         errors = []
-        for member in (exact[type(value)],) if type(value) in exact else others:
+        for member in (exact[type(value)],) if type(value) in exact else order:
             try:
                 return member, getattr(member, direction)(value)
             except Mismatch as error:
@@ -269,7 +275,7 @@ def _union(members: list[Converter]) -> Converter:
         raise deepest if deepest.path or len(errors) == 1 else expected(name, value)
 
     def dump(value: Any) -> Any:
-        member, found = first("dump", value)
+        member, found = first("dump", value, writers.get(type(value).__name__, others))
         if member is not others[0] and type(found) in (dict, list, str) and type(value) is not dict:
             taker, taken = first("load", found)
             if taker is not member and taken != value:

@@ -143,14 +143,23 @@ def object_schema(properties: dict[str, Any], required: list[str]) -> dict[str, 
 def _check_subclass(value: Any, cls: Any) -> None:
     if not isinstance(value, cls):
         raise expected(cls.__name__, value)
-    for attribute in _FIELDS:
-        known = getattr(cls, attribute, ())
-        if lost := [name for name in getattr(type(value), attribute, ()) if name not in known]:
-            own = type(value).__name__
+    own, base, known = type(value).__name__, cls.__name__, _field_names(cls)
+    if lost := [name for name in _field_names(type(value)) if name not in known]:
+        # Models ignore unknown fields, so the base class would take the JSON of both.
+        union = f"{base} | {own}" if dataclasses.is_dataclass(cls) else f"{own} | {base}"
+        raise Mismatch(f'{own} would arrive as {base}, without "{lost[0]}"; annotate it as {union}')
+    added = (name for sub in type(value).__mro__ if sub not in cls.__mro__ for name in vars(sub))
+    for name in added:
+        is_own = not name.startswith(("_", "model_")) and name not in (*known, "Config")
+        if is_own and hasattr(cls, name):
             raise Mismatch(
-                f'{own} would arrive as {cls.__name__}, without "{lost[0]}"; '
-                f"annotate it as {cls.__name__} | {own}"
+                f'{own} would arrive as {base}, with another "{name}"; annotate it as '
+                f'{base} | {own}, and give each a field such as kind: Literal["..."]'
             )
+
+
+def _field_names(cls: type) -> list[str]:
+    return [name for attribute in _FIELDS for name in getattr(cls, attribute, ())]
 
 
 def _construct(cls: Any, fields: dict[str, Any]) -> Any:
@@ -187,12 +196,15 @@ def _library(
 
 
 def _check_arrival(sent: Any, arrived: Any) -> None:
-    """Refuse what a library drops silently: NaN and infinity, and fields that it writes but does not read."""
+    """Refuse what a library drops silently: NaN and infinity, subclasses, and fields that it does not read."""
     with suppress(ValueError):  # arrays have no truth value
         if sent == arrived:
             return
     if isinstance(sent, float) and arrived is None and not math.isfinite(sent):
         raise expected("a finite number", sent)
+    cls = type(arrived)
+    if type(sent) is not cls and isinstance(sent, cls) and _field_names(cls):
+        _check_subclass(sent, cls)
     own, theirs = _parts(sent), _parts(arrived)
     for step in filter(theirs.__contains__, own):
         try:
@@ -211,7 +223,7 @@ def _parts(value: Any) -> dict[str, Any]:
     if isinstance(value, (dict, list, tuple)):
         items = value.items() if isinstance(value, dict) else enumerate(value)
         return {f"[{key!r}]": item for key, item in items}
-    names = [name for attribute in _FIELDS for name in getattr(type(value), attribute, ())]
+    names = _field_names(type(value))
     fields = getattr(type(value), "model_fields", {})
     kept = (name for name in names if not getattr(fields.get(name), "exclude", False))
     return {f".{name}": getattr(value, name, None) for name in kept}

@@ -179,8 +179,16 @@ def _iso(cls: Any, example: str, format_: str) -> Converter:
             raise ValueError(text)
         return cls.fromisoformat(text[:-1] + "+00:00" if text.endswith("Z") else text)
 
+    def write(value: Any) -> Any:
+        if cls is time and value.tzinfo is not None and value.utcoffset() is None:
+            raise Mismatch(
+                f"a time has no offset in {value.tzinfo}, so it would arrive without its zone; "
+                "send a datetime, or the name of the zone as another value"
+            )
+        return value.isoformat()
+
     form = f'a {cls.__name__} such as "{example}"'
-    return _text(cls, lambda value: value.isoformat(), read, form, {"format": format_})
+    return _text(cls, write, read, form, {"format": format_})
 
 
 def _write_duration(value: timedelta) -> str:

@@ -23,6 +23,7 @@ from typing import (
     TypeVar,
 )
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 import msgspec
 import numpy as np
@@ -38,6 +39,7 @@ from flowctl.services.calls.argument_checks import _contract
 T = TypeVar("T")
 UserId = NewType("UserId", int)
 NOON = datetime(2030, 1, 31, 12, tzinfo=UTC)
+REPEATED_HOUR = datetime(2030, 10, 27, 2, 30, tzinfo=ZoneInfo("Europe/Berlin"), fold=1)
 
 
 class Color(enum.Enum):
@@ -58,10 +60,22 @@ class Line:
         if self.price == 13:
             raise ValueError("unlucky")
 
+    def total(self) -> Decimal:
+        return self.price
+
 
 @dataclass
 class Gift(Line):
     note: str = ""
+
+
+class Refund(Line):
+    pass
+
+
+class FreeLine(Line):
+    def total(self) -> Decimal:
+        return Decimal(0)
 
 
 @dataclass
@@ -93,6 +107,14 @@ class Filter(TypedDict):
 
 class Address(pydantic.BaseModel):
     zip_code: int = pydantic.Field(alias="zip", gt=0)
+
+
+class Flat(Address):
+    floor: int
+
+
+class NewAddress(Address):
+    pass
 
 
 class Customer(pydantic.BaseModel, strict=True):
@@ -228,6 +250,15 @@ def test_other_senders_may_write_the_usual_forms(annotation: Any, wire: Any, val
         (list[Reading], [Reading(count=4)], "[0].count: would arrive as its default"),
         (Reading, Reading(level=float("inf")), "level: expected a finite number"),
         (Sample, Sample([1, float("nan")]), "levels[1]: expected a finite number"),
+        (Line, FreeLine(Decimal(1)), 'FreeLine would arrive as Line, with another "total"'),
+        (Line | Refund, Refund(Decimal(1)), "this Refund would arrive as Line"),
+        (
+            Customer,
+            Customer(since=NOON, homes=[Flat(zip=1, floor=2)]),
+            'homes[0]: Flat would arrive as Address, without "floor"; annotate it as Flat | Address',
+        ),
+        (set[int] | list[int], [1, 1, 2], "changes it to {1, 2}, so put list[int] first"),
+        (time, time(9, tzinfo=ZoneInfo("Europe/Berlin")), "would arrive without its zone"),
         (np.int8, 300, "a value that fits in int8"),
     ],
 )
@@ -281,6 +312,10 @@ def test_types_that_would_lose_data_are_refused(annotation: Any, complaint: str)
         (bytes | str, "not base64!", "not base64!"),
         (list[int] | set[int], {1}, [1]),
         (list[str] | list[bytes], [], []),
+        (Line, Refund(Decimal(1)), Line(Decimal(1))),
+        (Address, NewAddress(zip=1), Address(zip=1)),
+        (Flat | Address, Flat(zip=1, floor=2), Flat(zip=1, floor=2)),
+        (datetime, REPEATED_HOUR, datetime(2030, 10, 27, 1, 30, tzinfo=UTC)),
         (Reading, Reading(level=1, cache=float("inf")), Reading(level=1)),
     ],
 )
