@@ -13,6 +13,7 @@ from tests.surface.listing import options
 
 OPEN = """
     run; try; explain; import; ui; listen; up; down; info; serve; completion; version; doctor; report; get; describe
+    demo; dev; init; help; recover
     config view; config path; context ls; context show; context use; context add; context import; context rm
     host install; host upgrade; host status; host remove; host passwd
     resident settle; resident look; resident leave; resident passwd
