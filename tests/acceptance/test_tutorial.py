@@ -39,7 +39,8 @@ class Terminals:
     def __init__(self, folder: Path) -> None:
         self.folder, self.state, self.log = folder, folder / "state.sh", folder / "dev.log"
         self.state.touch()
-        self.env = {k: v for k, v in os.environ.items() if not k.startswith(("FLOWCTL_", "XDG_"))}
+        own = ("FLOWCTL_", "XDG_", "PYTEST_")
+        self.env = {k: v for k, v in os.environ.items() if not k.startswith(own)}
         self.env |= {
             "HOME": str(folder),
             "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",

@@ -29,10 +29,12 @@ GRAPHS = [graph(*R1), graph(*FAN), *(scattered_graph(seed) for seed in range(6))
 @pytest.mark.parametrize("width", [48, 60, 80, 120])
 @pytest.mark.parametrize("plain", [False, True])
 def test_wrapped_picture_rejoins_to_the_original(of, width, plain):
-    drawing = draw(
-        of, PictureOptions(orient=Orient.LR, live=True, level=Level.SHORT, ascii=plain, columns=21)
-    )
-    where = cuts(drawing.picture, width)
+    for level in (Level.SHORT, Level.NONE):  # labels are omitted if they leave no place for a cut
+        options = PictureOptions(orient=Orient.LR, live=True, level=level, ascii=plain, columns=21)
+        drawing = draw(of, options)
+        if (where := cuts(drawing.picture, width)) is not None:
+            break
+    assert level is Level.SHORT or width < 80
     assert where is not None
     rows = text(drawing, overlay(of))
     found = pieces(rows, where)
