@@ -60,11 +60,8 @@ class Sheet(Scrollable):
         self.post_message(self.Moved())
 
     def on_resize(self) -> None:
-        """Paint for the new size; the scroll bar is in the frame, and must follow."""
-        before = self.extent
+        """Paint for the new size."""
         self.draw()
-        if self.extent != before and isinstance(self.parent, View):
-            self.parent.paint_frame()
 
 
 @dataclass(eq=False)

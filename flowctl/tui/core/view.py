@@ -187,6 +187,10 @@ class View(Widget, inherit_bindings=False):
         """Fit the frame to the new size."""
         self.paint_frame()
 
+    def on_scrollable_refitted(self) -> None:
+        """Update the scroll bar in the frame."""
+        self.paint_frame()
+
     def on_scrollable_moved(self) -> None:
         """Update the bars."""
         self.main_screen.repaint_bars()

@@ -92,6 +92,9 @@ class Scrollable(Canvas):
     class Moved(Message):
         """The cursor or the visible part has moved."""
 
+    class Refitted(Message):
+        """The content was laid out for another size, so `extent` may have changed."""
+
     class Opened(Message):
         """An item was double-clicked."""
 
@@ -123,6 +126,10 @@ class Scrollable(Canvas):
         """Request a menu for the clicked item, which the widget has selected before."""
         if event.button == _RIGHT:
             self.post_message(self.MenuRequested())
+
+    def on_resize(self) -> None:
+        """Report the new layout; Textual calls the handlers of subclasses first."""
+        self.post_message(self.Refitted())
 
     def on_mouse_scroll_down(self) -> None:
         """Move down."""
