@@ -161,7 +161,7 @@ def _input(file: str) -> Iterator[BinaryIO]:
         except OSError as error:
             raise InvalidInput(
                 f"cannot read {file}: {error.strerror}",
-                remedy="name a backup; flowctl restore takes a version, such as shop@12",
+                remedy="name a backup; `flowctl restore` takes a version such as shop@12",
             ) from error
         yield stream
 
