@@ -138,12 +138,12 @@ alerts set rules.toml
 """Commands that print data, in an order in which each can succeed. LAST is the last ID that was printed."""
 OTHER = {
     "alerts", "errors",  # the same as their `ls`
-    "ui", "edit", "task edit",  # need a terminal
-    "serve", "backup", "db dump", "db load", "token rm",
-    "graph", "completion", "config path", "task code", "update task", "db json", "export",
+    "ui", "demo", "dev", "edit", "task edit",  # need a terminal
+    "serve", "backup", "recover", "db dump", "db load", "token rm",
+    "graph", "help", "completion", "config path", "task code", "update task", "db json", "export",
     "events", "listen",  # have no end
     "import",  # prints a recipe
-    "report",  # writes a file
+    "report", "init",  # write files
     "up", "down", "delete", "wait", "kill", "undo", "redo", "errors rm", "agent stop", "agent rm", "db drop",
     "context add", "context use", "context rm", "context import",  # print no data
     "secret set", "secret rm", "secret new-key",
