@@ -17,6 +17,7 @@ from agentd.containers import images
 from agentd.containers.engine import find_engine
 from agentd.containers.packages import install
 from agentd.provisioning.builds import BuildLog
+from agentd.provisioning.packages import Installation, Packages
 from flowctl.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.container import Container, Pull
@@ -79,7 +80,7 @@ class Handler(BaseHTTPRequestHandler):
 @pytest.fixture
 def registry(engine: Podman, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Registry]:
     """A registry with the image, which only podman of this test knows."""
-    source = engine.make("localhost/pushed", SMALL, fake_python("3 11"))
+    source = engine.make("localhost/pushed", SMALL, fake_python("3 11 2"))
     engine.run("push", "--format=v2s2", source, f"dir:{tmp_path}/pushed")
     engine.run("rmi", source)
     server = Registry(tmp_path / "pushed")
@@ -160,7 +161,7 @@ def test_images_of_others_are_kept(engine: Podman, host: Host) -> None:
 
 
 def test_unusable_images_are_explained(engine: Podman, host: Host) -> None:
-    old = engine.make("localhost/old", SMALL, fake_python("3 6"))
+    old = engine.make("localhost/old", SMALL, fake_python("3 6 9"))
     assert "contains Python 3.6" in str(host.refuse(Container(image=old)))
     broken = {"/entry.sh": "#!/bin/sh\necho started\n"}
     entry = engine.make("localhost/entry", SMALL, broken)
@@ -189,13 +190,18 @@ def test_no_container_of_a_failed_check_remains(
     assert engine.run("ps", "--all", "--quiet", f"--filter=ancestor={image}") == ""
 
 
+def packages(requirement: str) -> Packages:
+    return Packages((Installation((requirement,)),), {}, {}, (), (requirement,), ())
+
+
 def test_packages_are_installed_for_the_image(engine: Podman, host: Host, tmp_path: Path) -> None:
     container = Container(image=engine.image, network="none")
     image = host.prepare(container)
     wheel = wheels.wheel(tmp_path)
     folder = host.cache / "venvs" / "x"
-    lines = [f"tinypkg @ file://{wheel}"]
-    install(folder, lines, image, container, host.log, SystemClock())
+    install(
+        folder, packages(f"tinypkg @ file://{wheel}"), image, container, host.log, SystemClock()
+    )
     assert "ANSWER = 42" in (folder / "tinypkg.py").read_text()
 
 
@@ -203,5 +209,12 @@ def test_packages_need_python_in_the_image(engine: Podman, host: Host) -> None:
     image = images.Image(find_engine(), engine.bare_image, "")
     container = Container(image=engine.bare_image, network="none")
     with pytest.raises(BuildFailed, match="contains no python3 to install") as raised:
-        install(host.cache / "venvs" / "x", ["tinypkg"], image, container, host.log, SystemClock())
+        install(
+            host.cache / "venvs" / "x",
+            packages("tinypkg"),
+            image,
+            container,
+            host.log,
+            SystemClock(),
+        )
     assert "when the image is built" in raised.value.remedy
