@@ -22,7 +22,7 @@ from flowctl.portable import sending
 
 log = logging.getLogger("flowctl")
 
-_PATIENCE = 5.0
+_TURN_TIMEOUT = 5.0
 """Seconds after which the running code is assumed to wait for an unknown thread that sends."""
 _IS_CODE: ContextVar[bool] = ContextVar("flowctl_is_code", default=False)
 _THREADS_OF_CODE: weakref.WeakSet[threading.Thread] = weakref.WeakSet()
@@ -66,7 +66,7 @@ class _ByThread:
         self.ended = threading.Event()
 
     def __getattr__(self, name: str) -> Any:
-        if not _is_code() and self.ended.wait(_PATIENCE):
+        if not _is_code() and self.ended.wait(_TURN_TIMEOUT):
             return getattr(self._of_test, name)
         return getattr(self._of_code, name)
 

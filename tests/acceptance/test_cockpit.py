@@ -104,7 +104,7 @@ def test_flow_is_watched_scaled_broken_purged_and_repaired(net: Stage, terminal:
     terminal.until("the name does not match: nothing was done")
     assert net.pid("second") == pid
     terminal.type_line(name)
-    terminal.until(f"was asked to kill process {pid}")
+    terminal.until("was asked to kill", f" {pid} ")  # a long pid goes to the next line
     until(lambda: set(net.pids("second").values()) - {pid}, "another worker of second")
     terminal.until("1 of 2 workers", "running")
     pid = net.pid("second")

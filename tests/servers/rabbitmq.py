@@ -203,7 +203,7 @@ class RabbitServer:
         port = free_port()
         place = f'{{"127.0.0.1", {port}}}'
         self._evaluate(
-            "application:ensure_all_started(ssl), "
+            "application:ensure_all_started(ssl), ssl:clear_pem_cache(), "  # the names of files repeat
             f"ok = rabbit_networking:start_ssl_listener({place}, [{', '.join(options)}], 2)"
         )
         try:

@@ -258,6 +258,11 @@ def current(control: Control) -> Account | None:
     return control.store.accounts.current()
 
 
+def current_if_known(control: Control) -> Account | None:
+    """Return the same as `current`, but without a query if the user had no account when last read."""
+    return current(control) if control.store.accounts.cached else None
+
+
 def find(control: Control, name: str) -> Account:
     """Return an account.
 

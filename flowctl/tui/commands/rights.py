@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from flowctl.model.cluster.access import DAEMONS, RIGHTS, Right
+from flowctl.services.access import accounts
 from flowctl.services.control import Control
 
 _REPEATING = ("call.retry", "call.replay", "call.edit", "calls.edit", "failure.retry")
@@ -21,7 +22,7 @@ def denied_actions(control: Control) -> frozenset[str]:
     """Return the IDs of the actions that the user may run in no network."""
     rights = RIGHTS[control.token.role] if control.token else frozenset(Right)
     denied: set[str] = set()
-    account = control.store.accounts.cached and control.store.accounts.current()
+    account = accounts.current_if_known(control)
     if account and account.role not in DAEMONS:
         rights &= account.rights
         denied.update((*_REPEATING, *_REQUEUING) if account.hides_payloads else ())
