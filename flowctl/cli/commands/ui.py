@@ -31,7 +31,6 @@ from flowctl.services.control import Control
 app = command_app()
 demo_app = command_app()
 dev_app = command_app()
-_NOT_IN_COCKPIT = ("ui", "demo", "dev", "run")
 
 
 Begin = Annotated[
@@ -58,6 +57,12 @@ Ascii = Annotated[
 Bell = Annotated[
     bool,
     typer.Option("--bell", envvar="FLOWCTL_BELL", help="Ring the terminal bell on new alerts."),
+]
+AppOrRecipe = Annotated[
+    str,
+    typer.Argument(
+        metavar="[APP|RECIPE]", help="module:app or a recipe file (default: that of the project)."
+    ),
 ]
 Mouse = Annotated[bool, typer.Option("--mouse/--no-mouse", help="Enable the mouse.")]
 Serve = Annotated[
@@ -164,13 +169,7 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
 @dev_app.command(name="dev", epilog="flowctl dev\nflowctl dev shop.tasks:app --log")
 def dev(
     ctx: typer.Context,
-    recipe: Annotated[
-        str,
-        typer.Argument(
-            metavar="[APP|RECIPE]",
-            help="module:app or a recipe file (default: that of the project).",
-        ),
-    ] = "",
+    recipe: AppOrRecipe = "",
     log: Annotated[
         bool, typer.Option("--log", help="Print the log instead of opening the cockpit.")
     ] = False,
@@ -258,14 +257,15 @@ def _open(session: Session, options: dict[str, Any], *, mouse: bool, **replaced:
     """Run the cockpit; `replaced` are a clock and an opener in place of those of the cluster."""
     from flowctl.cli.command_list import COMMANDS
 
-    shell = {name: place.help for name, place in COMMANDS.items() if name not in _NOT_IN_COCKPIT}
     with _frame():
         # What is imported stays to the end: to look for garbage in it costs a tenth of the start.
         gc.disable()
         from flowctl.tui.app import Cockpit, CockpitOptions
+        from flowctl.tui.commands.commands import NEED_TERMINAL
 
         gc.freeze()
         gc.enable()
+        shell = {name: place.help for name, place in COMMANDS.items() if name not in NEED_TERMINAL}
         cockpit = Cockpit(session.settings, CockpitOptions(**options, shell=shell), **replaced)
     # Clerks that lay out thousands of rows hand the interpreter back to the screen this often.
     sys.setswitchinterval(0.0005)

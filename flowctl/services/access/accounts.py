@@ -259,7 +259,7 @@ def current(control: Control) -> Account | None:
 
 
 def current_if_known(control: Control) -> Account | None:
-    """Return the same as `current`, but without a query if the user had no account when last read."""
+    """Return the same as `current`; for a user without an account, query the database only once."""
     return current(control) if control.store.accounts.cached else None
 
 
