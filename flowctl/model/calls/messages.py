@@ -16,6 +16,13 @@ BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
 """The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
 PURGED, REMOVED = "purged", "removed"
 """Why a call is cancelled whose message a user removed, or whose socket or plug."""
+HIGH, NORMAL, LOW = PRIORITIES = ("high", "normal", "low")
+_RANKS = {HIGH: 0, LOW: 2}
+
+
+def rank_of(priority: str) -> int:
+    """Return the position of a priority in `PRIORITIES`; lower ranks start first. Any other text is normal."""
+    return _RANKS.get(priority, 1)
 
 
 class Payload(Value, frozen=True, kw_only=True):
@@ -60,6 +67,7 @@ class RunAttributes(Struct, frozen=True, kw_only=True):
 
     traceparent: str = ""
     due: str = ""
+    priority: str = ""
 
 
 class SendOptions(RunAttributes, frozen=True, kw_only=True):
@@ -75,6 +83,7 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     """The sender has the code of the task, and checked the arguments by its annotations."""
     scheduled: bool = False
     replays: str = ""
+    expires: datetime | None = None
 
 
 DEFAULT_OPTIONS = SendOptions()
@@ -113,6 +122,10 @@ class Message(Value, frozen=True, kw_only=True):
     sent_at: datetime | None = None
     due: str = ""
     """The due time of a scheduled run, as ISO text in the time zone of its schedule."""
+    priority: str = ""
+    """One of `PRIORITIES`; empty if neither the sender nor a socket or plug has set one."""
+    expires: datetime | None = None
+    """The time after which its call must not start."""
     scheduled: bool = False
     """The scheduler sent it, so a pause of the schedule cancels it."""
     reason: str = ""
