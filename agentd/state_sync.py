@@ -38,7 +38,7 @@ from flowctl.errors import (
     SchemaMismatch,
     StateUnavailable,
 )
-from flowctl.model.cluster.fleet import Agent, Resources
+from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, Request
 from flowctl.model.networks.reservations import NO_OFFER, Offer
@@ -267,6 +267,8 @@ def describe_agent(
         port=port,
         sentence="",
         # Known from the start: without it the scheduler would move containers to other agents.
-        resources=Resources(container_engine=engine_name(find_engine()), runs_projects=True),
+        resources=Resources(
+            container_engine=engine_name(find_engine()), runs_projects=True, level=AGENT_LEVEL
+        ),
         status=AgentStatus.STARTING,
     )

@@ -10,7 +10,7 @@ from pathlib import Path
 import psutil
 
 from agentd.containers.engine import engine_name, find_engine, forbidden_engine
-from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources
 from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.services.hosts.host_limits import memory_limit
 
@@ -38,6 +38,7 @@ def measure_host(folder: Path, offer: Offer = NO_OFFER) -> Resources:
         disk_free=disk.free,
         container_engine=engine_name(find_engine()),
         runs_projects=True,
+        level=AGENT_LEVEL,
         forbidden_engine=forbidden_engine(),
         offer=offer,
     )

@@ -29,6 +29,6 @@ def is_eligible(agent: Agent, spec: ProcessorSpec) -> bool:
     # Agents of earlier releases report no engine, and would run the code outside of its container.
     if spec.container.image and not agent.resources.container_engine:
         return False
-    if spec.uses_project_keys and not agent.resources.runs_projects:
+    if spec.required_level > agent.resources.known_level:
         return False
     return all(agent.labels.get(key) == value for key, value in spec.labels.items())

@@ -21,7 +21,7 @@ from flowctl.planning.desired_concurrency import is_eligible
 EFFICIENT = "EFFICIENT"
 """The strategy that packs deployments; all others spread them."""
 
-Constraint = tuple[str, bool, bool, tuple[tuple[str, str], ...]]
+Constraint = tuple[str, bool, int, tuple[tuple[str, str], ...]]
 """Requirements of a processor for its agent: host, whether it needs a container engine or projects, and labels."""
 
 Rank = tuple[float, float, str]
@@ -47,7 +47,7 @@ def takes_new(agent: Agent) -> bool:
 
 def _constraint(spec: ProcessorSpec) -> Constraint:
     labels = tuple(sorted(spec.labels.items()))
-    return spec.host, bool(spec.container.image), spec.uses_project_keys, labels
+    return spec.host, bool(spec.container.image), spec.required_level, labels
 
 
 class Largest(NamedTuple):

@@ -91,7 +91,7 @@ def _why_no_agent(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
         name=spec.name, source=Source(kind=SourceKind.CODE), host=spec.host, labels=spec.labels
     )
     if old := [agent.name for agent in capacity.candidates(plain)]:
-        return f"needs a newer agent for its project, python or env_file; upgrade {first_of(old)}"
+        return f"needs a newer agent for some of its settings; upgrade {first_of(old)}"
     labels = ", ".join(f"{key}={value}" for key, value in sorted(spec.labels.items()))
     if spec.host:
         return f"host {spec.host} does not have label {labels}"

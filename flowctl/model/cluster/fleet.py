@@ -11,6 +11,9 @@ from flowctl.model.networks.flow import Record
 from flowctl.model.networks.reservations import Offer
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 
+AGENT_LEVEL = 2
+"""Increases with each release that adds recipe keys for agents: 1 is 0.3.0, and 2 is 0.4.0."""
+
 
 class Resources(Struct, frozen=True, kw_only=True):
     """Resources of a host and their usage at one time."""
@@ -29,11 +32,18 @@ class Resources(Struct, frozen=True, kw_only=True):
     forbidden_engine: str = ""
     """`podman` if the host has it, but the systemd unit of the agent forbids its use."""
     runs_projects: bool = False
-    """Whether the agent knows `project`, `dependencies`, `python` and `env_file`; earlier ones do not."""
+    """How agents of 0.3.0 report level 1; schedulers of that release read only this."""
+    level: int = 0
+    """The `AGENT_LEVEL` of the agent; read it from `known_level`."""
     offer: Offer = Offer()
     """What the agent of the host offers for reservations."""
     clock_offset: int = 0
     """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
+
+    @property
+    def known_level(self) -> int:
+        """The highest `required_level` of the processors that the agent can run."""
+        return max(self.level, int(self.runs_projects))
 
     @property
     def is_disk_full(self) -> bool:

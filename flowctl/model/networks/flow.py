@@ -130,9 +130,9 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     """data: the object, if it is not in the module."""
 
     @property
-    def has_newer_keys(self) -> bool:
-        """Whether it has keys that workers of earlier releases would ignore."""
-        return ":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None)
+    def required_level(self) -> int:
+        """The `AGENT_LEVEL` from which workers know all its keys."""
+        return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
 
     def functions(self) -> tuple[str, ...]:
         """Return the functions of the module that this socket needs."""
@@ -289,13 +289,12 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         return frozenset(names | {self.container.credentials} - {""})
 
     @property
-    def uses_project_keys(self) -> bool:
-        """Whether it has keys that agents of earlier releases would ignore; see `Resources`."""
+    def required_level(self) -> int:
+        """The `AGENT_LEVEL` from which agents know all its keys; earlier ones would ignore some."""
         source = self.source
-        is_newer = self.typed or any(socket.has_newer_keys for socket in self.sockets)
-        return bool(
-            is_newer or source.snapshot or source.dependencies or self.python or self.env_file
-        )
+        is_project = source.snapshot or source.dependencies or self.python or self.env_file
+        levels = [int(bool(is_project or self.typed))]
+        return max(levels + [socket.required_level for socket in self.sockets])
 
 
 class AgentSpec(Struct, frozen=True, kw_only=True):

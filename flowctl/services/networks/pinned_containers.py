@@ -14,19 +14,19 @@ def check_engines(control: Control, spec: NetworkSpec) -> None:
     Agents of earlier releases report none, and would run the code outside of its container.
 
     Raises:
-        Refused: one of them has none, or is too old for a project.
+        Refused: one of them has none, or is too old for its processor.
     """
     images = {item.name for item in spec.processors if item.container.image}
-    projects = {item.name for item in spec.processors if item.uses_project_keys}
-    pinned = [item for item in spec.deployments if item.processor in images | projects]
+    levels = {item.name: item.required_level for item in spec.processors if item.required_level}
+    pinned = [item for item in spec.deployments if item.processor in images | set(levels)]
     if not pinned:
         return
     agents = {agent.name: agent for agent in control.store.fleet.agents()}
     for deployment in pinned:
         agent = agents.get(deployment.agent)
-        if agent and deployment.processor in projects and not agent.resources.runs_projects:
+        if agent and levels.get(deployment.processor, 0) > agent.resources.known_level:
             raise Refused(
-                f"{deployment.processor} has a project, python or env_file, and agent {agent.name} is too old for that",
+                f"{deployment.processor} has settings that agent {agent.name} is too old for",
                 remedy="upgrade the agent, or pin it to another one",
             )
         if agent and deployment.processor in images and not agent.resources.container_engine:
