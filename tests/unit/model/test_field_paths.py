@@ -1,0 +1,76 @@
+"""Paths into an input."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from flowctl.model.calls.field_paths import MAX_TEXT, canonical, find, parse, text_at
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.values import BYTES, Value
+
+ORDER = Value(
+    b' {"run": "r", "order": {"id": 7, "note": null}, "items": [{"sku": "a"}, {"sku": "b"}],'
+    b' "a.b": true, "0": 1.5, "big": 123456789012345678901234567890, "gr\\u00f6\\u00dfe": 0}'
+)
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        (".run", "r"),
+        ("order.id", "7"),
+        ("items[0].sku", "a"),
+        ("items.1.sku", "b"),
+        ("items[-1].sku", "b"),
+        ('["a.b"]', "true"),
+        ("0", "1.5"),
+        ("big", "123456789012345678901234567890"),
+        ("größe", "0"),
+        *((missing, "") for missing in (".", "order", "order.note", "order.id.x", "x.y.z")),
+        *((missing, "") for missing in ("items", "items[2]", "items[-3].sku", "items.sku")),
+    ],
+)
+def test_a_path_finds_its_field(path: str, text: str) -> None:
+    assert text_at(path, ORDER) == text
+
+
+@pytest.mark.parametrize(
+    "path", ["", "a..b", "a.", "a b", "$.a", "a[x]", "a[0", "a\x1b", "a" * 201]
+)
+def test_an_invalid_path_is_refused(path: str) -> None:
+    with pytest.raises(ValueError, match="path") as raised:
+        parse(path)
+    assert str(raised.value).isprintable()
+
+
+@pytest.mark.parametrize("path", ["id", "order.id"])
+def test_the_name_of_a_single_argument_is_optional(path: str) -> None:
+    named = b'{"order": {"id": 7}}'
+    assert find(path, Value(b'{"id": 7}'), "order") == 7
+    assert find(path, Value(named, ARGUMENTS)) == 7
+    assert find(path, Value(named), named=True) == 7
+
+
+def test_several_arguments_are_found_by_name() -> None:
+    arguments = Value(b'{"order": {"id": 7}, "account": "x"}', ARGUMENTS)
+    assert [find(path, arguments) for path in ("order.id", "account", "id")] == [7, "x", None]
+    assert find("account", Value(b'"x"'), "account") == find(".", Value(b'"x"')) == "x"
+
+
+@pytest.mark.parametrize(
+    "value",
+    [Value(b'{"a": 1}', BYTES), Value(b'{"a": '), Value(b'{"a": "\xff"}'), Value(b"[" * 100_000)],
+    ids=["bytes", "cut", "encoding", "deep"],
+)
+def test_other_values_have_no_fields(value: Value) -> None:
+    assert find("a", value) is None
+
+
+def test_long_and_unprintable_texts_remain_distinct() -> None:
+    fields = ["x" * 500, "x" * 501, "a\0", "a\x1b", "a?"]
+    texts = {text_at(".", Value(json.dumps(field).encode())) for field in fields}
+    assert len(texts) == len(fields)
+    assert all(text.isprintable() and len(text) <= MAX_TEXT for text in texts)
+    assert canonical(7.0) == canonical("7") != canonical("07")
