@@ -9,7 +9,7 @@ import os
 import sys
 import types
 import zlib
-from collections.abc import Iterable
+from collections.abc import Awaitable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -82,9 +82,9 @@ class Python:
         try:
             if SENTRY in sys.modules or OPENTELEMETRY in sys.modules:
                 with monitored(call):
-                    outcome = self._run(wire, call, body)
+                    outcome = self._complete(self.start(wire, call, body))
             else:
-                outcome = self._run(wire, call, body)
+                outcome = self._complete(self.start(wire, call, body))
             has_failed, outcome.sends = False, call.get("sends")
             return outcome
         finally:
@@ -100,7 +100,11 @@ class Python:
         if self._state is not None:
             self._state.restore()
 
-    def _run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
+    def start(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome | Awaitable[Outcome]:
+        """Run a call as far as that needs no event loop; return its outcome, or a coroutine for the rest.
+
+        Every kind of executor runs its calls by this method, also several at once: it keeps no state of a call.
+        """
         call["wire"] = wire
         if "tests" in call:
             return self._test(call, body)
@@ -109,7 +113,14 @@ class Python:
             content_type, body = write_value(result, self._limit)
             return Outcome(content_type, body)
         emitter = Emitter(wire, call, offered, self._limit)
-        return emitter.finish(*self._unfold(result, emitter))
+        if inspect.isgenerator(result):
+            return emitter.finish(emitter.exhaust(result), True)
+        if inspect.isasyncgen(result) or inspect.isawaitable(result):
+            return _finish_async(result, emitter)
+        return emitter.finish(result, False)
+
+    def _complete(self, started: Outcome | Awaitable[Outcome]) -> Outcome:
+        return started if isinstance(started, Outcome) else self._wait(started)
 
     def _call(self, name: str, call: dict[str, Any], body: bytes) -> tuple[Any, dict[str, Any]]:
         task = self._tasks.get(name) or self._find(name)
@@ -210,19 +221,19 @@ class Python:
             "source": "" if self.is_shared else source_of(task.function),
         }
 
-    def _unfold(self, result: Any, emitter: Emitter) -> tuple[Any, bool]:
-        if inspect.isgenerator(result):
-            return emitter.exhaust(result), True
-        if inspect.isasyncgen(result):
-            return self._wait(emitter.exhaust_async(result)), True
-        return (self._wait(result) if inspect.isawaitable(result) else result), False
-
     def _wait(self, awaitable: Any) -> Any:
         if self._loop is None or self._loop.is_closed:
             from .event_loop import EventLoop  # asyncio takes time to load
 
             self._loop = EventLoop(self._owner, is_shared=self.is_shared)
         return self._loop.run(_await(awaitable))
+
+
+async def _finish_async(result: Any, emitter: Emitter) -> Outcome:
+    if inspect.isasyncgen(result):
+        await emitter.exhaust_async(result)
+        return emitter.finish(None, True)
+    return emitter.finish(await result, False)
 
 
 async def _await(awaitable: Any) -> Any:

@@ -8,7 +8,6 @@ import signal
 import socket
 import sys
 import time
-from json.encoder import encode_basestring as _quote
 from typing import TYPE_CHECKING, Any
 
 from . import monitoring
@@ -19,9 +18,10 @@ from .functions import Python
 from .interrupts import interrupts
 from .log_records import show_log_records
 from .orderly_exit import THREAD_SECONDS, flush_files_at_exit, limit_wait_for_threads
+from .outcome_frames import send_outcome
 from .process import die_with, lift, limit_resources
-from .values import JSON, Outcome, encode
-from .wire import BROKEN, DONE, FAILED, READY, ROUTE, SETUP, SHORT_CALL, STOP, Wire
+from .values import Outcome, encode
+from .wire import BROKEN, READY, ROUTE, SETUP, SHORT_CALL, STOP, Wire
 
 if TYPE_CHECKING:
     from .programs import Command
@@ -72,8 +72,7 @@ def answer(
     wire: Wire, console: Console, source: Python | Command, call: dict[str, Any], body: bytes
 ) -> None:
     """Run one call and send its outcome."""
-    call_id = call["id"]
-    console.begin(call_id)
+    console.begin(call["id"])
     outcome: Outcome | dict[str, Any]
     started = time.perf_counter()
     try:
@@ -88,23 +87,9 @@ def answer(
         outcome = failure_of(error)
     duration = time.perf_counter() - started
     console.end()
-    if isinstance(outcome, dict):
-        outcome.update(id=call_id, duration=round(duration, 6))
-        wire.send(FAILED, encode(dict(outcome, exits=True) if source.is_spent else outcome))
-        return
-    is_plain = outcome.content_type == JSON and outcome.routes is None and not outcome.generator
-    if is_plain and "short" in call and not outcome.sends:
-        wire.send(DONE, f'{{"duration":{int(duration * 1e6 + 0.5)}e-6}}', outcome.body)
-        return
-    generator = "true" if outcome.generator else "false"
-    routes = "null" if outcome.routes is None else encode(outcome.routes)
-    sends = f',"sends":{encode(outcome.sends)}' if outcome.sends else ""
-    # Not by `encode`: that would take a tenth of the time of a small call.
-    head = (
-        f'{{"id":{_quote(call_id)},"content_type":{_quote(outcome.content_type)},'
-        f'"duration":{duration:.6f},"generator":{generator},"routes":{routes}{sends}}}'
-    )
-    wire.send(DONE, head, outcome.body)
+    if source.is_spent and isinstance(outcome, dict):
+        outcome["exits"] = True
+    send_outcome(wire, call, outcome, duration)
 
 
 def serve(wire: Wire) -> int:
