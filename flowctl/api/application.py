@@ -74,9 +74,13 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
     async def page(_request: Request) -> Response:
         return FileResponse(_PAGE, headers={"Content-Security-Policy": _PAGE_POLICY})
 
-    routes = [
+    # All other handlers begin with `token_of`. Describe these with `fixed_operations.without_token`.
+    without_token = [
         Route("/", page),
         Route(_HEALTH, Health(session).answer),
+    ]
+    routes = [
+        *without_token,
         Route("/metrics", MetricsHandler(session).answer),
         Route("/openapi.json", description),
         Route("/v1/networks/{network}/sockets/{socket}", calls.call, methods=["POST"]),

@@ -20,12 +20,17 @@ def fixed_operations() -> dict[str, Schema]:
     )
     text: Schema = {"description": "Prometheus text format", "content": {"text/plain": {}}}
     return {
-        "/health": {"get": health | {"security": []}},
+        "/health": {"get": without_token(health)},
         "/metrics": {"get": _read_operation("metrics", "Metrics of the cluster", {"200": text})},
         **_of_calls(),
         **_of_streams(),
         **_of_objects(),
     }
+
+
+def without_token(operation: Schema) -> Schema:
+    """Return an operation that needs no token."""
+    return operation | {"security": []}
 
 
 def _of_calls() -> dict[str, Schema]:
