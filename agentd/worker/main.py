@@ -50,7 +50,7 @@ def run(begin: Begin) -> int:
         with ExitStack() as stack:
             identity, control = begin(settings, stack)
             control = control or stack.enter_context(
-                open_control(settings, name=identity.worker, is_worker=True)
+                open_control(settings, name=identity.worker, worker_of=identity.agent)
             )
             core = Worker(control, identity)
             for number in (signal.SIGTERM, signal.SIGINT):

@@ -67,7 +67,7 @@ def serve() -> None:
 def _do_first_uses() -> None:
     """Import the modules, analyse the types and write the SQL that a worker needs at its first call."""
     settings = load()
-    with open_control(settings, is_worker=True) as control:
+    with open_control(settings) as control:
         for repository in ("accounts", "events", "fleet", "flows", "requests", "worker_reports"):
             getattr(control.store, repository)
         control.store.traffic.preload()
@@ -78,6 +78,8 @@ def _do_first_uses() -> None:
     kind = "embedded" if settings.broker.startswith("embedded:") else "rabbit"
     for name in ("broker.connect", f"broker.{kind}.broker", "services.requested_queues"):
         import_module(f"flowctl.{name}")
+    if not settings.state.startswith("sqlite:"):
+        import_module("flowctl.state.backends.shared_postgres")
     import_module("encodings.idna")  # for the names of hosts
     for struct in (Identity, ForkRequest, BeginRequest):
         decoding.json_decoder(struct)
@@ -106,7 +108,7 @@ def _begin(
         spare_executor.start(request.python, request.token)
     if settings.shared and is_waiting():
         name = f"{request.agent}.worker.{os.getpid()}"
-        control = stack.enter_context(open_control(settings, name=name, is_worker=True))
+        control = stack.enter_context(open_control(settings, name=name, worker_of=request.agent))
         spare.connect(control, is_waiting)
     if not (body := os.read(line, MAX_REQUEST)):
         stack.close()

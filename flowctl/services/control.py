@@ -252,18 +252,19 @@ def open_control(
     name: str = "",
     clock: Clock | None = None,
     connect_timeout: float = 15.0,
-    is_worker: bool = False,
+    worker_of: str = "",
 ) -> Iterator[Control]:
     """Open the store and (lazily) the broker for a `with` block; `name` identifies the connection at the broker.
 
-    A broker that cannot be reached is an error after `connect_timeout` seconds. With `is_worker`, the last connections
-    of the database server are left to daemons and commands.
+    A broker that cannot be reached is an error after `connect_timeout` seconds. A worker names its agent in
+    `worker_of`, and shares connections to Postgres with the other workers of that agent.
     """
     from flowctl.state.store import open_store
 
     clock = clock or ClusterClock()
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.state)
-    store = open_store(settings.state, clock=clock, passwords=newer, is_worker=is_worker)
+    shared = settings.paths.run / f"agentd-{worker_of}.connections" if worker_of else None
+    store = open_store(settings.state, clock=clock, passwords=newer, shared=shared)
     lazy_broker = LazyBroker(lambda: _open_broker(settings, name, connect_timeout, store, clock))
     try:
         yield Control(settings, store, lazy_broker, clock)

@@ -16,6 +16,8 @@ from flowctl.errors import Misconfigured, SchemaMismatch
 from flowctl.forking import Lock
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from flowctl.state.accounts.accounts import Accounts
     from flowctl.state.accounts.tokens import Tokens
     from flowctl.state.backends.connections import Connections
@@ -111,11 +113,16 @@ class Traffic:
 
 
 def open_store(
-    url: str, *, clock: Clock | None = None, passwords: Candidates = tuple, is_worker: bool = False
+    url: str,
+    *,
+    clock: Clock | None = None,
+    passwords: Candidates = tuple,
+    shared: Path | None = None,
 ) -> Store:
     """Return the store at a URL; it connects at its first use, and never migrates automatically.
 
-    With `is_worker`, it leaves the last connections of the server to daemons and commands.
+    Workers with the same folder `shared` use the same connections to Postgres, and leave the last ones of the
+    server to daemons and commands.
 
     Raises:
         Misconfigured: the URL is not supported.
@@ -125,7 +132,7 @@ def open_store(
             f'"{url.partition(":")[0]}" is not a supported kind of database',
             remedy="begin the URL with sqlite:// or postgresql://",
         )
-    return Store(url, clock or SystemClock(), passwords, is_worker=is_worker)
+    return Store(url, clock or SystemClock(), passwords, shared=shared)
 
 
 class Store:
@@ -136,13 +143,13 @@ class Store:
     """
 
     def __init__(
-        self, url: str, clock: Clock, passwords: Candidates = tuple, *, is_worker: bool = False
+        self, url: str, clock: Clock, passwords: Candidates = tuple, *, shared: Path | None = None
     ) -> None:
         self.opening = Lock()
         self._url = url
         self._clock = clock
         self._passwords = passwords
-        self._is_worker = is_worker
+        self._shared = shared
         self._limited: dict[tuple[str, ...], Store] = {}
 
     flows: Flows = _repository("networks.flows", "Flows")
@@ -305,7 +312,11 @@ class Store:
         else:
             from flowctl.state.backends.postgres import PostgresDriver
 
-            driver = PostgresDriver(self._url, self._passwords, is_worker=self._is_worker)
+            driver = PostgresDriver(self._url, self._passwords, is_worker=bool(self._shared))
+            if self._shared:
+                from flowctl.state.backends.shared_postgres import SharedPostgresDriver
+
+                driver = SharedPostgresDriver(self._url, driver, self._shared)
         from flowctl.state.db.database import Database
         from flowctl.state.schema import required_version
 

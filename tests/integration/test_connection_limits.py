@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -40,11 +42,12 @@ def name(shared_postgres: PostgresServer) -> str:
 
 
 @pytest.fixture
-def connect() -> Iterator[Connect]:
+def connect(tmp_path: Path) -> Iterator[Connect]:
     with ExitStack() as stack:
 
         def connect(url: str, *, is_worker: bool = False) -> Store:
-            store = stack.enter_context(closing(open_store(url, is_worker=is_worker)))
+            shared = tmp_path / new_id() if is_worker else None  # each of another agent
+            store = stack.enter_context(closing(open_store(url, shared=shared)))
             with within(0.0):
                 store.revision()
             return store
@@ -105,20 +108,25 @@ def test_behind_a_pooler_workers_leave_connections_and_daemons_poll(
         assert not listener.is_listening
 
 
-def test_a_plan_counts_its_workers_and_those_of_other_networks(
+def test_a_plan_needs_one_connection_for_the_workers_of_each_agent(
     shared_postgres: PostgresServer, name: str, tmp_path: Path
 ) -> None:
-    shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 13")
+    shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 12")
     url = url_of(name, shared_postgres.port)
     with open_control(load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_STATE": url})) as control:
         for agent in ("a", "b"):
             stores.beat(control.store, agent)
         stores.apply(control.store, stores.shop())
-        assert connections.warnings(control, [stores.shop()]) == []
-        (warning,) = connections.warnings(control, [stores.shop(name="second")])
+        planned = [stores.shop(name="second")]
+        assert connections.warnings(control, planned) == []
+        shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 20")
+        roomy = connections.at_database(control, planned).sentence
+        shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 11")
+        (warning,) = connections.warnings(control, planned)
+    assert roomy.endswith("allows 20; busy workers open up to 2 more")
     assert warning.startswith(
-        "up to 16 connections to Postgres are needed (6 for workers, 8 for daemons, 2 for commands);"
-        f" role {name} (CONNECTION LIMIT) allows 13, so 3 workers may have to wait"
+        "12 connections to Postgres are needed (2 for workers, 8 for daemons, 2 for commands);"
+        f" role {name} (CONNECTION LIMIT) allows 11, so the workers of 1 agent may have to wait"
     )
 
 
@@ -126,18 +134,25 @@ def test_a_plan_counts_its_workers_and_those_of_other_networks(
 def test_a_cluster_at_the_limit_reports_it_and_can_be_operated(
     shared_postgres: PostgresServer, name: str, tmp_path: Path
 ) -> None:
-    shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 8")
+    shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 6")
     processor = '{source: {code: "def f(x): return x"}, sockets: {f: f}}'
     recipe = "version: 1\nnetwork: n\nprocessors:\n" + "".join(
         f"  {letter}: {processor}\n" for letter in "abc"
     )
     cluster = Cluster(tmp_path, state=url_of(name, shared_postgres.port)).start()
     try:
-        assert "allows 8" in cluster.invoke("apply", "-", "-y", stdin=recipe).stderr
-        until(lambda: "allows 8" in cluster.invoke("status").stdout, "status names the limit")
-        assert "1 worker may have to wait" in cluster.invoke("doctor").stdout
-        shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 20")
+        assert "allows 6" in cluster.invoke("apply", "-", "-y", stdin=recipe).stderr
+        until(lambda: "allows 6" in cluster.invoke("status").stdout, "status names the limit")
+        assert "the workers of 1 agent may have to wait" in cluster.invoke("doctor").stdout
+        shared_postgres.query(f"ALTER ROLE {name} CONNECTION LIMIT 9")
         for letter in "abc":
             assert cluster.flowctl("call", f"{letter}.f", "7") == "7\n"
+        with cluster.control() as control:
+            workers = cluster.workers(control)
+        cluster.daemons["a1"].kill()
+        for worker in workers:  # one of them has the connection
+            os.kill(worker.pid, signal.SIGKILL)
+            for letter in "abc":
+                assert cluster.flowctl("call", f"{letter}.f", "8") == "8\n"
     finally:
         cluster.stop()

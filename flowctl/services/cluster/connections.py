@@ -12,12 +12,18 @@ from flowctl.model.states import GONE
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from flowctl.state.backends.connections import LEAST_SPARE, TOO_MANY_REMEDY, of_daemons
+from flowctl.state.backends.connections import (
+    LEAST_SPARE,
+    POOLED_PER_AGENT,
+    TOO_MANY_REMEDY,
+    of_daemons,
+)
 from flowctl.text.formatting import plural
 
 AT_BROKER = 3
 """Connections of a process to RabbitMQ: for publishing, consuming and administration."""
 _TIMEOUT = 5.0
+_SHARING_LEVEL = 2
 
 
 def warnings(control: Control, planned: Sequence[NetworkSpec]) -> list[str]:
@@ -34,10 +40,14 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
     The networks in `planned` count instead of the present ones of their names.
     """
     fleet = control.store.fleet.snapshot()
-    workers = most_workers(fleet, planned)
+    most, agents = most_workers(fleet, planned), max(1, _agents(fleet))
+    # The workers of earlier releases share no connections.
+    earlier = {agent.name for agent in fleet.agents if agent.resources.known_level < _SHARING_LEVEL}
+    alone = sum(worker.agent in earlier for worker in fleet.workers)
+    workers = min(most, agents + alone)
     limit = control.store.connections.tightest_limit()
     if limit is None:
-        needed = workers + of_daemons(_agents(fleet)) + LEAST_SPARE
+        needed = min(most, POOLED_PER_AGENT * agents + alone) + of_daemons(agents) + LEAST_SPARE
         text = f"up to {needed} connections to the pooler; see its max_client_conn"
         return Finding("connections", Severity.OK, text)
     shares = {
@@ -48,13 +58,16 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
     }
     parts = ", ".join(f"{count} for {name}" for name, count in shares.items() if count)
     text = (
-        f"up to {sum(shares.values())} connections to Postgres are needed ({parts});"
+        f"{sum(shares.values())} connections to Postgres are needed ({parts});"
         f" {limit.name} allows {limit.limit}"
     )
     if workers <= limit.room:
+        if more := min(most, limit.per_agent * agents + alone, limit.room) - workers:
+            text += f"; busy workers open up to {more} more"
         return Finding("connections", Severity.OK, text)
-    waiting = plural(workers - limit.room, "worker")
-    text += f", so {waiting} may have to wait"
+    text += (
+        f", so the workers of {plural(min(agents, workers - limit.room), 'agent')} may have to wait"
+    )
     return Finding("connections", Severity.NOTICE, text, TOO_MANY_REMEDY)
 
 

@@ -1,7 +1,8 @@
 """The limits of Postgres on connections, and how many of them workers may take.
 
-Each worker keeps one connection. If workers took the last ones, no command could stop them. So a worker closes
-a new connection again unless enough remain for daemons and commands.
+The workers of an agent need one connection together, and open more while they are busy. If workers took the
+last ones, no command could stop them. So a worker closes a new connection again unless enough remain for
+daemons and commands.
 """
 
 from __future__ import annotations
@@ -20,10 +21,14 @@ WORKER = " worker"
 PER_DAEMON = 2
 """Connections that an agent or a scheduler keeps: one for queries, one for notifications."""
 LEAST_SPARE = 2
+POOLED_PER_AGENT = 8
+"""Most connections of the workers of one agent to a pooler, whose limit is unknown."""
 TOO_MANY = re.compile(
     r"too many (clients|connections)|remaining connection slots|no more connections allowed"
 )
-TOO_MANY_REMEDY = "raise the limit, stop some processors, or use PgBouncer: see Connections in docs/guides/servers.md"
+TOO_MANY_REMEDY = (
+    "raise the limit, stop some agents, or use PgBouncer: see Connections in docs/guides/servers.md"
+)
 
 # Every role may read these columns of all sessions. The present session is not counted.
 _SESSIONS = f"""
@@ -61,6 +66,7 @@ class ConnectionLimit(Struct, frozen=True, kw_only=True):
     """Connections that agents and schedulers need, or that they and other commands have now."""
     others: int
     """Connections of other applications."""
+    agents: int
 
     @property
     def spare(self) -> int:
@@ -69,8 +75,13 @@ class ConnectionLimit(Struct, frozen=True, kw_only=True):
 
     @property
     def room(self) -> int:
-        """The number of workers that can be connected."""
+        """The number of connections that workers may have."""
         return max(0, self.limit - self.daemons - self.others - self.spare)
+
+    @property
+    def per_agent(self) -> int:
+        """Most connections of the busy workers of one agent; half of the room stays for clients and new agents."""
+        return max(1, self.room // (2 * max(1, self.agents)))
 
 
 class _Sessions(Struct, frozen=True):
@@ -110,6 +121,13 @@ def is_pooled(cursor: Any) -> bool:
     return bool(cursor.fetchone()[0] != cursor.connection.get_backend_pid())
 
 
+def connections_per_agent(cursor: Any) -> int:
+    """Return how many connections the workers of one agent may have."""
+    if is_pooled(cursor):
+        return POOLED_PER_AGENT
+    return _tightest_limit(cursor, is_worker=True).per_agent
+
+
 def shortage(cursor: Any, connect: Callable[[], Any]) -> str:
     """Return why a worker may not keep its new connection; empty if it may."""
     if is_pooled(cursor):
@@ -146,22 +164,26 @@ def _tightest_limit(cursor: Any, *, is_worker: bool) -> ConnectionLimit:
     used = [] if is_worker else [group.role for group in sessions if group.workers]
     cursor.execute(_ROLES, (used, not used))
     ids, names, superusers, limits, owners = zip(*cursor.fetchall(), strict=True)
-    found = [_share("the server (max_connections)", of_server, sessions, daemons)]
+    found = [_share("the server (max_connections)", of_server, sessions, daemons, agents)]
     if of_database >= 0 and not any(superusers):
         here = [group for group in sessions if group.is_here]
-        found.append(_share(f"database {database} (CONNECTION LIMIT)", of_database, here, daemons))
+        name = f"database {database} (CONNECTION LIMIT)"
+        found.append(_share(name, of_database, here, daemons, agents))
     if min(limits) >= 0 and not any(superusers):
         name = f"role {', '.join(sorted(names))} (CONNECTION LIMIT)"
         own = [group for group in sessions if group.role in ids]
         # An account may serve only some of the daemons.
-        found.append(_share(name, sum(limits), own, daemons if any(owners) else 0))
+        found.append(_share(name, sum(limits), own, daemons if any(owners) else 0, agents))
     return min(found, key=lambda limit: limit.room)
 
 
-def _share(name: str, limit: int, sessions: list[_Sessions], needed: int) -> ConnectionLimit:
+def _share(
+    name: str, limit: int, sessions: list[_Sessions], needed: int, agents: int
+) -> ConnectionLimit:
     workers = sum(group.workers for group in sessions)
     daemons = sum(group.daemons for group in sessions)
     others = sum(group.total for group in sessions) - workers - daemons
     return ConnectionLimit(
-        name=name, limit=limit, workers=workers, daemons=max(daemons, needed), others=others
-    )
+        name=name, limit=limit, workers=workers, daemons=max(daemons, needed), others=others,
+        agents=agents,
+    )  # fmt: skip

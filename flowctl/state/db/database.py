@@ -294,7 +294,7 @@ class Database(ProcessBound):
     def _mismatch(self, session: _DatabaseSession) -> SchemaMismatch | None:
         """Return the reason for a missing table or column, if the schema version shows it."""
         found = 0
-        with suppress(self.driver.errors, AttributeError):
+        with suppress(self.driver.errors, AttributeError), self.driver.at_work():
             cursor = session.connection.cursor()
             cursor.execute(SCHEMA_VERSION)
             found = cursor.fetchone()[0] or 0

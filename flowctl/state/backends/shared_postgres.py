@@ -1,0 +1,163 @@
+"""The driver of workers: those of one agent share their connections to Postgres.
+
+The first worker connects, and the others borrow its connection. A worker with much to record opens another
+one, as far as the limits of the server allow, and closes it when it is calm again. If a lender ends, the next
+worker that needs the database takes its place. The agent has no part in this, so it may restart at any time.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+from collections.abc import Iterable
+from contextlib import suppress
+from math import inf
+from pathlib import Path
+from typing import Any
+
+from psycopg2 import OperationalError
+
+from flowctl.clock import SystemClock, time_left
+from flowctl.state.backends.lending import PATIENCE, BorrowedConnection, OwnConnection
+from flowctl.state.backends.postgres import CONNECTING, PostgresDriver
+from flowctl.state.backends.worker_channel import WorkerSockets
+from flowctl.state.db.drivers import DriverError
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
+
+BUSY = 0.1
+"""The share of its time that a busy worker spends on the database, or waits for it."""
+REVIEW_INTERVAL = 1.0
+CALM_AFTER = 10.0
+"""Seconds after which a worker that is no longer busy closes a further connection."""
+_GLANCE = 0.1
+"""Seconds for the answer of another lender, while the present connection works."""
+_PAUSES = Backoff(0.002, 0.1)
+_now = SystemClock.monotonic
+
+Connection = OwnConnection | BorrowedConnection
+
+
+class SharedPostgresDriver(PostgresDriver):
+    """Runs each unit of work on a connection of the workers that use the same folder."""
+
+    def __init__(self, url: str, direct: PostgresDriver, folder: Path) -> None:
+        """Use `direct` for a connection of this worker."""
+        super().__init__(url)
+        self._direct = direct
+        self._sockets = WorkerSockets(folder, f"{url} {os.environ.get('PGPASSWORD', '')}")
+        self._present: Connection | None = None
+        self._in_use: Connection
+        self._began = self._used = self._review_at = 0.0
+        self._busy_at = -inf
+
+    def connect(self) -> Any:
+        """Return what stands for the connection: each unit of work finds one when it begins."""
+        return self
+
+    def cursor(self) -> Any:
+        """Return a new cursor in the present unit of work."""
+        return self._in_use.cursor()
+
+    def is_usable(self, connection: Any) -> bool:
+        """Return True: a lost connection is replaced when a unit of work begins."""
+        return True
+
+    def hang_up(self, connection: Any) -> None:
+        """Close the connection, or stop borrowing."""
+        self._change_to(None)
+
+    def leave(self, connection: Any, *, is_busy: bool) -> None:
+        """Do nothing: a worker forks only to start a program, which inherits no descriptor."""
+
+    def understand(self, error: Exception) -> DriverError:
+        """Classify an error, unless the lender did."""
+        return getattr(error, "understood", None) or super().understand(error)
+
+    def at_work(self) -> Any:
+        """Keep a connection for the statements executed inside."""
+        return self
+
+    def __enter__(self) -> None:
+        if self._present and _now() >= self._review_at:
+            with suppress(self.errors):  # the unit of work meets a lasting error, too
+                self._review(self._present)
+        self._began = _now()
+        present = self._present
+        self._in_use = present if present and present.begin() else self._begin_on_another()
+
+    def __exit__(self, *_error: object) -> None:
+        self._in_use.end()
+        self._used += _now() - self._began
+        if self._used >= BUSY * REVIEW_INTERVAL and self._busy_at < self._began - REVIEW_INTERVAL:
+            self._busy_at, self._review_at = self._began, 0.0
+
+    def _begin_on_another(self) -> Connection:
+        for _ in poll(_PAUSES, timeout=time_left(CONNECTING), jitter=0.5):
+            self._change_to(None)
+            self._change_to(found := self._find(is_late=_now() - self._began >= PATIENCE))
+            if found and found.begin():
+                return found
+        self._change_to(None)
+        raise OperationalError("the connections that the workers of this agent share do not answer")
+
+    def _find(self, *, is_late: bool) -> Connection | None:
+        numbers = self._sockets.numbers()
+        if not is_late:
+            return self._borrow(numbers, time_left(PATIENCE)) or self._open([0])
+        # The lender may be suspended or blocked, so a second connection is always allowed.
+        random.shuffle(numbers)
+        with suppress(self.errors):
+            if opened := self._open([0, 1]):
+                return opened
+        return self._borrow(numbers, time_left(PATIENCE)) or self._open([0, 1])
+
+    def _review(self, present: Connection) -> None:
+        """Spread busy workers over the allowed connections, and gather calm ones at the first."""
+        now = _now()
+        self._used, self._review_at = 0.0, now + REVIEW_INTERVAL
+        is_calm = now - self._busy_at >= CALM_AFTER
+        wants_own = (
+            isinstance(present, BorrowedConnection) and now - self._busy_at < 2 * REVIEW_INTERVAL
+        )
+        if not (present.number or wants_own):
+            return
+        limit = 1 if is_calm else _limit(present)
+        found: Connection | None = None
+        if wants_own:
+            numbers = range(limit)
+            other = {random.choice(numbers)} - {present.number}
+            found = self._open(numbers) or self._borrow(other, _GLANCE)
+        elif present.number >= limit:
+            lower = [number for number in self._sockets.numbers() if number < present.number]
+            found = self._borrow(lower, _GLANCE)
+            self._review_at += 0.0 if found else CALM_AFTER
+        if found:
+            self._change_to(found)
+
+    def _borrow(self, numbers: Iterable[int], timeout: float) -> Connection | None:
+        for number in numbers:
+            if channel := self._sockets.connect(number, timeout):
+                return BorrowedConnection(channel, number)
+        return None
+
+    def _open(self, numbers: Iterable[int]) -> Connection | None:
+        for number in numbers:
+            with suppress(BlockingIOError):
+                return OwnConnection(self._direct, self._sockets, number)
+        return None
+
+    def _change_to(self, connection: Connection | None) -> None:
+        former, self._present = self._present, connection
+        if former:
+            former.close()
+
+
+def _limit(connection: Connection) -> int:
+    if not connection.begin():
+        connection.close()
+        raise OperationalError("the connection does not answer")
+    try:
+        return connection.limit()
+    finally:
+        connection.end()
