@@ -209,7 +209,7 @@ def command_line() -> argparse.ArgumentParser:
     parser.add_argument(
         *option("slots"), dest="slots", metavar="N", type=_positive,
         default=os.environ.get("FLOWCTL_SLOTS") or 0,
-        help="calls that this host runs at the same time [default: one per core]",
+        help="executors that this host runs at the same time [default: one per core]",
     )  # fmt: skip
     parser.add_argument(
         "--memory", metavar="SIZE", type=parse_memory, default=os.environ.get("FLOWCTL_MEMORY") or None,

@@ -14,10 +14,12 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.executor import Executor, ExecutorCallbacks
 from agentd.worker.executors.executor_manager import ExecutorManager
+from agentd.worker.executors.many_calls import ConcurrentExecutor
 from agentd.worker.executors.process import ExecutorProcess
 from agentd.worker.executors.serial import SerialExecutor
 from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.clock import SystemClock
+from tests.flows import processor
 from tests.inbox import until
 
 
@@ -38,7 +40,7 @@ class Stand:
     task = "rows"
     memory = 0
     program = PROGRAM
-    kind: Callable[..., Executor] = SerialExecutor
+    calls_per_executor = 1
 
     def __init__(self, folder: Path, executors: int = 1) -> None:
         self.folder = folder
@@ -52,7 +54,8 @@ class Stand:
         )
         self.clock = Still()
         self.crew = ExecutorManager(self.selector, self._make, self.callbacks, self.clock)
-        self.crew.pool.size = executors
+        spec = processor("parse", calls_per_executor=self.calls_per_executor).spec
+        self.crew.pool.resize(spec, executors * self.calls_per_executor)
         self.crew.pool.adjust(0.0)
         self.turn_until(lambda: len(self.ready) == executors or self.broken)
 
@@ -68,8 +71,10 @@ class Stand:
         head = {"kind": "code", "module": "", "code": self.code, "tasks": [self.task], "paths": []}
         if self.command:
             head |= {"kind": "command", "command": list(self.command)}
-        process.send(Kind.SETUP, head)
-        return self.kind(process, self.callbacks, self.clock)
+        process.send(Kind.SETUP, head | {"calls": self.calls_per_executor})
+        if self.calls_per_executor > 1:
+            return ConcurrentExecutor(process, self.callbacks, self.clock, self.calls_per_executor)
+        return SerialExecutor(process, self.callbacks, self.clock)
 
     def give(self, items: Sequence[ActiveCall]) -> None:
         self.crew.set_pace(MeanDuration(mean=0.0001, seen=50))

@@ -42,6 +42,10 @@ class Kind(IntEnum):
     EMIT = 16
     INTERRUPTED = 17
     """Where the call was when it received the signal of a timeout or a cancellation."""
+    INTERRUPT = 30
+    """To an executor with many calls: a timeout or a cancellation of one of them."""
+    BLOCKED = 31
+    """From such an executor: the line that blocks its event loop."""
 
 
 _KINDS = {kind.value: kind for kind in Kind}

@@ -46,7 +46,7 @@ class ContainedCode:
             ready=self._on_ready,
             broken=self._on_broken,
         )
-        make = partial(make_executor, _with_all_gpus(assignment), identity, callbacks, clock)
+        make = partial(make_executor, _for_local_run(assignment), identity, callbacks, clock)
         self._manager = ExecutorManager(self._selector, make, callbacks, clock)
         self._manager.pool.size = 1
         self._manager.maintain(0.0)
@@ -99,11 +99,10 @@ class ContainedCode:
                 self._manager.handle_events(executor, stream, events)
 
 
-def _with_all_gpus(assignment: Assignment) -> Assignment:
-    """Return an assignment that reserves nothing, since no agent assigns the GPUs of this machine."""
-    spec = assignment.processor.spec
-    if not spec.resources.gpu:
-        return assignment
-    env = {"NVIDIA_VISIBLE_DEVICES": "all", **spec.env}
-    spec = structs.replace(spec, resources=NOTHING, env=env)
+def _for_local_run(assignment: Assignment) -> Assignment:
+    """Return an assignment for one call at a time that reserves nothing: no agent assigns the GPUs of this machine."""
+    spec = structs.replace(assignment.processor.spec, calls_per_executor=1)
+    if spec.resources.gpu:
+        env = {"NVIDIA_VISIBLE_DEVICES": "all", **spec.env}
+        spec = structs.replace(spec, resources=NOTHING, env=env)
     return structs.replace(assignment, processor=structs.replace(assignment.processor, spec=spec))

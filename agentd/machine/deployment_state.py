@@ -99,8 +99,8 @@ class DeploymentState:
     note: str = ""
     """The last failure that is retried automatically."""
     restarts: int = 0
-    reached_concurrency: int = 0
-    """The concurrency that its worker has reached once."""
+    reached_executors: int = 0
+    """The desired number of executors, once its worker has reached it."""
     recorded_worker: str = ""
     """Name of the worker that may be recorded in the database."""
     idle: str = ""
@@ -336,7 +336,7 @@ def _update_project(state: DeploymentState, worker: WorkerProcess) -> Iterator[C
     assert environment is not None
     if worker.report and worker.report.project_generation == version.generation:
         worker.version, worker.environment, worker.commit = version, environment, environment.commit
-        state.reached_concurrency = 0
+        state.reached_executors = 0
     elif worker.offered != version:
         worker.offered = version
         yield UpdateProject(state.key, version, environment)
@@ -359,7 +359,7 @@ def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
     if is_restart or not worker.environment.is_same_for_worker(environment):
         return False
     if report.executor_generation == version.generation:
-        worker.version, state.reached_concurrency = version, 0
+        worker.version, state.reached_executors = version, 0
         return True
     return report.generation < version.generation
 
@@ -407,8 +407,8 @@ def update_worker(
     if report is None or report.is_idle or report.pid != worker.pid or report == before:
         return False
     worker.report, worker.silence = report, 0.0
-    if state.assignment and report.executors == state.assignment.deployment.concurrency:
-        state.reached_concurrency = report.executors
+    if state.assignment and report.executors == state.assignment.executors:
+        state.reached_executors = report.executors
     if now - worker.since >= stable_after and not state.outdated:
         reset_failures(state)
     return before is None or report.is_news_after(before)
@@ -423,7 +423,7 @@ def record_exit(
     jitter: Callable[[], float],
 ) -> None:
     """Record that the worker process has ended, and when to start it again."""
-    worker, state.worker, state.reached_concurrency = state.worker, None, 0
+    worker, state.worker, state.reached_executors = state.worker, None, 0
     if worker is None or worker.is_draining or state.must_stop:
         return
     if worker.killed == KILLED_BY_USER:

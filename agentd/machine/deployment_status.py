@@ -9,6 +9,7 @@ from agentd.machine.deployment_state import DeploymentState, WorkerProcess
 from agentd.machine.exit_reasons import MAX_REASON, truncate
 from agentd.machine.inputs import WorkerReport
 from flowctl.model.states import SERVING, DeploymentStatus, Desired, WorkerStatus
+from flowctl.planning.desired_concurrency import ready_concurrency
 from flowctl.text.formatting import plural
 
 IDLE = "idle, starts with the first message"
@@ -76,7 +77,7 @@ def _worker_beat(state: DeploymentState, worker: WorkerProcess) -> tuple[Deploym
     )
     reason = "\n".join(filter(None, (reason, note)))[:MAX_REASON]
     match status:
-        case WorkerStatus.STARTING if state.reached_concurrency:
+        case WorkerStatus.STARTING if state.reached_executors:
             # Its executors are being restarted: it served before and will serve again in a moment.
             return DeploymentStatus.RUNNING, reason
         case WorkerStatus.STARTING if state.error:
@@ -103,8 +104,8 @@ _STATUS_OF = {
 
 def _is_resizing(state: DeploymentState, report: WorkerReport) -> bool:
     """Return whether executors are being added or removed; replacing a crashed one does not count."""
-    concurrency = state.assignment.deployment.concurrency if state.assignment else report.executors
-    return concurrency not in (report.executors, state.reached_concurrency)
+    desired = state.assignment.executors if state.assignment else report.executors
+    return desired not in (report.executors, state.reached_executors)
 
 
 def activities(
@@ -125,8 +126,10 @@ def activities(
 
 def _summarize_serving(deployments: list[DeploymentState]) -> str:
     concurrency = sum(
-        state.worker.report.executors
+        ready_concurrency(
+            state.worker.report.executors, mine.processor.spec, mine.deployment.concurrency
+        )
         for state in deployments
-        if state.worker and state.worker.report
+        if state.worker and state.worker.report and (mine := state.assignment)
     )
     return f"{plural(len(deployments), 'worker')} running, concurrency {concurrency}"

@@ -37,7 +37,7 @@ def fingerprint(assignment: Assignment) -> str:
 
 def end_idle(state: DeploymentState) -> None:
     """Record that the worker ended because it had no calls."""
-    worker, state.worker, state.reached_concurrency = state.worker, None, 0
+    worker, state.worker, state.reached_executors = state.worker, None, 0
     reset_failures(state)
     if state.assignment and worker and worker.version == state.version:
         state.idle = fingerprint(state.assignment)
@@ -120,7 +120,7 @@ def as_idle(beat: WorkerBeat, state: DeploymentState) -> WorkerBeat:
     is_paused = state.requested is Desired.PAUSED
     return msgspec.structs.replace(
         beat,
-        executors=state.assignment.deployment.concurrency,
+        executors=state.assignment.executors,
         commit=state.environment.commit if state.environment else "",
         reason="" if is_paused else IDLE,
         status=WorkerStatus.PAUSED if is_paused else WorkerStatus.RUNNING,

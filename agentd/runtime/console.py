@@ -9,8 +9,9 @@ import signal
 import sys
 import threading
 from contextlib import suppress
-from typing import Any
+from typing import Any, cast
 
+from .running_call import own_call
 from .values import encode
 from .wire import OUTPUT, Wire
 
@@ -102,6 +103,17 @@ class Capture:
         self._wire.send(OUTPUT, encode(head), text.encode("utf-8", "backslashreplace"))
 
 
+class _CaptureOfCaller:
+    """Passes text to the capture of the call in whose context it is written."""
+
+    def __init__(self, idle: Capture) -> None:
+        self._idle = idle
+
+    def __getattr__(self, name: str) -> Any:
+        call = own_call()
+        return getattr(call.capture if call else self._idle, name)
+
+
 class Stream(io.TextIOBase):
     """Replaces sys.stdout or sys.stderr."""
 
@@ -190,10 +202,18 @@ class Console:
             after_in_child=self._release,
         )
 
+    def separate_calls(self) -> None:
+        """Assign printed text by its context from now on, instead of by `begin` and `end`."""
+        self.capture = cast("Capture", _CaptureOfCaller(self._idle))
+
+    def new_capture(self, call_id: str) -> Capture:
+        """Return an empty capture for a call."""
+        return Capture(self._wire, call_id, self._limit)
+
     def begin(self, call_id: str) -> None:
         """Assign printed text to this call from now on."""
         capture, self._unused = self._unused, None
-        self.capture = capture or Capture(self._wire, call_id, self._limit)
+        self.capture = capture or self.new_capture(call_id)
         self.capture.call_id = call_id
 
     def end(self) -> None:

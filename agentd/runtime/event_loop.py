@@ -19,6 +19,8 @@ from .interrupts import GRACE, interrupts
 
 _TEMPORARY = (asyncio.AbstractEventLoop, asyncio.Handle, types.TracebackType)
 """Objects that refer to every task that waits, or ran."""
+_SEARCH_SHARE = 0.05
+"""Share of its time that a loop with many calls may search for the tasks of failed ones."""
 _MOST_SHOWN = 10
 """Maximum tasks in the traceback of an interrupted call."""
 
@@ -28,30 +30,37 @@ class EventLoop:
 
     def __init__(self, owner: object, *, is_shared: bool = False) -> None:
         self._owner, self._is_shared = owner, is_shared
-        self._loop = asyncio.new_event_loop()
-        self._loop.set_task_factory(self._create_task)
+        self.loop = asyncio.new_event_loop()
+        self.loop.set_task_factory(self._create_task)
         if not is_shared:
-            asyncio.set_event_loop(self._loop)
+            asyncio.set_event_loop(self.loop)
         self._main: Any = None
         """The task of the running call."""
         self._earlier: set[Any] = set()
         """The tasks that existed before the call."""
         self._parents: weakref.WeakKeyDictionary[Any, Any] = weakref.WeakKeyDictionary()
         """The task that started each task during the call; None for a callback of the loop."""
+        self.run_for_thread: Callable[[Any], Any] | None = None
+        """Replaces `run` while the loop runs many calls."""
+        self._failed: set[Any] = set()
+        """The tasks of those calls that failed since the last search for what they left."""
+        self._next_search = 0.0
 
     @property
     def is_closed(self) -> bool:
         """Whether the code closed the loop."""
-        return self._loop.is_closed()
+        return self.loop.is_closed()
 
     def run(self, coroutine: Any) -> Any:
         """Run a coroutine of the present call and return its result."""
+        if self.run_for_thread:
+            return self.run_for_thread(coroutine)
         if self._main is None:
-            self._earlier = asyncio.all_tasks(self._loop)
-        self._main = asyncio.Task(coroutine, loop=self._loop)
+            self._earlier = asyncio.all_tasks(self.loop)
+        self._main = asyncio.Task(coroutine, loop=self.loop)
         interrupts.cancel_coroutine = self.cancel
         try:
-            return self._loop.run_until_complete(self._main)
+            return self.loop.run_until_complete(self._main)
         finally:
             interrupts.cancel_coroutine = None
 
@@ -60,14 +69,14 @@ class EventLoop:
 
         Returns None if a task blocks the loop: the handler must raise an exception in that one.
         """
-        running = asyncio.current_task(self._loop)
+        running = asyncio.current_task(self.loop)
         if running is not self._main:
-            self._loop.call_soon_threadsafe(self._main.cancel)
+            self.loop.call_soon_threadsafe(self._main.cancel)
         if running is not None:
             return None
         others = [task for task in self._new_tasks() if task is not self._main]
         tasks = [self._main, *others[:_MOST_SHOWN]]
-        return format_frames(frame for task in tasks for frame in _suspended_frames(task))
+        return format_frames(frame for task in tasks for frame in suspended_frames(task))
 
     def end_call(self, *, has_failed: bool) -> bool:
         """Cancel what a failed call left; return False if some of it does not end."""
@@ -79,12 +88,33 @@ class EventLoop:
             self._main, self._earlier = None, set()
             self._parents.clear()
 
+    def cancel_leftovers(self, failed: Any) -> None:
+        """Cancel soon what the task of one of many calls has left."""
+        if self._parents:
+            if not self._failed:
+                self.loop.call_at(max(self._next_search, self.loop.time()), self._search_leftovers)
+            self._failed.add(failed)
+
+    def _search_leftovers(self) -> None:
+        began, failed, self._failed = self.loop.time(), self._failed, set()
+        tasks = [task for task in self._parents if not task.done() and self._origin(task) in failed]
+        kept = _background_tasks([self._owner, sys.modules]) - failed if tasks else set()
+        for task in tasks:
+            if not self._descends(task, kept):
+                task.cancel()
+        self._next_search = began + (self.loop.time() - began) / _SEARCH_SHARE
+
+    def _origin(self, task: Any) -> Any:
+        while task is not None and task in self._parents:
+            task = self._parents[task]
+        return task
+
     def stop(self) -> None:
         """Cancel all tasks, as `asyncio.run` does; an executor's loop stays open for `atexit` handlers."""
         if not self.is_closed:
-            self._end(lambda: asyncio.all_tasks(self._loop))
+            self._end(lambda: asyncio.all_tasks(self.loop))
         if self._is_shared:
-            self._loop.close()
+            self.loop.close()
 
     def _create_task(self, loop: Any, coroutine: Any, **options: Any) -> Any:
         task = asyncio.Task(coroutine, loop=loop, **options)
@@ -92,7 +122,7 @@ class EventLoop:
         return task
 
     def _new_tasks(self) -> set[Any]:
-        return asyncio.all_tasks(self._loop) - self._earlier
+        return asyncio.all_tasks(self.loop) - self._earlier
 
     def _leftovers(self) -> set[Any]:
         """Return the unfinished tasks of the call, without background tasks and what these started."""
@@ -112,14 +142,14 @@ class EventLoop:
 
     def _end(self, find: Callable[[], set[Any]]) -> bool:
         """Cancel tasks, also those that they start meanwhile; return whether all ended in time."""
-        deadline = self._loop.time() + GRACE
+        deadline = self.loop.time() + GRACE
         while tasks := find():
-            left = deadline - self._loop.time()
+            left = deadline - self.loop.time()
             if left <= 0:
                 return False
             for task in tasks:
                 task.cancel()
-            self._loop.run_until_complete(asyncio.wait(tasks, timeout=left))
+            self.loop.run_until_complete(asyncio.wait(tasks, timeout=left))
         return True
 
 
@@ -160,7 +190,7 @@ def _futures(roots: list[Any]) -> Iterator[Any]:
         level = gc.get_referents(*following)
 
 
-def _suspended_frames(task: Any) -> Iterable[types.FrameType]:
+def suspended_frames(task: Any) -> Iterable[types.FrameType]:
     """Yield the frames of a suspended task, outermost first."""
     step = task.get_coro()
     while step is not None:

@@ -17,6 +17,7 @@ _LONGEST_WAIT = 1e10
 GAP = "\n...\n"
 """Replaces the middle of a text that is too long."""
 _FOLDER = os.path.dirname(os.path.abspath(__file__)) + os.sep
+_MAIN_LOOPS = (_FOLDER + "main.py", _FOLDER + "many_calls.py")
 
 
 def explain(error: BaseException) -> str:
@@ -37,7 +38,7 @@ def excerpt(text: str, most: int) -> str:
 def trace(error: BaseException) -> str:
     """Return the traceback, beginning with the first frame of the user's code."""
     place = error.__traceback__
-    while place is not None and _is_ours(place.tb_frame.f_code.co_filename):
+    while place is not None and is_ours(place.tb_frame.f_code.co_filename):
         place = place.tb_next
     try:
         text = "".join(traceback.format_exception(type(error), error, place))
@@ -49,7 +50,7 @@ def trace(error: BaseException) -> str:
 def stack_of(frame: FrameType | None) -> str:
     """Return the traceback of the running call, whose innermost frame is `frame`."""
     frames = []
-    while frame is not None and frame.f_code.co_filename != _FOLDER + "main.py":
+    while frame is not None and frame.f_code.co_filename not in _MAIN_LOOPS:
         frames.append(frame)
         frame = frame.f_back
     return format_frames(reversed(frames))
@@ -57,12 +58,13 @@ def stack_of(frame: FrameType | None) -> str:
 
 def format_frames(frames: Iterable[FrameType]) -> str:
     """Return a traceback without an exception, and without frames of the executor."""
-    places = [(frame, frame.f_lineno) for frame in frames if not _is_ours(frame.f_code.co_filename)]
+    places = [(frame, frame.f_lineno) for frame in frames if not is_ours(frame.f_code.co_filename)]
     lines = traceback.StackSummary.extract(iter(places)).format()
     return excerpt("".join(["Traceback (most recent call last):\n", *lines]), _TRACEBACK)
 
 
-def _is_ours(path: str) -> bool:
+def is_ours(path: str) -> bool:
+    """Return whether a file belongs to the executor, or to what it runs the user's code with."""
     ours = path.startswith((_FOLDER, "<frozen importlib"))
     return ours or path.endswith(("importlib/__init__.py", "asyncio/base_events.py"))
 

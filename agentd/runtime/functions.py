@@ -221,12 +221,21 @@ class Python:
             "source": "" if self.is_shared else source_of(task.function),
         }
 
-    def _wait(self, awaitable: Any) -> Any:
+    def is_async(self, call: dict[str, Any]) -> bool:
+        """Return whether `start` runs no code of the user for a call, and so cannot block the event loop."""
+        task = self._tasks.get(call["task"])
+        return task is not None and "tests" not in call and task.is_async
+
+    def event_loop(self) -> EventLoop:
+        """Return the event loop of its async functions and hooks."""
         if self._loop is None or self._loop.is_closed:
             from .event_loop import EventLoop  # asyncio takes time to load
 
             self._loop = EventLoop(self._owner, is_shared=self.is_shared)
-        return self._loop.run(_await(awaitable))
+        return self._loop
+
+    def _wait(self, awaitable: Any) -> Any:
+        return self.event_loop().run(_await(awaitable))
 
 
 async def _finish_async(result: Any, emitter: Emitter) -> Outcome:

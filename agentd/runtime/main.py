@@ -114,7 +114,12 @@ def serve(wire: Wire) -> int:
     version = ".".join(map(str, sys.version_info[:3]))
     ready = {"pid": os.getpid(), "python": version, "tasks": tasks, "short_calls": True}
     wire.send(READY, encode(ready))
-    _run_calls(wire, console, source)
+    if frame[1].get("calls", 1) > 1 and isinstance(source, Python):
+        from .many_calls import ManyCalls  # asyncio takes time to load
+
+        ManyCalls(wire, console, source, frame[1]["calls"]).serve()
+    else:
+        _run_calls(wire, console, source)
     wire.keep_open()
     source.stop()
     # Threads of an interrupted call are part of it.

@@ -8,6 +8,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 
 from .interrupts import interrupts
+from .running_call import own_call
 from .tasks import MAKE
 
 SENTRY, OPENTELEMETRY = "sentry_sdk", "opentelemetry.trace"
@@ -35,7 +36,7 @@ def report(error: BaseException) -> None:
     from flowctl.portable.attempts import Retry
 
     if not isinstance(error, Exception):  # an async function is cancelled at its timeout
-        error = interrupts.error or error
+        error = (own_call() or interrupts).error or error
     if isinstance(error, (Exception, SystemExit)) and not isinstance(error, Retry):
         with suppress(Exception):  # it must not replace the failure of the call
             sys.modules[SENTRY].capture_exception(error)

@@ -35,6 +35,13 @@ def limit_resources(memory: int) -> None:
         file.write("500")
 
 
+def allow_open_files() -> None:
+    """Raise the limit of open files as far as allowed: each of many calls may have a connection."""
+    with suppress(ValueError, OSError):
+        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+
+
 def lift(number: int) -> int:
     """Move a file to a high descriptor that child processes do not inherit."""
     soft = resource.getrlimit(resource.RLIMIT_NOFILE)[0]

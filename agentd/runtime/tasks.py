@@ -32,6 +32,9 @@ class Task:
 
     def __init__(self, function: Callable[..., Any]) -> None:
         self.function, parameters = function, _parameters(function)
+        self.is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(
+            function
+        )
         names = {parameter.name for parameter in parameters}
         self.offers = tuple(name for name in OFFERED if name in names)
         data = [parameter for parameter in parameters if parameter.name not in OFFERED]

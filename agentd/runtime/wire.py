@@ -13,6 +13,7 @@ from .values import scan
 
 SETUP, CALL, STOP, ROUTE, SHORT_CALL = 1, 2, 3, 4, 5
 READY, BROKEN, OUTPUT, YIELD, DONE, FAILED, EMIT, INTERRUPTED = 10, 11, 12, 13, 14, 15, 16, 17
+INTERRUPT, BLOCKED = 30, 31
 
 FRAME = struct.Struct(">BII")
 """Kind, bytes of the head, bytes of the body."""

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from flowctl.graph.labels import rate
+from flowctl.text.formatting import plural
 
 BUSY = 0.9
 """Utilisation from which a processor counts as fully used."""
@@ -37,6 +38,8 @@ class ProcessorLoad(Struct, frozen=True, kw_only=True):
     """Waiting calls."""
     rate: float = 0.0
     """Calls per second allowed by its rate limit; 0 if it has none."""
+    is_shared: bool = False
+    """Whether its calls share executors."""
     serves: bool = True
     """False if it is stopped, paused or failed."""
     has_changed: bool = False
@@ -148,7 +151,8 @@ def _stuck_limit(stage: ProcessorLoad) -> Limit:
 def _load_limit(stage: ProcessorLoad, offered: float, load: float) -> Limit:
     seconds = service_time(stage)
     able = f"{rate(stage.concurrency / seconds)}/s" if seconds else "an unknown rate"
-    busy = f"{100 * (stage.utilisation or 0.0):.0f}% of {stage.concurrency} executor{'s'[: stage.concurrency != 1]}"
+    capacity = plural(stage.concurrency, "concurrent call" if stage.is_shared else "executor")
+    busy = f"{100 * (stage.utilisation or 0.0):.0f}% of {capacity}"
     held = f", {stage.depth:,} waiting" if stage.depth else ""
     needed = max(stage.concurrency, math.ceil(load / SPARE))
     gets = f"gets {rate(offered)}/s" if offered >= _NOTHING else "gets nothing new"

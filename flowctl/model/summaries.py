@@ -148,7 +148,7 @@ class ProcessorLoad(Struct, frozen=True):
 
     processor: Processor
     busy: int
-    """Executors that are running a call."""
+    """Calls that run now."""
     executors: int
     cpu_percent: float
     memory: int
@@ -160,8 +160,10 @@ class ProcessorLoad(Struct, frozen=True):
 
     @property
     def busy_percent(self) -> float | None:
-        """The percentage of busy executors."""
-        return round(100 * self.busy / self.executors, 1) if self.executors else None
+        """The percentage of the concurrency that is in use."""
+        spec, running = self.processor.spec, self.processor.running_concurrency
+        capacity = self.executors if spec.calls_per_executor == 1 else running
+        return round(100 * self.busy / capacity, 1) if capacity else None
 
 
 class JoinRow(Struct, frozen=True):

@@ -9,6 +9,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from flowctl.model.networks.limits import Scale
+from flowctl.model.networks.reservations import executors_for
 from flowctl.planning.desired_concurrency import clamp_concurrency
 
 
@@ -18,7 +19,8 @@ class Demand(Struct, frozen=True, kw_only=True):
     ready: int = 0
     unacked: int = 0
     busy: int = 0
-    """Executors that run a call."""
+    """Calls that run."""
+    calls_per_executor: int = 1
 
 
 class ScalingHistory(Struct, frozen=True):
@@ -34,7 +36,9 @@ def needed_concurrency(scale: Scale, demand: Demand) -> int:
     """Return the concurrency for this demand, within the bounds."""
     waiting = demand.ready // max(1, scale.queue) + 1 if demand.ready else 0
     held = 1 if demand.unacked else 0
-    return clamp_concurrency(max(waiting, held, demand.busy), scale)
+    # An executor costs the same however many of its calls are used.
+    executors = executors_for(max(waiting, held, demand.busy), demand.calls_per_executor)
+    return clamp_concurrency(executors * demand.calls_per_executor, scale)
 
 
 def autoscale(

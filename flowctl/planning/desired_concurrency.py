@@ -22,6 +22,13 @@ def clamp_concurrency(concurrency: int, scale: Scale | None) -> int:
     return max(scale.min, min(concurrency, scale.max))
 
 
+def ready_concurrency(executors: int, spec: ProcessorSpec, deployed: int) -> int:
+    """Return how many calls the ready executors of a deployment can run; `deployed` is its concurrency."""
+    if spec.calls_per_executor == 1:
+        return executors
+    return min(deployed, executors * spec.calls_per_executor)
+
+
 def is_eligible(agent: Agent, spec: ProcessorSpec) -> bool:
     """Return whether the host, container, source and labels in `spec` allow this agent."""
     if spec.host and spec.host != agent.name:

@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.networks.flow import ProcessorSpec
-from flowctl.model.networks.reservations import NOTHING, Reservation
+from flowctl.model.networks.reservations import NOTHING, Reservation, executors_for
 from flowctl.model.states import GONE, HALTED, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible
@@ -60,7 +60,8 @@ class Largest(NamedTuple):
 class FreeCapacity:
     """What all agents have free, assigned one choice at a time.
 
-    `needs` are the reservations of processors, by network and name; others need only slots.
+    `needs` are the reservations of processors, by network and name; others need only slots. `sharing` has
+    the `calls_per_executor` of processors where it is not 1.
     """
 
     def __init__(
@@ -68,6 +69,7 @@ class FreeCapacity:
         agents: Iterable[Agent],
         deployments: Iterable[Deployment],
         needs: Mapping[tuple[str, str], Reservation] | None = None,
+        sharing: Mapping[tuple[str, str], int] = {},
     ) -> None:
         self.agents = {agent.name: agent for agent in agents}
         self._accepting = {name for name, agent in self.agents.items() if takes_new(agent)}
@@ -77,7 +79,8 @@ class FreeCapacity:
         for deployment in deployments:
             if deployment.agent in self.left:
                 key = deployment.network, deployment.processor
-                self.left[deployment.agent].take(needs.get(key, NOTHING), deployment.concurrency)
+                slots = executors_for(deployment.concurrency, sharing.get(key, 1))
+                self.left[deployment.agent].take(needs.get(key, NOTHING), slots)
         self._queues: dict[tuple[bool, Constraint, Reservation], _AgentQueue] = {}
         self._candidates: dict[Constraint, list[Agent]] = {}
         self._open: dict[Constraint, int] = {}

@@ -16,7 +16,7 @@ from flowctl.model.states import (
     ProcessorStatus,
     WorkerStatus,
 )
-from flowctl.planning.desired_concurrency import target_concurrency
+from flowctl.planning.desired_concurrency import ready_concurrency, target_concurrency
 
 _WORKING = frozenset({WorkerStatus.RUNNING, WorkerStatus.PAUSED})
 _AT_REST = frozenset({DeploymentStatus.STOPPED, DeploymentStatus.LOST, DeploymentStatus.ERROR})
@@ -71,13 +71,15 @@ def health(
         for deployment in deployments
         if deployment.requested_status is not Desired.REMOVED
     ]
-    names = {
-        deployment.name for deployment in active if deployment.status is not DeploymentStatus.LOST
+    deployed = {
+        deployment.name: deployment.concurrency
+        for deployment in active
+        if deployment.status is not DeploymentStatus.LOST
     }
     running = sum(
-        worker.executors
+        ready_concurrency(worker.executors, processor.spec, deployed[worker.deployment])
         for worker in workers
-        if worker.deployment in names and worker.status in _WORKING
+        if worker.deployment in deployed and worker.status in _WORKING
     )
     status, error = _judge(processor, active, deployments, lack)
     return Health(

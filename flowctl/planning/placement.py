@@ -16,11 +16,11 @@ from msgspec import Struct
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.cluster.placement import Create, Fleet, PlacementStep, Resize, Retire
 from flowctl.model.networks.flow import Processor
-from flowctl.model.networks.reservations import NOTHING, Reservation
+from flowctl.model.networks.reservations import NOTHING, Reservation, executors_for
 from flowctl.model.states import SERVING, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
-from flowctl.planning.free_capacity import EFFICIENT, FreeCapacity, is_draining, is_gone
+from flowctl.planning.free_capacity import EFFICIENT, FreeCapacity, is_draining, is_gone, takes_new
 from flowctl.planning.shortage import why_exceeded, why_unplaced
 
 Key = tuple[str, str]
@@ -68,7 +68,11 @@ class _Draft:
             for processor in fleet.processors
             if processor.spec.resources
         }
-        self._capacity = FreeCapacity(fleet.agents, fleet.deployments, self._needs)
+        self._sharing = {
+            (processor.network, processor.name): processor.spec.calls_per_executor
+            for processor in fleet.processors
+        }
+        self._capacity = FreeCapacity(fleet.agents, fleet.deployments, self._needs, self._sharing)
         self._busy = {(w.network, w.deployment): w.busy for w in fleet.workers if w.busy}
         self._exceeded: dict[str, Amounts] = {}
         """What is left of the offer of agents whose pinned deployments exceed it."""
@@ -115,7 +119,9 @@ class _Draft:
         for claims in self._claims.values():
             for claim in claims:
                 if claim.agent in left:
-                    left[claim.agent].take(self._needs_of(claim), self._of(claim))
+                    left[claim.agent].take(
+                        self._needs_of(claim), self._slots(claim, self._of(claim))
+                    )
         over = {name: amounts for name, amounts in left.items() if amounts.is_exceeded()}
         if not over:
             return
@@ -123,29 +129,35 @@ class _Draft:
             for claim in self._free_claims(processor):
                 kept = self._busy.get(_claim_key(claim), 0) if keeps_busy else 0
                 if claim.agent in over and self._of(claim) > kept:
-                    needs = processor.spec.resources
-                    slots = min(over[claim.agent].excess(needs), self._of(claim) - kept)
-                    over[claim.agent].take(needs, -slots)
-                    self._cut(claim, slots)
+                    spec, used = processor.spec, self._slots(claim, self._of(claim))
+                    excess = over[claim.agent].excess(spec.resources)
+                    slots = min(excess, used - self._slots(claim, kept))
+                    over[claim.agent].take(spec.resources, -slots)
+                    fitting = (used - slots) * spec.calls_per_executor
+                    self._cut(claim, max(0, self._of(claim) - fitting))
         self._exceeded = {name: amounts for name, amounts in over.items() if amounts.is_exceeded()}
 
     def grow(self, processor: Processor) -> Unplaced | None:
         """Place missing concurrency of a processor, or record why that is impossible."""
         deployed = self._deployed_concurrency(processor)
         ending = self._ending[processor.network, processor.name]
-        lack = missing = target_concurrency(processor) - deployed - ending
+        spec = processor.spec
+        missing = self._fill_executors(processor, target_concurrency(processor) - deployed - ending)
+        lack = spec.executors_for(missing)
         added: dict[str, int] = defaultdict(int)
         while missing > 0:
-            found = self._capacity.take(processor.spec, self._strategy(processor), missing)
+            found = self._capacity.take(
+                spec, self._strategy(processor), spec.executors_for(missing)
+            )
             if found is None:
                 break
-            added[found[0]] += found[1]
-            missing -= found[1]
+            placed = min(missing, found[1] * spec.calls_per_executor)
+            added[found[0]] += placed
+            missing -= placed
         self._add(processor, added)
         if missing > 0:
-            reason = why_unplaced(
-                self._capacity, processor.spec, lack=lack, found=lack - missing, more=deployed > 0
-            )
+            free = lack - spec.executors_for(missing)
+            reason = why_unplaced(self._capacity, spec, lack=lack, found=free, more=deployed > 0)
         elif not (reason := self._why_exceeded(processor)):
             return None
         return Unplaced(
@@ -154,6 +166,15 @@ class _Draft:
             concurrency=max(0, missing),
             reason=reason,
         )
+
+    def _fill_executors(self, processor: Processor, missing: int) -> int:
+        """Add concurrency to executors that have room for more calls; return what is still missing."""
+        for claim in self._free_claims(processor) if missing > 0 else ():
+            room = min(missing, -self._of(claim) % processor.spec.calls_per_executor)
+            if room and takes_new(self._capacity.agents[claim.agent]):
+                self._target[_claim_key(claim)] += room
+                missing -= room
+        return missing
 
     def _why_exceeded(self, processor: Processor) -> str:
         """Return why the pinned deployments of a processor need more than their agent offers."""
@@ -212,7 +233,9 @@ class _Draft:
         before = self._of(claim)
         self._target[_claim_key(claim)] = before - concurrency
         # A retired deployment keeps everything, also what was given back when it was only reduced.
-        freed = concurrency if concurrency < before else before - claim.concurrency
+        freed = self._slots(claim, before) - self._slots(
+            claim, self._of(claim) or claim.concurrency
+        )
         self._capacity.give_back(claim.agent, freed, self._needs_of(claim))
 
     def _free_claims(self, processor: Processor) -> Iterable[Deployment]:
@@ -225,6 +248,9 @@ class _Draft:
 
     def _of(self, claim: Deployment) -> int:
         return self._target[_claim_key(claim)]
+
+    def _slots(self, claim: Deployment, concurrency: int) -> int:
+        return executors_for(concurrency, self._sharing.get((claim.network, claim.processor), 1))
 
     def _needs_of(self, claim: Deployment) -> Reservation:
         return self._needs.get((claim.network, claim.processor), NOTHING)

@@ -66,6 +66,9 @@ class Autoscaler:
         if scale is None:
             return 0
         memory = self._memory.get(key)
+        demand = msgspec.structs.replace(
+            demand, calls_per_executor=processor.spec.calls_per_executor
+        )
         concurrency, self._memory[key] = autoscale(
             scale, processor.spec.concurrency, demand, memory, now
         )

@@ -14,7 +14,7 @@ from typing import Any
 
 from agentd.execution.frames import Frame, Kind
 from agentd.execution.launch import reap_orphans
-from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.commit.batches import Commit
 from agentd.worker.executors.ended_calls import EndedCalls
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
@@ -23,10 +23,12 @@ from agentd.worker.executors.pool import Pool
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.intake.prefetch import (
     LONG,
+    SHARED_HELD,
     MeanDuration,
     ahead,
     batch_size,
     linger,
+    shared_window,
     steady,
     window,
 )
@@ -39,7 +41,6 @@ log = logging.getLogger(__name__)
 _LOADING = frozenset({Kind.READY, Kind.BROKEN})
 """The frames that report whether the code was loaded."""
 _is_awaited, _sends = attrgetter("item.is_awaited"), attrgetter("finished.outgoing")
-_capacity = attrgetter("capacity")
 
 
 class ExecutorManager:
@@ -71,7 +72,7 @@ class ExecutorManager:
 
     def has_room(self) -> bool:
         """Return whether a further call would start at once."""
-        return any(
+        return not self.pool.is_full and any(
             len(executor.calls) < executor.capacity and executor.process.phase is Phase.READY
             for executor in self.pool.within_size()
         )
@@ -82,6 +83,8 @@ class ExecutorManager:
         executor = self.pool.choose(now, self._ahead, self._packed)
         if executor is None:
             return False
+        if self.pool.limit and self.pool.suspects.separate(call):
+            return True
         executor.take(call, now)
         self._unflushed.add(executor)
         return True
@@ -101,10 +104,14 @@ class ExecutorManager:
 
     def calls(self) -> list[ActiveCall]:
         """Return the calls that run, or are queued in executors."""
-        return [call for executor in self.pool.busy_executors() for call in executor.calls]
+        held = [call for executor in self.pool.busy_executors() for call in executor.calls]
+        return [*held, *self.pool.suspects]
 
     def is_stuck(self) -> bool:
         """Return whether every executor that may have calls is full of long calls."""
+        if self.pool.limit:
+            late = self._clock.monotonic() - 2 * SHARED_HELD
+            return self.pool.is_full and all(call.started < late for call in self.running_calls())
         return self._are_stuck(self.pool.within_size())
 
     def _are_stuck(self, serving: Sequence[Executor]) -> bool:
@@ -117,8 +124,12 @@ class ExecutorManager:
 
     def window(self) -> int:
         """Return how many deliveries to hold for the executors, including running calls."""
+        if limit := self.pool.limit:
+            depth = shared_window(self.pace, limit) if self.pool.has_executors() else 0
+            self._window = steady(self._window, depth) if self._window >= limit else depth
+            return self._window
         serving = self.pool.within_size()
-        capacity = sum(map(_capacity, serving))
+        capacity = len(serving)
         depth = window(self.pace, capacity, stuck=self._are_stuck(serving))
         are_short = depth > 2 * capacity  # for longer calls, each delivery matters
         self._window = steady(self._window, depth) if are_short else depth
@@ -170,6 +181,7 @@ class ExecutorManager:
         now = self._clock.monotonic()
         for executor in self.pool.busy_executors():
             executor.end_late(now, limit)
+            self.pool.stop_if_idle(executor)
             self.pool.flush(executor)
         self.pool.kill_late(now)
 
@@ -186,6 +198,13 @@ class ExecutorManager:
         for executor in self.pool.busy_executors():
             executor.cancel(matches, outcome)
             self.pool.flush(executor)
+        self._end_suspects(matches, outcome)
+
+    def _end_suspects(self, matches: Callable[[Message], bool], outcome: MakeOutcome) -> None:
+        if calls := self.pool.suspects.withdraw(matches):
+            for call in calls:
+                call.move(CallState.ENDED)
+            self._callbacks.ended([(call, outcome(call, self._clock)) for call in calls])
 
     def cut_short(self) -> None:
         """Interrupt all running calls, so that they run again."""
@@ -269,7 +288,12 @@ class ExecutorManager:
         process = executor.process
         process.finish_output()
         status = self.pool.remove_dead(executor)
+        held = list(executor.calls)
         executor.handle_exit(status)
+        if executor.calls:
+            self.pool.suspects.divide(list(executor.calls))
+        elif len(held) == 1 and executor.capacity > 1:
+            self.pool.suspects.remember(held[0])
         if process.phase is Phase.STARTING:
             self._report_start_failure(
                 f"the code cannot be loaded: {process.memory.reason()}"
@@ -294,6 +318,9 @@ class ExecutorManager:
     def _report_start_failure(self, reason: str) -> None:
         delay = self.pool.record_failure(self._clock.monotonic())
         log.error("executors cannot start (retry in %.0f s): %s", delay, reason)
+        self._end_suspects(
+            lambda _message: True, cut_short
+        )  # another worker may be able to run them
         self._callbacks.broken(reason)
 
     def _drain(self, executor: Executor, stream: str) -> None:

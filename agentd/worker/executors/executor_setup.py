@@ -18,6 +18,7 @@ from agentd.worker.call.builtin_processors import overrides
 from agentd.worker.call.masking import Mask
 from agentd.worker.executors import spare_executor
 from agentd.worker.executors.executor import Executor, ExecutorCallbacks
+from agentd.worker.executors.many_calls import ConcurrentExecutor
 from agentd.worker.executors.process import ExecutorProcess, Launch, ProcessOptions
 from agentd.worker.executors.serial import SerialExecutor
 from flowctl.clock import Clock
@@ -49,6 +50,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "packages": identity.packages,
         "tasks": tasks,
         "typed": spec.typed,
+        "calls": spec.calls_per_executor,
         "place": {
             "network": identity.network,
             "processor": spec.name,
@@ -108,6 +110,9 @@ def make_executor(
 ) -> Executor | None:
     """Start an executor of the kind that the processor needs, or return None as `start_process` does."""
     process = start_process(assignment, identity, number, clock.monotonic())
+    capacity = assignment.processor.spec.calls_per_executor
+    if process and capacity > 1:
+        return ConcurrentExecutor(process, callbacks, clock, capacity)
     return SerialExecutor(process, callbacks, clock) if process else None
 
 

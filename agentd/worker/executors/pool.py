@@ -10,6 +10,8 @@ from itertools import count
 from agentd.execution.frames import Kind
 from agentd.worker.executors.executor import Executor
 from agentd.worker.executors.process import ExecutorProcess, Phase
+from agentd.worker.executors.suspects import Suspects
+from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.system.backoff import Backoff
 
 log = logging.getLogger(__name__)
@@ -18,6 +20,8 @@ START_LIMIT = 60.0
 """Seconds that loading the code may take."""
 STOP_LIMIT = 30.0
 """Seconds that an idle executor may take to exit."""
+OVERLAP = 7
+"""Executors with many calls that may be alive beyond twice their desired number; see `resize`."""
 _BACKOFF = Backoff(1.0, 300.0)
 """First and longest delay, in seconds, after a failed start."""
 # To look up a member takes as long as a call of a function.
@@ -35,6 +39,10 @@ class Pool:
         self._numbers = count(1)
         self._executors: dict[int, Executor] = {}
         self.size = 0
+        self.limit = 0
+        """How many calls may run in all executors together; 0 if each runs one at a time."""
+        self._most_alive = 0
+        self.suspects = Suspects()
         self.failures = 0
         """Number of consecutive failed starts."""
         self._not_before = 0.0
@@ -52,9 +60,28 @@ class Pool:
         """Return whether an executor was not removed yet."""
         return executor.process.number in self._executors
 
+    def resize(self, spec: ProcessorSpec, concurrency: int) -> None:
+        """Set the number of calls at once; `adjust` starts and retires executors for it.
+
+        An executor with many calls is replaced as soon as it retires, so for a while there are more than `size`.
+        """
+        self.size = spec.executors_for(concurrency)
+        self.limit = concurrency if spec.calls_per_executor > 1 else 0
+        self._most_alive = 2 * self.size + (0 if spec.resources.memory else OVERLAP)
+
     def has_executors(self) -> bool:
-        """Return whether any executor is alive."""
-        return bool(self._executors)
+        """Return whether any executor is alive, or calls wait for a new one."""
+        return bool(self._executors or self.suspects.groups)
+
+    def count_running(self) -> int:
+        """Return how many calls run, or wait to run again after the end of their executor."""
+        running = sum(min(len(e.calls), e.capacity) for e in self._executors.values())
+        return running + sum(map(len, self.suspects.groups))
+
+    @property
+    def is_full(self) -> bool:
+        """Whether `limit` lets no further call start."""
+        return 0 < self.limit <= self.count_running()
 
     def serving_executors(self) -> list[Executor]:
         """Return the executors that accept calls."""
@@ -63,14 +90,15 @@ class Pool:
     def within_size(self) -> list[Executor]:
         """Return the executors that may have calls now.
 
-        A retiring one keeps its place until its calls end, so that the concurrency is not exceeded.
+        Without `limit`, a retiring one keeps its place until its calls end, so that the concurrency is not exceeded.
         """
         serving = self.serving_executors()
-        if len(serving) == len(self._executors):
+        if self.limit or len(serving) == len(self._executors):
             return serving
         retiring = [executor for executor in self._in_phase(_RETIRING) if executor.calls]
         serving.sort(key=lambda executor: not executor.calls)
-        return retiring + serving[: max(0, self.size - len(retiring))]
+        taken = sum(min(len(executor.calls), executor.capacity) for executor in retiring)
+        return retiring + serving[: max(0, self.size - taken)]
 
     @property
     def is_idle(self) -> bool:
@@ -89,10 +117,13 @@ class Pool:
 
     def adjust(self, now: float) -> None:
         """Start missing executors and retire surplus ones."""
-        if self._is_stopped:
+        if self.suspects.groups:
+            self._place_suspects(now)
+        elif self._is_stopped:
             return
+        desired = (0 if self._is_stopped else self.size) + len(self.suspects.groups)
         current = self._in_phase(Phase.STARTING, Phase.READY)
-        surplus = max(0, len(current) - self.size)
+        surplus = max(0, len(current) - desired)
         for executor in sorted(current, key=lambda executor: len(executor.calls))[:surplus]:
             self.retire(executor)
         if now < self._not_before:
@@ -100,9 +131,24 @@ class Pool:
         self._leaving = [process for process in self._leaving if not process.release_gpus()]
         # After a failure start one first: a broken import must not cause many failing starts.
         # The next call must not run beside one that still cleans up.
-        missing = self.size - len(current) - len(self._in_phase(Phase.INTERRUPTED))
+        missing = desired - len(current) - len(self._in_phase(Phase.INTERRUPTED))
+        if self.limit or self.suspects.groups:
+            missing = min(missing, self._most_alive - len(self._executors))
         count = min(missing, 1) if self.failures else missing
         self.is_waiting = not all(self._start() for _ in range(count))
+
+    def _place_suspects(self, now: float) -> None:
+        """Give each empty executor a group, and no other call."""
+        groups, serving = self.suspects.groups, self.serving_executors()
+        for executor in serving:
+            if groups and not executor.calls:
+                for call in self.suspects.next_group(executor.capacity):
+                    executor.take(call, now)
+                self.retire(executor)
+                self.flush(executor)
+        # Only a serving executor can release the GPU that they wait for.
+        if groups and self.is_waiting and 0 < len(self.serving_executors()) == len(self._executors):
+            self.retire(min(serving, key=lambda executor: len(executor.calls)))
 
     def retire(self, executor: Executor) -> None:
         """Give the executor no more calls; it stops after its present ones."""
@@ -124,14 +170,18 @@ class Pool:
     def stop(self) -> None:
         """Retire all executors and start no others; those that have not loaded the code are killed."""
         self._is_stopped = True
+        is_needed = bool(self.suspects.groups)  # they are among the calls that the worker waits for
         for executor in self.serving_executors():
-            self.retire(executor)
-        for executor in self._in_phase(Phase.STARTING, Phase.BROKEN):
+            if executor.calls or not is_needed:
+                self.retire(executor)
+        for executor in () if is_needed else self._in_phase(Phase.STARTING, Phase.BROKEN):
             executor.process.kill()
             self.remove_dead(executor)
 
     def choose(self, now: float, ahead: int, packed: int) -> Executor | None:
         """Return the executor with the best rank for the next call, or None."""
+        if self.limit and self.is_full:
+            return None
         best, best_rank, is_crowded = None, 0, len(self._executors) > self.size
         for executor in self.within_size() if is_crowded else self._executors.values():
             rank = executor.rank(now, ahead, packed) if executor.process.phase is _READY else None

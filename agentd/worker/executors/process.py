@@ -58,6 +58,8 @@ class ExecutorProcess:
     """Whether frames wait until its socket has room."""
     reads_short_calls = False
     """Whether it knows ROUTE and SHORT_CALL; after a downgrade, a worker starts older executors."""
+    blocked_at, blocked_until = "", 0.0
+    """The line that last blocked its event loop, and until when that is reported."""
 
     def __init__(self, number: int, launch: Launch, now: float, memory: int = 0) -> None:
         self.number = number

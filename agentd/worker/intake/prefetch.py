@@ -11,6 +11,8 @@ from dataclasses import dataclass
 
 HELD_SECONDS = 0.1
 """Seconds of work per executor that may wait in the worker; see `_seconds_to_hold`."""
+SHARED_HELD = 0.6
+"""The same for executors with many calls."""
 AHEAD_SECONDS = 0.01
 """Seconds of work that may be queued in one executor behind the running call."""
 LONG = 0.3
@@ -73,6 +75,20 @@ def window(pace: MeanDuration, executors: int, *, stuck: bool = False) -> int:
     return min(
         MAX_PREFETCH, executors + max(1, executors * _calls_within(pace, _seconds_to_hold(pace)))
     )
+
+
+def shared_window(pace: MeanDuration, concurrency: int) -> int:
+    """Return the prefetch for executors with many calls.
+
+    Their calls often end together. The next ones are held already, or they would wait for a commit and the broker.
+
+    >>> [shared_window(MeanDuration(mean=mean, seen=50), 500) for mean in (0.001, 0.5, 3.0, 600.0)]
+    [1024, 1000, 600, 500]
+    >>> shared_window(MeanDuration(), 500)
+    500
+    """
+    share = min(1.0, SHARED_HELD / max(pace.mean, _OVERHEAD)) if pace.known else 0.0
+    return max(concurrency + round(concurrency * share), min(window(pace, concurrency), MAX_PREFETCH))
 
 
 def ahead(pace: MeanDuration) -> int:

@@ -18,6 +18,8 @@ LONGEST_NAME = 240
 """Maximum bytes of a subscription's name in its consumer tags: AMQP allows 255 with the number."""
 MAX_CONSUMERS = 8
 """Maximum consumers of one queue; if more are needed, small ones are cancelled first."""
+MAX_PREFETCH = 2000
+"""Maximum prefetch of one consumer: quorum queues may not grant more."""
 
 
 class UnackedCounts(Protocol):
@@ -88,8 +90,8 @@ class SubscriptionConsumers:
             for tag in sorted(flow.parts, key=flow.parts.__getitem__)[: MAX_CONSUMERS // 2]:
                 self._end(channel, flow, tag)
             allowed = share - count_left_behind(flow, unacked)
-        if allowed > flow.granted:
-            self._begin(channel, flow, allowed - flow.granted)
+        while allowed > flow.granted:
+            self._begin(channel, flow, min(allowed - flow.granted, MAX_PREFETCH))
 
     def stop(self, channel: Any, flow: QueueConsumers) -> None:
         """Cancel all consumers of a queue."""

@@ -52,7 +52,7 @@ def up(
         typer.Option(
             *option("slots"),
             min=0,
-            help="Slots (concurrent calls) per agent; 0: one per core, at least 32.",
+            help="Slots (executors) per agent; 0: one per core, at least 32.",
         ),
     ] = 0,
 ) -> None:

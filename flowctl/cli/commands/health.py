@@ -72,7 +72,7 @@ def _page(session: Session, found: Status, now: datetime) -> str:
 def _agents(found: Status) -> str:
     running = sum(agent.status == "running" for agent in found.agents)
     slots = sum(agent.slots for agent in found.agents if agent.status == "running")
-    used = sum(item.deployed_concurrency for item in found.processors)
+    used = sum(item.spec.executors_for(item.deployed_concurrency) for item in found.processors)
     return f"{running} of {len(found.agents)} running, {used} of {plural(slots, 'slot')} in use"
 
 

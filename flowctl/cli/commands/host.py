@@ -83,7 +83,7 @@ def install(
     slots: Annotated[
         int | None,
         typer.Option(
-            *option("slots"), min=0, help="Slots (concurrent calls) of the agent; 0: one per core."
+            *option("slots"), min=0, help="Slots (executors) of the agent; 0: one per core."
         ),
     ] = None,
     label: Annotated[

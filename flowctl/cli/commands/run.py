@@ -83,7 +83,7 @@ def run(
         typer.Option(
             *option("slots"),
             min=0,
-            help="Slots (concurrent calls) to offer; 0: as many as the recipe needs.",
+            help="Slots (executors) to offer; 0: as many as the recipe needs.",
         ),
     ] = 0,
     here: Annotated[

@@ -13,6 +13,8 @@ from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerS
 
 AGENT_LEVEL = 2
 """Increases with each release that adds recipe keys for agents: 1 is 0.3.0, and 2 is 0.4.0."""
+BLOCKED_LOOP = "the event loop is blocked at "
+"""Begins the `reason` of a worker; the line of code follows."""
 
 
 class Resources(Struct, frozen=True, kw_only=True):
@@ -107,7 +109,7 @@ class Worker(Record, frozen=True, kw_only=True):
     executors: int
     """Executors that are ready."""
     busy: int
-    """Executors that are running a call."""
+    """Calls that run now."""
     restarts: int
     cpu_percent: float
     memory: int

@@ -37,6 +37,11 @@ class Assignment(Struct, frozen=True, kw_only=True):
     commit: str = ""
     """For a git source without a commit: the one that other workers of this version run."""
 
+    @property
+    def executors(self) -> int:
+        """The desired number of executors."""
+        return self.processor.spec.executors_for(self.deployment.concurrency)
+
 
 class Fleet(Struct, frozen=True, kw_only=True):
     """The agents and the desired state, read in one transaction."""

@@ -35,6 +35,15 @@ class Reservation(Struct, frozen=True, kw_only=True, omit_defaults=True):
 NOTHING = Reservation()
 
 
+def executors_for(concurrency: int, calls_per_executor: int) -> int:
+    """Return the executors, and so the slots, of a deployment.
+
+    >>> executors_for(4, 1), executors_for(500, 500), executors_for(501, 500)
+    (4, 1, 2)
+    """
+    return -(-concurrency // calls_per_executor)
+
+
 class Offer(Struct, frozen=True, kw_only=True):
     """What an agent offers for reservations; nothing, if it is of an earlier release."""
 

@@ -42,8 +42,8 @@ def check(
 def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
     path = f"processors.{processor.name}"
     source = processor.source
-    if source.kind is SourceKind.COMMAND and not (source.command and source.command[0].strip()):
-        notes.add(f"{path}.source.command", "the command is empty")
+    if source.kind is SourceKind.COMMAND:
+        _check_command(path, processor, notes)
     for problem in requirements.problems(processor.requirements, source.kind):
         notes.add(f"{path}.requirements", problem)
     if (source.extras or source.groups) and not source.dependencies:
@@ -61,6 +61,14 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
             _check_retry(inner, socket.retry, notes)
         if socket.schedule:
             check_schedule(inner, socket.schedule, notes)
+
+
+def _check_command(path: str, processor: ProcessorSpec, notes: Notes) -> None:
+    if not (processor.source.command and processor.source.command[0].strip()):
+        notes.add(f"{path}.source.command", "the command is empty")
+    if processor.calls_per_executor > 1:
+        message = "a command answers one call at a time"
+        notes.add(f"{path}.calls_per_executor", message, "`concurrency` starts several programs")
 
 
 def _check_scale(path: str, processor: ProcessorSpec, notes: Notes) -> None:

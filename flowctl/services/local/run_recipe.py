@@ -317,7 +317,10 @@ def needed_slots(spec: NetworkSpec) -> int:
 
     All processors need slots, or the flow would stall; most of them are idle most of the time.
     """
-    needed = sum(item.scale.max if item.scale else item.concurrency for item in spec.processors)
+    needed = sum(
+        item.executors_for(item.scale.max if item.scale else item.concurrency)
+        for item in spec.processors
+    )
     return max(needed, usable_cores())
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
@@ -60,20 +61,21 @@ def explain_queues(
     readers = {end.queue: known.get((end.network, _reader(end))) for end in ends}
     by_queue = {end.queue: end for end in ends}
     is_unread = any(row.ready and not row.consumers and readers.get(row.name) for row in rows)
-    busy = _fully_busy(control, network) if is_unread else set()
+    busy = _fully_busy(control, network, known) if is_unread else set()
     return [
         replace(row, reason=_reason(row, readers.get(row.name), by_queue.get(row.name), busy))
         for row in rows
     ]
 
 
-def _fully_busy(control: Control, network: str) -> set[tuple[str, str]]:
+def _fully_busy(
+    control: Control, network: str, known: Mapping[tuple[str, str], Processor]
+) -> set[tuple[str, str]]:
     """Return the (network, processor) whose executors all run calls; workers stop consuming during long ones."""
-    is_full: dict[tuple[str, str], bool] = {}
+    busy: Counter[tuple[str, str]] = Counter()
     for worker in control.store.fleet.workers(network):
-        key = worker.network, worker.processor
-        is_full[key] = is_full.get(key, True) and 0 < worker.executors <= worker.busy
-    return {key for key in is_full if is_full[key]}
+        busy[worker.network, worker.processor] += worker.busy
+    return {key for key in known if 0 < known[key].running_concurrency <= busy[key]}
 
 
 def reason(control: Control, queue: str) -> str:

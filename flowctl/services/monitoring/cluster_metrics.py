@@ -118,7 +118,7 @@ def _processors(processors: Sequence[Processor], workers: Iterable[Worker]) -> I
             "Calls that can run at the same time now",
             lambda found: found.running_concurrency,
         ),
-        ("busy_executors", "Executors that run a call", lambda found: busy[_place(found)]),
+        ("busy_executors", "Calls that run now", lambda found: busy[_place(found)]),
         ("memory_bytes", "Memory of the workers", lambda found: memory[_place(found)]),
         ("failing", "Whether it cannot start", lambda found: int(bool(found.error))),
     )
@@ -171,7 +171,7 @@ def _agents(agents: Sequence[Agent]) -> Iterator[Metric]:
         ),
     )
     figures: tuple[tuple[str, str, Callable[[Agent], float]], ...] = (
-        ("slots", "Calls that the agent can run at the same time", lambda agent: agent.slots),
+        ("slots", "Executors that the agent can run at the same time", lambda agent: agent.slots),
         ("cpu_usage_ratio", "Usage of all cores", lambda agent: agent.resources.cpu_percent / 100),
         ("load1", "Load average of one minute", lambda agent: agent.resources.load),
         ("memory_size_bytes", "Memory of the host", lambda agent: agent.resources.memory_total),

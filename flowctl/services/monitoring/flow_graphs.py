@@ -313,6 +313,7 @@ class FlowMeter:
             depth=waiting + sum(plugs[plug.name].depth or 0 for plug in carried),
             serves=processor.spec.enabled and processor.requested_status is Desired.RUNNING,
             rate=self._allowed_rate(processor),
+            is_shared=processor.spec.calls_per_executor > 1,
             has_changed=0 <= (self.now - processor.updated_at).total_seconds() < SPAN,
         )
 
@@ -331,9 +332,12 @@ class FlowMeter:
             spent = sum(pace.seconds for pace in ran)
             return min(1.0, spent / (self._span * processor.running_concurrency))
         mine = self._serving.get(processor.name, ())
-        executors = sum(worker.executors for worker in mine)
+        is_shared = processor.spec.calls_per_executor > 1
+        capacity = (
+            processor.running_concurrency if is_shared else sum(worker.executors for worker in mine)
+        )
         # Executors that are being replaced finish their calls, and are busy but not counted.
-        return min(1.0, sum(worker.busy for worker in mine) / executors) if executors else None
+        return min(1.0, sum(worker.busy for worker in mine) / capacity) if capacity else None
 
     def _flows(self, plugs: Mapping[str, PlugLive]) -> list[PlugRate]:
         return [

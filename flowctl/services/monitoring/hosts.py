@@ -5,24 +5,19 @@ from __future__ import annotations
 from collections import Counter
 
 from flowctl.model.networks.reservations import Offer
-from flowctl.model.states import DeploymentStatus
 from flowctl.model.summaries import HostRow
 from flowctl.services.cluster import fleet, reserved
 from flowctl.services.control import Control
 from flowctl.services.monitoring import metrics
 
 _POINTS = 45
-_ENDED = frozenset({DeploymentStatus.STOPPED, DeploymentStatus.LOST})
 
 
 def list_hosts(control: Control) -> list[HostRow]:
     """Return a row for each host."""
     nodes = {node.name: node.hostname for node in fleet.nodes(control)}
     workers = Counter(worker.agent for worker in control.store.fleet.workers())
-    given: Counter[str] = Counter()
-    for deployment in control.store.fleet.deployments():
-        if deployment.status not in _ENDED:
-            given[deployment.agent] += deployment.concurrency
+    given = reserved.used_slots(control)
     agents = fleet.agents(control)
     unreserved = reserved.unreserved_offers(control, agents)
     return [

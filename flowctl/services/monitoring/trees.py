@@ -12,6 +12,7 @@ from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket, Topology, schedule_text
 from flowctl.model.networks.naming import target_place
 from flowctl.model.summaries import TreeItem
+from flowctl.planning.desired_concurrency import ready_concurrency
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs, queue_rates
@@ -128,6 +129,8 @@ class _FleetTree:
     agents: Mapping[str, Agent]
     workers: Mapping[tuple[str, str], Sequence[Worker]]
     """By network and processor."""
+    deployed: Mapping[tuple[str, str], int]
+    """The concurrency of deployments, by network and name."""
 
 
 def _hosts(control: Control) -> _FleetTree:
@@ -136,6 +139,7 @@ def _hosts(control: Control) -> _FleetTree:
         flow_graphs.group_by(
             control.store.fleet.workers(), lambda worker: (worker.network, worker.processor)
         ),
+        {(item.network, item.name): item.concurrency for item in control.store.fleet.deployments()},
     )
 
 
@@ -288,13 +292,17 @@ class _NetworkTree:
             below = (self.processor(serves, ()),)
         elif not serving and agent is not None:
             below = (_agent(agent),)
-        share = 100 * found.busy / found.executors if found.executors else 0.0
+        ready = found.executors
+        if serves is not None:
+            deployed = self.hosts.deployed.get((found.network, found.deployment), 0)
+            ready = ready_concurrency(ready, serves.spec, deployed)
+        share = 100 * found.busy / ready if ready else 0.0
         return TreeItem(
             kind="worker", name=found.name, network=self.network,
             label=f"worker.{found.name.rpartition('.')[2]} on {found.agent}",
-            concurrency=str(found.executors), note=found.reason,
+            concurrency=str(ready), note=found.reason,
             document={
-                "status": str(found.status), "cpus": found.executors, "busy": share,
+                "status": str(found.status), "cpus": ready, "busy": share,
                 "memory": found.memory, "pid": found.pid, "agent": found.agent,
                 "processor": found.processor, "deployment": found.deployment,
             },

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import BLOCKED_LOOP
 from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, DeploymentStatus
@@ -22,6 +23,8 @@ from flowctl.services.monitoring import blocked_messages, checks, queue_rates
 from flowctl.services.monitoring.checks import Observation
 from flowctl.services.networks import edited_files
 from flowctl.text.formatting import first_of, plural
+
+_UNBLOCK = "all async calls wait for it: use `await`, `asyncio.to_thread`, or a plain `def`"
 
 
 def why(control: Control, address: str) -> tuple[Processor, list[Finding]]:
@@ -102,7 +105,8 @@ def _errors(control: Control, processor: Processor) -> Iterator[Finding]:
     for worker in fleet.workers(control, processor.network, processor.name):
         if worker.reason and worker.reason.strip() not in error:
             text = f"worker {worker.name} is {worker.status}: {worker.reason}"
-            yield findings.about(processor, text)
+            is_blocked = worker.reason.startswith(BLOCKED_LOOP)
+            yield findings.about(processor, text, _UNBLOCK if is_blocked else "")
 
 
 def _code(control: Control, processor: Processor) -> Iterator[Finding]:
@@ -135,7 +139,8 @@ def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Findin
     limit = blocked_messages.rate_limit(processor)
     if limit and any(row.due for row in rows):
         yield limit
-    remedy = "" if limit or findings.of_processor(processor) else f"flowctl scale {name}=+1"
+    step = processor.spec.calls_per_executor
+    remedy = "" if limit or findings.of_processor(processor) else f"flowctl scale {name}=+{step}"
     for row in rows:
         if row.due:
             waiting = findings.waiting_messages(row.name, name, row.due, row.reason)

@@ -66,7 +66,7 @@ from flowctl.state.db.tables import (
 )
 from flowctl.state.db.traffic_tables import LeaseRow
 from flowctl.state.fleet.assignments import assignments
-from flowctl.state.fleet.placement import place, reservations
+from flowctl.state.fleet.placement import calls_per_executor, place, reservations
 from flowctl.state.fleet.worker_reports import forget_reports
 from flowctl.state.networks import agent_requests
 from flowctl.state.networks.removal import remove_if_idle
@@ -413,6 +413,11 @@ class Fleets(Repository):
     def reservations(self) -> dict[tuple[str, str], Reservation]:
         """Return what processors reserve, by network and name, for those that reserve anything."""
         return reservations(self.database)
+
+    @reading
+    def calls_per_executor(self) -> dict[tuple[str, str], int]:
+        """Return the `calls_per_executor` of processors, by network and name, where it is not 1."""
+        return calls_per_executor(self.database)
 
     @writing
     def place(

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from flowctl.model.calls.calls import Event
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.cluster.placement import Create, PlacementStep, Resize
-from flowctl.model.networks.reservations import NOTHING, Reservation
+from flowctl.model.networks.reservations import NOTHING, Reservation, executors_for
 from flowctl.model.states import ALIVE, AgentStatus, DeploymentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.state.db.bulk_sql import chunks
@@ -41,9 +41,15 @@ class Claim(NamedTuple):
     """The placement of a deployment."""
 
     agent: str
-    slots: int
+    concurrency: int
     needs: Reservation
-    is_retired: bool
+    calls_per_executor: int
+    is_retired: bool = False
+
+    @property
+    def slots(self) -> int:
+        """The number of its executors."""
+        return executors_for(self.concurrency, self.calls_per_executor)
 
 
 class Placement:
@@ -55,11 +61,12 @@ class Placement:
         claims: Mapping[Key, Claim],
         processors: Mapping[Key, Desired],
         needs: Mapping[Key, Reservation],
+        sharing: Mapping[Key, int],
     ) -> None:
         self._agents = agents
         self._claims = dict(claims)
         self._processors = processors
-        self._needs = needs
+        self._needs, self._sharing = needs, sharing
         self._left: dict[str, Amounts] = defaultdict(Amounts)
         self._left |= {name: Amounts.from_agent(agent) for name, agent in agents.items()}
         for claim in claims.values():
@@ -89,25 +96,30 @@ class Placement:
             return "the processor is gone"
         if key in self._claims:
             return "the name is taken"
-        needs = self._needs.get((step.network, step.processor), NOTHING)
-        if refusal := self._check_capacity(step.agent, step.concurrency, needs):
+        processor = step.network, step.processor
+        needs = self._needs.get(processor, NOTHING)
+        claim = Claim(step.agent, step.concurrency, needs, self._sharing.get(processor, 1))
+        if refusal := self._check_capacity(step.agent, claim.slots, needs):
             return refusal
         self.created[key] = step, desired
-        self._claims[key] = Claim(step.agent, step.concurrency, needs, is_retired=False)
-        self._left[step.agent].take(needs, step.concurrency)
+        self._claims[key] = claim
+        self._left[step.agent].take(needs, claim.slots)
         self.events.append((step, "created", f"on {step.agent}, concurrency {step.concurrency}"))
         return ""
 
     def _resize(self, key: Key, step: Resize, present: Claim) -> str:
-        growth = step.concurrency - present.slots
+        resized = present._replace(concurrency=step.concurrency)
+        growth = resized.slots - present.slots
         if step.concurrency < 1:
             return "a deployment needs at least one slot"
         if growth > 0 and (refusal := self._check_capacity(present.agent, growth, present.needs)):
             return refusal
         self.resized[key] = step.concurrency
-        self._claims[key] = present._replace(slots=step.concurrency)
+        self._claims[key] = resized
         self._left[present.agent].take(present.needs, growth)
-        self.events.append((step, "resized", f"concurrency {present.slots} -> {step.concurrency}"))
+        self.events.append(
+            (step, "resized", f"concurrency {present.concurrency} -> {step.concurrency}")
+        )
         return ""
 
     def _retire(self, key: Key, step: PlacementStep, present: Claim) -> None:
@@ -161,12 +173,13 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
     for network, names in _by_network((step.network, step.deployment) for step in steps):
         named = [DeploymentRow.network == network, DeploymentRow.name.in_(names)]
         found += load(database, Deployment, DeploymentRow, *named)
-    needs = reservations(database)
+    needs, sharing = reservations(database), calls_per_executor(database)
     claims = {
         (deployment.network, deployment.name): Claim(
             deployment.agent,
             deployment.concurrency,
             needs.get((deployment.network, deployment.processor), NOTHING),
+            sharing.get((deployment.network, deployment.processor), 1),
             deployment.requested_status is Desired.REMOVED,
         )
         for deployment in found
@@ -174,7 +187,7 @@ def _read(database: Database, steps: Sequence[PlacementStep]) -> Placement:
     fields = (ProcessorRow.network, ProcessorRow.name, ProcessorRow.requested_status)
     rows = select(database, fields, ProcessorRow.requested_status != Desired.REMOVED)
     processors = {(network, name): desired for network, name, desired in rows}
-    return Placement(agents, claims, processors, needs)
+    return Placement(agents, claims, processors, needs, sharing)
 
 
 def reservations(database: Database) -> dict[Key, Reservation]:
@@ -183,6 +196,17 @@ def reservations(database: Database) -> dict[Key, Reservation]:
     # Most processors reserve nothing, and decoding ten thousand specs takes long.
     rows = select(database, fields, ProcessorRow.spec.cast("TEXT").contains('"resources":{"'))
     return {(network, name): spec.resources for network, name, spec in rows}
+
+
+def calls_per_executor(database: Database) -> dict[Key, int]:
+    """Return the `calls_per_executor` of the processors where it is not 1, also of removed ones."""
+    fields, text = (
+        (ProcessorRow.network, ProcessorRow.name, ProcessorRow.spec),
+        ProcessorRow.spec.cast("TEXT"),
+    )
+    is_set = text.contains('"calls_per_executor":') & ~text.contains('"calls_per_executor":1,')
+    rows = select(database, fields, is_set)
+    return {(network, name): spec.calls_per_executor for network, name, spec in rows}
 
 
 def _write(database: Database, placement: Placement) -> None:

@@ -29,10 +29,10 @@ def test_a_suspect_call_runs_only_after_its_start_is_counted() -> None:
     assert CallState.RUNNING not in reachable(CallState.SUSPECT, without=CallState.COUNTING)
 
 
-def test_a_call_that_started_is_released_only_with_an_outcome() -> None:
-    assert reachable(CallState.RUNNING, without=CallState.ENDED) == {
-        CallState.RUNNING, CallState.SHOWN, CallState.CLAIMED,
-    }  # fmt: skip
+def test_a_call_that_started_is_released_only_with_an_outcome_or_after_a_reset() -> None:
+    started = {CallState.RUNNING, CallState.SHOWN, CallState.CLAIMED}
+    following = set().union(*(TRANSITIONS[state] for state in started))
+    assert following - started == {CallState.ENDED, CallState.READY}
     assert reachable(CallState.ENDED) == {CallState.ENDED, CallState.RELEASED}
 
 

@@ -1,0 +1,215 @@
+"""Runs many calls at once: coroutines in the event loop of the main thread, plain functions in threads.
+
+Another thread reads the frames, so a blocked loop delays neither plain functions nor interruptions.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import os
+import signal
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext, suppress
+from functools import partial
+from types import FrameType
+from typing import Any
+
+from .call_threads import Threads, frame_of, raise_in
+from .console import Console
+from .event_loop import suspended_frames
+from .failures import failure_of, format_frames, stack_of
+from .functions import Python
+from .interrupts import GRACE, TIMEOUT, CallCancelled, timeout_error
+from .loop_watch import LoopWatch, blocking_frame
+from .monitoring import OPENTELEMETRY, SENTRY, monitored
+from .outcome_frames import send_outcome
+from .process import allow_open_files
+from .running_call import RunningCall, current, own_call
+from .values import Outcome, encode
+from .wire import INTERRUPT, INTERRUPTED, STOP, Wire
+
+
+class ManyCalls:
+    """The main loop of an executor with `calls_per_executor`; the worker limits the number of calls."""
+
+    def __init__(self, wire: Wire, console: Console, source: Python, capacity: int) -> None:
+        self._wire, self._console, self._source = wire, console, source
+        self._events = source.event_loop()
+        self._loop = self._events.loop
+        # The default has a few threads only, for which calls of `asyncio.to_thread` would wait.
+        self._loop.set_default_executor(ThreadPoolExecutor(max(32, capacity)))
+        self._calls: dict[str, RunningCall] = {}
+        self._threads = Threads()
+        self._lock = threading.Lock()
+        """Keeps an exception from being raised in a thread that has left its call."""
+        self._uncancelled: set[RunningCall] = set()
+        """Interrupted coroutines that the loop has not cancelled yet."""
+        self._watch = LoopWatch(wire, self._loop, self._calls, self._unblock)
+        self._loaded = contextvars.copy_context()
+        self._grace_ends = 0.0
+        self._is_stopped = False
+
+    def serve(self) -> None:
+        """Run calls until the executor is to exit."""
+        allow_open_files()
+        self._console.separate_calls()
+        signal.signal(TIMEOUT, self._raise_in_blocking_call)
+        self._events.run_for_thread = self._run_for_thread
+        for work in (self._read, self._watch.run):
+            threading.Thread(target=work, name="flowctl", daemon=True).start()
+        while not self._is_stopped:  # the code may stop the loop, or a task of it may exit
+            with suppress(SystemExit, KeyboardInterrupt, CallCancelled):
+                self._loop.run_forever()
+        self._events.run_for_thread = None
+
+    def _read(self) -> None:
+        try:
+            while (frame := self._wire.receive()) is not None and frame[0] != STOP:
+                kind, head, body = frame
+                if kind == INTERRUPT:
+                    self._interrupt(head)
+                else:
+                    self._start(head, body)
+        except BaseException as error:  # without this thread, all calls would wait forever
+            os.write(2, failure_of(error)["traceback"].encode(errors="replace"))
+            os._exit(70)
+        if frame is None:
+            os._exit(0)
+        while self._calls and time.monotonic() < self._grace_ends:  # they may still clean up
+            time.sleep(0.02)  # noqa: TID251 - this is the shutdown
+        self._is_stopped = True
+        self._loop.call_soon_threadsafe(self._loop.stop)
+
+    def _start(self, head: dict[str, Any], body: bytes) -> None:
+        call = RunningCall(head, body, self._console.new_capture(head["id"]))
+        self._calls[head["id"]] = call
+        context = self._loaded.copy()
+        context.run(current.set, call)
+        self._watch.wake()
+        if self._source.is_async(head):
+            self._loop.call_soon_threadsafe(self._create_task, call, context=context)
+            return
+        try:
+            self._threads.run(partial(context.run, self._run_in_thread, call))
+        except RuntimeError as error:  # the host allows no further thread
+            self._end(call, failure_of(error))
+
+    def _create_task(self, call: RunningCall) -> None:
+        asyncio.Task(self._run_in_loop(call), loop=self._loop)
+
+    async def _run_in_loop(self, call: RunningCall) -> None:
+        outcome: Any
+        try:
+            _enter_task(call)
+            with _monitored(call):
+                outcome = self._source.start(self._wire, call.head, call.body)
+                if not isinstance(outcome, Outcome):
+                    outcome = await outcome
+        except BaseException as error:
+            outcome = failure_of(error)
+            self._events.cancel_leftovers(call.task)
+        self._end(call, outcome)
+
+    def _run_in_thread(self, call: RunningCall) -> None:
+        outcome: Any
+        try:
+            try:
+                self._set_thread(call, threading.get_ident())
+                if call.error:
+                    raise call.error
+                with _monitored(call):
+                    outcome = self._source.start(self._wire, call.head, call.body)
+                    if not isinstance(outcome, Outcome):
+                        outcome = self._run_for_thread(outcome)
+            finally:
+                self._set_thread(call, 0)
+            own_call()  # an exception from `raise_in` arrives at the next call of a function
+        except BaseException as error:
+            outcome = failure_of(error)
+        self._end(call, outcome)
+
+    def _set_thread(self, call: RunningCall, thread: int) -> None:
+        with self._lock:
+            call.thread = thread
+
+    def _run_for_thread(self, awaitable: Any) -> Any:
+        """In the thread of a call: wait for a coroutine, such as that of an async hook."""
+        call = own_call()
+
+        async def run() -> Any:
+            if call is None or call.error:  # it cleans up
+                return await awaitable
+            try:
+                _enter_task(call)
+                return await awaitable
+            finally:
+                call.task = None
+
+        return asyncio.run_coroutine_threadsafe(run(), self._loop).result()
+
+    def _end(self, call: RunningCall, outcome: Outcome | dict[str, Any]) -> None:
+        duration, call.has_ended = time.perf_counter() - call.started, True
+        call.capture.finish()
+        if isinstance(outcome, Outcome):
+            outcome.sends = call.head.get("sends")
+        del self._calls[call.head["id"]]  # first: its retry has the same ID
+        try:
+            send_outcome(self._wire, call.head, outcome, duration)
+        except Exception as error:
+            send_outcome(self._wire, call.head, failure_of(error), duration)
+        call.task, call.body = None, b""  # background tasks keep its context
+
+    def _interrupt(self, head: dict[str, Any]) -> None:
+        """Report where a call is; cancel its coroutine, or raise an exception in its thread."""
+        call = self._calls.get(head["id"])
+        if call is None:
+            return
+        self._grace_ends = time.monotonic() + GRACE
+        with self._lock:
+            call.error = timeout_error() if head["is_timeout"] else CallCancelled()
+            if task := call.task:
+                self._report_place(call, format_frames(suspended_frames(task)), is_thread=False)
+                self._uncancelled.add(call)
+                self._loop.call_soon_threadsafe(self._cancel, call, task)
+            elif call.thread:
+                place = stack_of(frame_of(call.thread))
+                self._report_place(call, place, is_thread=True)
+                raise_in(call.thread, type(call.error))
+
+    def _cancel(self, call: RunningCall, task: Any) -> None:
+        if call in self._uncancelled:
+            self._uncancelled.discard(call)
+            task.cancel()
+
+    def _unblock(self) -> None:
+        if self._uncancelled:
+            signal.pthread_kill(threading.main_thread().ident or 0, TIMEOUT)
+
+    def _raise_in_blocking_call(self, _number: int, frame: FrameType | None) -> None:
+        """In a signal handler, which has the context of the code that blocks the loop."""
+        call = own_call()
+        if call and call.error and call in self._uncancelled and blocking_frame(frame):
+            if asyncio.current_task(self._loop) is call.task:
+                self._uncancelled.discard(call)
+            self._report_place(call, stack_of(frame), is_thread=False)
+            raise call.error
+
+    def _report_place(self, call: RunningCall, traceback: str, *, is_thread: bool) -> None:
+        head = {"id": call.head["id"], "traceback": traceback, "is_thread": is_thread}
+        self._wire.send(INTERRUPTED, encode(head))
+
+
+def _enter_task(call: RunningCall) -> None:
+    """Let interruptions find the present task; raise one that came earlier."""
+    call.task = asyncio.current_task()
+    if call.error:
+        raise call.error
+
+
+def _monitored(call: RunningCall) -> Any:
+    is_monitored = SENTRY in sys.modules or OPENTELEMETRY in sys.modules
+    return monitored(call.head) if is_monitored else nullcontext()

@@ -1,0 +1,32 @@
+"""The state of one of several calls in an executor; code finds that of its own call by a context variable."""
+
+from __future__ import annotations
+
+import time
+from contextvars import ContextVar
+from typing import Any
+
+
+class RunningCall:
+    """A call from its CALL frame to its outcome."""
+
+    task: Any = None
+    """The task that runs it, or that its thread waits for."""
+    thread = 0
+    """The identifier of its thread, while that runs the function."""
+    error: BaseException | None = None
+    """The timeout or cancellation that the worker requested."""
+    has_ended = False
+
+    def __init__(self, head: dict[str, Any], body: bytes, capture: Any) -> None:
+        self.head, self.body, self.capture = head, body, capture
+        self.started = time.perf_counter()
+
+
+current: ContextVar[RunningCall | None] = ContextVar("flowctl_call", default=None)
+
+
+def own_call() -> RunningCall | None:
+    """Return the call in whose context this code runs; None after its end, and in a serial executor."""
+    call = current.get()
+    return None if call is None or call.has_ended else call

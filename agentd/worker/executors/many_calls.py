@@ -1,0 +1,217 @@
+"""The executor that runs many calls at once; the other end is `agentd/runtime/many_calls.py`.
+
+Every frame names its call. A timeout or a cancellation ends only that call. If the call does not end, its
+outcome is reported without it, and the executor retires.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import OrderedDict, defaultdict
+from collections.abc import Callable, Sequence
+from functools import partial
+from math import ceil, inf
+
+from agentd.execution.frames import Frame, Kind
+from agentd.runtime.interrupts import GRACE
+from agentd.worker.call.active_call import ActiveCall, CallState
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors import outcomes
+from agentd.worker.executors.executor import EndedCall, ExecutorCallbacks, MakeOutcome, call_head
+from agentd.worker.executors.interruption import Interruption
+from agentd.worker.executors.process import ExecutorProcess, Phase
+from flowctl.clock import Clock
+from flowctl.model.calls.messages import Message
+
+log = logging.getLogger(__name__)
+
+ANSWER_SECONDS, THREAD_SECONDS = 1.0, 0.2
+"""Seconds in which the executor must confirm an interruption, and in which a thread must then end."""
+BLOCKED_SECONDS = 15.0
+"""Seconds for which a blocked event loop stays in the status of the worker."""
+_STEP = 0.05
+"""Timeouts within so many seconds are handled together: each causes a tick of the worker."""
+
+
+class ConcurrentExecutor:
+    """Implements `Executor` for `calls_per_executor`; no event takes time for each call that it holds."""
+
+    def __init__(
+        self, process: ExecutorProcess, callbacks: ExecutorCallbacks, clock: Clock, capacity: int
+    ) -> None:
+        self.process, self._callbacks, self._clock = process, callbacks, clock
+        self.capacity = capacity
+        self._calls: dict[str, ActiveCall] = {}
+        self.calls = self._calls.values()
+        self._by_limit: defaultdict[float | None, OrderedDict[str, ActiveCall]]
+        self._by_limit = defaultdict(OrderedDict)
+        """The calls that were not interrupted, oldest first, by the `timeout` of their socket."""
+        self._interruptions: dict[str, Interruption] = {}
+        self._deadline = inf
+        """No interruption has an earlier one."""
+        self._behind: list[ActiveCall] = []
+        """Other attempts of calls that run here: frames could not distinguish them."""
+        self._has_stuck_calls = self._is_oversized = False
+
+    def running_calls(self) -> Sequence[ActiveCall]:
+        """Return all its calls."""
+        return list(self.calls)
+
+    def rank(self, _now: float, _ahead: int, _packed: int) -> int | None:
+        """Prefer the least loaded executor."""
+        return len(self._calls) if len(self._calls) < self.capacity else None
+
+    def take(self, call: ActiveCall, now: float) -> None:
+        """Queue the frame of a call."""
+        call_id = call.message.id
+        if call_id in self._calls:
+            self._behind.append(call)
+            return
+        call.start(now, self._clock.now())
+        call.mask = self.process.mask
+        self._calls[call_id] = self._by_limit[call.route.socket.spec.timeout][call_id] = call
+        self.process.send(Kind.CALL, call_head(call), call.input.body)
+
+    def flush(self) -> bool:
+        """Write the frames of new calls and of interruptions."""
+        return self.process.flush()
+
+    def handle_frame(self, frame: Frame) -> EndedCall | None:
+        """Apply a frame to the call that it names."""
+        call_id, kind = str(frame.head.get("id")), frame.kind
+        call, interruption = self._calls.get(call_id), self._interruptions.get(call_id)
+        if call is None:
+            self._handle_other_frame(frame)
+        elif interruption and kind is Kind.INTERRUPTED:
+            interruption.traceback = self.process.mask.hide(str(frame.head["traceback"]))
+            self._set_deadline(interruption, THREAD_SECONDS if frame.head["is_thread"] else GRACE)
+        elif interruption and kind in (Kind.DONE, Kind.FAILED):
+            return self._finish(call, interruption.outcome())
+        elif interruption and kind is Kind.YIELD:
+            pass
+        elif outcome := outcomes.handle_frame(call, frame, self._clock):
+            return self._finish(call, outcome)
+        elif too_large := outcomes.too_many_outputs(call, self._clock):
+            self._interrupt(call, lambda _call, _clock: too_large)
+            self.flush()
+        return None
+
+    def _handle_other_frame(self, frame: Frame) -> None:
+        process = self.process
+        if frame.kind is Kind.OUTPUT:
+            process.log_output(str(frame.head.get("stream")), frame.body.decode(errors="replace"))
+        elif frame.kind is Kind.BLOCKED:
+            place, now = process.mask.hide(str(frame.head["place"])), self._clock.monotonic()
+            if now >= process.blocked_until:
+                log.warning("the event loop of executor %d is blocked at %s", process.number, place)
+            process.blocked_at, process.blocked_until = place, now + BLOCKED_SECONDS
+
+    def handle_output(self, stream: str, text: str) -> None:
+        """Add text to the only call, or log it."""
+        if call := self._only_call():
+            outcomes.take_output(call, stream, text)
+        else:
+            self.process.log_output(stream, text)
+
+    def supervise(self, now: float) -> float:
+        """Enforce the memory limit."""
+        memory = self.process.memory
+        if not memory.limit or self._is_oversized:
+            return inf
+        if now >= memory.due and memory.is_over(now, self._only_call()):
+            self.process.phase, self._is_oversized = Phase.BROKEN, True
+            self.process.kill()
+        return memory.due
+
+    def timeout_due(self, limit: float) -> float:
+        """Return when the next call exceeds its time limit, or its grace period."""
+        due = min([self._deadline, *(_due(calls, limit) for calls in self._by_limit.values())])
+        return due if due == inf else ceil(due / _STEP) * _STEP
+
+    def end_late(self, now: float, limit: float) -> None:
+        """Interrupt late calls; report those that outlast their grace period, and retire."""
+        for calls in list(self._by_limit.values()):
+            while now >= _due(calls, limit):
+                call = next(iter(calls.values()))
+                self._interrupt(call, partial(_timeout, call.time_limit(limit)), is_timeout=True)
+        stuck = [name for name, item in self._interruptions.items() if now >= item.deadline]
+        if stuck and self.process.phase is Phase.READY:
+            number = self.process.number
+            log.warning("replacing executor %d: an interrupted call did not end", number)
+            self.process.phase = Phase.RETIRING
+        self._has_stuck_calls |= bool(stuck)
+        self._end_interrupted(stuck)
+        self._deadline = min((item.deadline for item in self._interruptions.values()), default=inf)
+
+    def cancel(self, matches: Callable[[Message], bool], outcome: MakeOutcome) -> None:
+        """Interrupt the calls that match."""
+        self._return_behind()
+        for call_id, call in self._calls.items():
+            if call_id not in self._interruptions and matches(call.message):
+                self._interrupt(call, outcome)
+
+    def handle_exit(self, status: int) -> None:
+        """Fail a call that was alone; keep several, as any of them may have ended the process."""
+        call, memory = self._only_call(), self.process.memory
+        self.abandon()
+        if not self._calls:
+            return
+        is_oversized = self._is_oversized or memory.was_enforced(call)
+        cause = memory.reason() if is_oversized else f"status {status}"
+        log.warning(
+            "executor %d ended with %s; calls: %d", self.process.number, cause, len(self.calls)
+        )
+        if call and is_oversized:
+            self._callbacks.ended([self._finish(call, memory.outcome(call, self._clock))])
+        elif call:
+            self._callbacks.ended(
+                [self._finish(call, outcomes.from_crash(call, status, self._clock))]
+            )
+
+    def abandon(self) -> None:
+        """Report the calls that were interrupted."""
+        self._return_behind()
+        self._end_interrupted(list(self._interruptions))
+
+    def _only_call(self) -> ActiveCall | None:
+        is_alone = len(self._calls) == 1 and not self._has_stuck_calls
+        return next(iter(self.calls)) if is_alone else None
+
+    def _interrupt(self, call: ActiveCall, outcome: MakeOutcome, is_timeout: bool = False) -> None:
+        call_id = call.message.id
+        del self._by_limit[call.route.socket.spec.timeout][call_id]
+        self._interruptions[call_id] = Interruption(partial(outcome, call, self._clock), inf)
+        self._set_deadline(self._interruptions[call_id], ANSWER_SECONDS)
+        self.process.send(Kind.INTERRUPT, {"id": call_id, "is_timeout": is_timeout})
+
+    def _set_deadline(self, interruption: Interruption, seconds: float) -> None:
+        interruption.deadline = self._clock.monotonic() + seconds
+        self._deadline = min(self._deadline, interruption.deadline)
+
+    def _end_interrupted(self, ids: Sequence[str]) -> None:
+        if ended := [self._finish(self._calls[i], self._interruptions[i].outcome()) for i in ids]:
+            self._callbacks.ended(ended)
+
+    def _finish(self, call: ActiveCall, outcome: CallEnd) -> EndedCall:
+        call_id = call.message.id
+        del self._calls[call_id]
+        if not self._interruptions.pop(call_id, None):
+            del self._by_limit[call.route.socket.spec.timeout][call_id]
+        call.move(CallState.ENDED)
+        self._return_behind()
+        return call, outcome
+
+    def _return_behind(self) -> None:
+        if self._behind:
+            calls, self._behind = self._behind, []
+            self._callbacks.returned(calls)
+
+
+def _due(calls: OrderedDict[str, ActiveCall], limit: float) -> float:
+    """Return when the first of these calls exceeds its time limit."""
+    call = next(iter(calls.values()), None)
+    return call.started + (call.time_limit(limit) or inf) if call else inf
+
+
+def _timeout(limit: float, call: ActiveCall, clock: Clock) -> CallEnd:
+    return outcomes.from_timeout(call, limit, clock)
