@@ -25,10 +25,12 @@ from flowctl.api.metrics import MetricsHandler
 from flowctl.api.problems import problem, response_of
 from flowctl.api.reading import ReadHandlers
 from flowctl.api.streams import Streams
+from flowctl.api.webhooks import WebhookHandler
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import FlowError
 from flowctl.exit_codes import DENIED, TIMEOUT
+from flowctl.model.networks import webhooks
 from flowctl.services.control import check_servers
 from flowctl.services.networks import sockets
 
@@ -78,6 +80,7 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
     without_token = [
         Route("/", page),
         Route(_HEALTH, Health(session).answer),
+        Route(webhooks.PATH + "{id}", WebhookHandler(session, limits).answer, methods=["POST"]),
     ]
     routes = [
         *without_token,

@@ -24,7 +24,7 @@ from flowctl.model.calls.values import NULL
 from flowctl.model.cluster.access import Right, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
-from flowctl.services.calls import calls, cancellations, queued
+from flowctl.services.calls import calls, cancellations, http_bodies, queued
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
@@ -94,7 +94,7 @@ class CallHandlers:
         """Return the socket of a request and the input of its call; raise what makes the input invalid."""
         kind, named = request.headers.get("content-type", ""), request.query_params.get("named")
         encoding = request.headers.get("content-encoding", "")
-        body = inputs.decompress(body, encoding, self._limits.body)
+        body = http_bodies.decompress(body, encoding, self._limits.body)
         payloads = inputs.payloads_of(body, kind, is_named=named in ("", "1", "true"))
         address = f"{request.path_params['network']}/{request.path_params['socket']}"
         find = partial(self._session.socket, address, is_awaited=is_awaited)

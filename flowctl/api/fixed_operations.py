@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
 from flowctl.render.basics.kinds import KINDS
 
@@ -22,6 +23,7 @@ def fixed_operations() -> dict[str, Schema]:
     return {
         "/health": {"get": without_token(health)},
         "/metrics": {"get": _read_operation("metrics", "Metrics of the cluster", {"200": text})},
+        **_of_webhooks(),
         **_of_calls(),
         **_of_streams(),
         **_of_objects(),
@@ -33,8 +35,24 @@ def without_token(operation: Schema) -> Schema:
     return operation | {"security": []}
 
 
+def _of_webhooks() -> dict[str, Schema]:
+    responses = {
+        "200": {"description": "The call is durable, or the request was a verification"},
+        "401": problem("The signature is missing, wrong or too old"),
+        "503": problem("The delivery was not accepted; send it again later"),
+    }
+    operation = _read_operation("deliver", "Deliver a request to a webhook", responses)
+    body = {"description": "JSON, a form, text or bytes", "content": _ANY_JSON}
+    return {
+        webhooks.PATH + "{id}": {
+            "parameters": [_path("id", "From `flowctl show socket NAME`", _ID)],
+            "post": without_token(operation | {"requestBody": body}),
+        }
+    }
+
+
 def _of_calls() -> dict[str, Schema]:
-    call = _path("id", "ID of a call", {"type": "string", "pattern": "^[0-9a-f]{32}$"})
+    call = _path("id", "ID of a call", _ID)
     results = {"200": _json("The result"), "202": accepted_response("There is no result yet")}
     cancelled = {
         "204": {"description": "The call is cancelled: no worker will start it"},
@@ -196,6 +214,7 @@ def _count(most: int) -> Schema:
 
 
 _TEXT: Schema = {"type": "string"}
+_ID = _TEXT | {"pattern": "^[0-9a-f]{32}$"}
 _SECONDS = "[0-9]{1,9}([.][0-9]+)?"
 _AGE = "[0-9]{1,4}([.][0-9]+)?[smhd]"
 _CLOCK = "([01][0-9]|2[0-3]):[0-5][0-9]"

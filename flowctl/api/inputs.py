@@ -2,54 +2,24 @@
 
 from __future__ import annotations
 
-import gzip
-import io
-import zlib
 from collections.abc import Sequence
 
 import msgspec
 
 from flowctl import decoding
 from flowctl.api.openapi import requires_body, takes_text
-from flowctl.api.problems import RejectedInput, UnsupportedType
-from flowctl.errors import InvalidInput, TooLarge
+from flowctl.api.problems import RejectedInput
+from flowctl.errors import InvalidInput
 from flowctl.model.calls.joining import needs, takes
 from flowctl.model.calls.messages import Payload
-from flowctl.model.calls.values import BYTES, TEXT
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.load import input_checks
 from flowctl.recipe.syntax.json_schema import Violation
-from flowctl.services.calls import calls
+from flowctl.services.calls import http_bodies
+from flowctl.services.calls.http_bodies import UnsupportedType
 
 _MAX_NAME = 250
 """Characters of the name of an argument: it travels in a header."""
-
-
-def decompress(body: bytes, encoding: str, limit: int) -> bytes:
-    """Return a body without its `Content-Encoding`.
-
-    Raises:
-        UnsupportedType: the encoding is not gzip.
-        InvalidInput: the body is damaged.
-        TooLarge: it has more than `limit` bytes.
-    """
-    name = encoding.strip().lower()
-    if name in ("", "identity"):
-        return body
-    if name not in ("gzip", "x-gzip"):
-        raise UnsupportedType(f'cannot read Content-Encoding "{name}"', remedy="use gzip, or none")
-    try:
-        plain = gzip.GzipFile(fileobj=io.BytesIO(body)).read(limit + 1)
-    except (OSError, EOFError, zlib.error) as error:
-        raise InvalidInput(
-            f"the body is not valid gzip: {error}", remedy="compress it, or omit Content-Encoding"
-        ) from error
-    if len(plain) > limit:
-        raise TooLarge(
-            f"the decompressed request is larger than {limit:,} bytes",
-            remedy="send a path or URL of the data",
-        )
-    return plain
 
 
 def refuse_unknown_arguments(socket: Socket, payloads: Sequence[Payload]) -> None:
@@ -91,7 +61,7 @@ def _values(socket: Socket, payloads: Sequence[Payload]) -> dict[str, object]:
 
 def refuse_impossible(socket: Socket, content_type: str, *, has_input: bool) -> None:
     """Refuse a request whose body cannot be the input of the function, or lacks it."""
-    if content_type.lower().startswith((TEXT, BYTES)) and not takes_text(socket):
+    if http_bodies.is_text_or_bytes(content_type) and not takes_text(socket):
         raise UnsupportedType(
             f'{socket.name} cannot read "{content_type}"', remedy="send application/json"
         )
@@ -99,19 +69,8 @@ def refuse_impossible(socket: Socket, content_type: str, *, has_input: bool) -> 
         raise InvalidInput(f"{socket.name} needs an input", remedy="send it as the body")
 
 
-def _json_payload(body: bytes) -> Payload:
-    """Return the payload of a JSON body; errors name no options of the command line."""
-    try:
-        return calls.json_payload(body)
-    except InvalidInput as error:
-        if "--" not in error.remedy:
-            raise
-        remedy = "send one JSON value, or text with Content-Type: text/plain"
-        raise InvalidInput(error.message, remedy=remedy) from error
-
-
 def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Sequence[Payload]:
-    """Return the input of a call; with `is_named`, each member of a JSON object is an argument.
+    """Return the input of a call; with `is_named`, each member of a JSON object or form is an argument.
 
     >>> [item.body for item in payloads_of(b"", "")]
     [b'null']
@@ -121,25 +80,9 @@ def payloads_of(body: bytes, content_type: str, *, is_named: bool = False) -> Se
     Raises:
         InvalidInput: the body is not what its type says.
     """
-    kind = content_type.partition(";")[0].strip().lower()
-    if kind == BYTES:
-        return [calls.bytes_payload(body)]
-    if kind == TEXT:
-        try:
-            return [calls.text_payload(body.decode())]
-        except UnicodeDecodeError as error:
-            raise InvalidInput("the text is not UTF-8") from error
-    if kind not in (
-        "",
-        "application/json",
-        "application/x-www-form-urlencoded",
-    ) and not kind.endswith("+json"):
-        raise UnsupportedType(
-            f'cannot read "{kind}"',
-            remedy="send application/json, text/plain or application/octet-stream",
-        )
-    payload = _json_payload(body or b"null")
-    return _arguments(payload) if is_named else [payload]
+    payload = http_bodies.payload_of(body, content_type)
+    has_members = not http_bodies.is_text_or_bytes(content_type)
+    return _arguments(payload) if is_named and has_members else [payload]
 
 
 def _arguments(payload: Payload) -> list[Payload]:

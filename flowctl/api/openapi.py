@@ -183,7 +183,7 @@ def _request_body(socket: Socket, name: str, components: dict[str, Schema]) -> S
         content["text/plain"] = {"schema": schema}
     body: Schema = {"required": requires_body(socket), "content": content}
     if takes_text(socket):
-        body["description"] = "JSON, text (text/plain) or bytes (application/octet-stream)"
+        body["description"] = "JSON, a form, text (text/*, XML) or bytes (any other type)"
     return body
 
 

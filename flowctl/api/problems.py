@@ -12,13 +12,13 @@ from flowctl.errors import (
     CallFailed,
     FlowError,
     InvalidArguments,
-    InvalidInput,
     Malformed,
     PublishFailed,
     RecipeError,
     TooLarge,
 )
 from flowctl.render.basics.table import Document
+from flowctl.services.calls.http_bodies import UnsupportedType
 
 _STATUSES = {
     exit_codes.FAILED: HTTPStatus.INTERNAL_SERVER_ERROR,
@@ -32,10 +32,6 @@ _STATUSES = {
     exit_codes.TIMEOUT: HTTPStatus.GATEWAY_TIMEOUT,
 }
 """HTTP status of each exit code."""
-
-
-class UnsupportedType(InvalidInput):
-    """The server, or the function, cannot read a body of this type."""
 
 
 class RejectedInput(Malformed):
@@ -75,7 +71,7 @@ def problem(
 def response_of(error: FlowError, pending_call: str = "") -> Response:
     """Return the response for an error of flowctl; `pending_call` was accepted before it, and continues."""
     more: Document = {"code": exit_codes.code_of(error)}
-    status, headers = _status(error), {}
+    status, headers = status_of(error), {}
     if isinstance(error, CallFailed | RejectedInput):
         more["kind"] = error.kind
     if isinstance(error, InvalidArguments):
@@ -91,7 +87,8 @@ def response_of(error: FlowError, pending_call: str = "") -> Response:
     return problem(status, error.message, remedy=error.remedy, headers=headers, **more)
 
 
-def _status(error: FlowError) -> HTTPStatus:
+def status_of(error: FlowError) -> HTTPStatus:
+    """Return the status of the response for an error."""
     match error:
         case TooLarge():
             return HTTPStatus.REQUEST_ENTITY_TOO_LARGE

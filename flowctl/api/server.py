@@ -9,6 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import uvicorn
+from starlette.middleware.cors import CORSMiddleware
+from starlette.types import ASGIApp
 
 from flowctl.api.access import Limits as Limits
 from flowctl.api.application import application
@@ -35,6 +37,8 @@ class ServerOptions:
     certificate: str
     key: str
     limits: Limits
+    origins: tuple[str, ...] = ()
+    """Those whose pages may use the API in a browser; `*` for all."""
 
 
 class _Server(uvicorn.Server):
@@ -80,7 +84,7 @@ def serve(settings: Settings, options: ServerOptions, on_ready: Callable[[str], 
     try:
         app, streams = application(session, options.limits)
         config = uvicorn.Config(
-            app, log_config=None, access_log=False, lifespan="off", server_header=False,
+            _with_cors(app, options.origins), log_config=None, access_log=False, lifespan="off", server_header=False,
             ssl_certfile=options.certificate or None, ssl_keyfile=options.key or None,
             timeout_graceful_shutdown=_SHUTDOWN,
         )  # fmt: skip
@@ -94,6 +98,15 @@ def serve(settings: Settings, options: ServerOptions, on_ready: Callable[[str], 
     finally:
         session.close()
         listener.close()
+
+
+def _with_cors(app: ASGIApp, origins: tuple[str, ...]) -> ASGIApp:
+    """Wrap the whole application, so that pages can also read internal errors and the 503 of overload."""
+    if not origins:
+        return app
+    exposed = ("Flowctl-Call", "Location", "Retry-After")
+    methods = ("GET", "POST", "DELETE")
+    return CORSMiddleware(app, origins, methods, allow_headers=["*"], expose_headers=exposed)
 
 
 def _listen(host: str, port: int) -> socket.socket:

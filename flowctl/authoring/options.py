@@ -103,6 +103,7 @@ class SocketOptions(TypedDict, total=False):
     timeout: str | float | timedelta
     retry: int | Mapping[str, Json]
     rate: str | Mapping[str, Json]
+    webhook: Literal[True, "github", "stripe", "slack", "standard"] | Mapping[str, Json]
     cron: str
     every: str | float | timedelta
     at: str | datetime

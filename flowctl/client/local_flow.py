@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from datetime import datetime, timedelta
 from math import inf
@@ -109,6 +109,27 @@ class LocalFlow:
         """Send a JSON value or bytes to a socket of a loaded network, such as `price.total`."""
         return self._send(self._socket(socket), payload(value), SendOptions(is_checked=True))
 
+    def deliver(
+        self,
+        webhook: Task[..., Any] | str,
+        body: object = b"",
+        headers: Mapping[str, str] | None = None,
+    ) -> Handle[Any] | None:
+        """Deliver a request to a webhook as `flowctl serve` does, but without checking a signature.
+
+        The body is bytes or text with a `Content-Type` header, or a JSON value. A verification returns None.
+        """
+        from flowctl.services.calls import webhooks
+
+        if not isinstance(body, bytes):
+            body = body.encode() if isinstance(body, str) else payload(body).body
+        socket = self._socket(webhook)
+        named = {name.lower(): value for name, value in (headers or {}).items()}
+        found = webhooks.read(socket, named, body)
+        if isinstance(found, webhooks.Verification):
+            return None
+        return self._send(socket, found.payload, found.options, ids=found.ids)
+
     def pause(self) -> None:
         """Only record further sends, until `resume`."""
         self._is_paused = True
@@ -182,15 +203,22 @@ class LocalFlow:
         return calls.page(self._control, only)[0]
 
     def _send(
-        self, socket: Socket, value: Payload, options: SendOptions, result: Converter | None = None
+        self,
+        socket: Socket,
+        value: Payload,
+        options: SendOptions,
+        result: Converter | None = None,
+        ids: Sequence[CallId] = (),
     ) -> Handle[Any]:
         with self._lock:
-            pending = self._enqueue(socket, value, options)
+            pending = self._enqueue(socket, value, options, ids)
             self._run(self._queue.now)
         return _LocalHandle(self, pending, result)
 
-    def _enqueue(self, socket: Socket, value: Payload, options: SendOptions) -> PendingCall:
-        (message,) = calls.messages(self._control, socket, [value], options)
+    def _enqueue(
+        self, socket: Socket, value: Payload, options: SendOptions, ids: Sequence[CallId] = ()
+    ) -> PendingCall:
+        (message,) = calls.messages(self._control, socket, [value], options, ids=ids)
         self._queue.add([Outgoing(queue=socket.queue, message=message, delay=options.delay)])
         return PendingCall([message.id])
 

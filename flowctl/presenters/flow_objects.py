@@ -76,7 +76,14 @@ def _socket(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     waiting = join_views.joins(joins.of_socket(control, found), now)
     moving = _levels(control, found.network, found.queue, dead_queue(found.queue))
-    return flow_views.socket_sheet(found, all_plugs, now, waiting, moving)
+    sheet = flow_views.socket_sheet(found, all_plugs, now, waiting, moving)
+    if found.spec.webhook is None:
+        return sheet
+    from flowctl.render.cluster.health import with_findings
+    from flowctl.services.monitoring.checks import refused_deliveries
+
+    refused = refused_deliveries(control, found.network)
+    return with_findings(sheet, [finding for finding in refused if finding.name == found.name])
 
 
 def _levels(control: Control, network: str, *names: str) -> Table:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import Annotated
 
@@ -27,9 +28,25 @@ def _body_size(text: str) -> int:
     raise InvalidInput(f'--max-body: invalid size "{text}"', remedy="write 500K or 20MB")
 
 
+def _origin(text: str) -> str:
+    """Return an origin as browsers send it.
+
+    >>> _origin("https://Shop.example.org:443/"), _origin("http://[::1]:3000")
+    ('https://shop.example.org', 'http://[::1]:3000')
+    """
+    origin = text.lower().removesuffix("/")
+    if not re.fullmatch(r"\*|[a-z][a-z0-9+.-]*://([a-z0-9_.-]+|\[[0-9a-f:]+\])(:[0-9]+)?", origin):
+        raise InvalidInput(
+            f'--cors: invalid origin "{text}"',
+            remedy="write a scheme and a host without a path, such as https://shop.example.org",
+        )
+    return re.sub(r"^(http://.+):80$|^(https://.+):443$", r"\1\2", origin)
+
+
 @app.command(
     name="serve",
-    epilog="flowctl serve\nflowctl serve --host 0.0.0.0 --certificate cert.pem --key key.pem",
+    epilog="flowctl serve\nflowctl serve --host 0.0.0.0 --certificate cert.pem --key key.pem\n"
+    "flowctl serve --cors https://shop.example.org",
 )
 def serve(
     ctx: typer.Context,
@@ -52,13 +69,22 @@ def serve(
     max_requests: Annotated[
         int, typer.Option("--max-requests", min=1, help="Maximum number of parallel requests.")
     ] = 200,
+    cors: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--cors",
+            metavar="ORIGIN",
+            help="Let pages of this origin use the API in a browser (repeatable); '*' for all.",
+        ),
+    ] = None,
 ) -> None:
     """Serve the HTTP API until Ctrl-C: call sockets, read status and records, follow events.
 
-    Every request needs a token (`flowctl token add`). The documentation is at the address that is
-    printed, the OpenAPI description at /openapi.json.
+    Every request needs a token (`flowctl token add`), except deliveries to webhooks. The documentation is
+    at the address that is printed, the OpenAPI description at /openapi.json.
     """
     session, body = session_of(ctx), _body_size(max_body)
+    origins = tuple(_origin(part.strip()) for text in cors or () for part in text.split(","))
     try:
         from flowctl.api.server import Limits, ServerOptions
         from flowctl.api.server import serve as run
@@ -76,7 +102,7 @@ def serve(
         accounts.check_logins_possible(control)
     log.set_up(session.settings.log_level, session.settings.log_format)
     limits = Limits(body=body, wait=seconds(max_wait), requests=max_requests)
-    options = ServerOptions(host, port, certificate, key, limits)
+    options = ServerOptions(host, port, certificate, key, limits, origins)
     run(
         session.settings,
         options,

@@ -31,6 +31,7 @@ from flowctl.model.networks.limits import Rate, RateScope, Retry, Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import Inline, InlineKind
 from flowctl.model.networks.source import AUTO
+from flowctl.model.networks.webhooks import Webhook
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.build import default_concurrency, default_module
 from flowctl.recipe.load.comments import Comments
@@ -192,11 +193,17 @@ def _rate(rate: Rate) -> Any:
     return short if short and rate.scope is RateScope.PROCESSOR else _record(rate)
 
 
+def _webhook(webhook: Webhook) -> Any:
+    values = _keys(webhook)
+    return _Flow(values) if values.keys() - {"signature"} else values.get("signature", True)
+
+
 _SHORT: dict[type[Struct], Callable[[Any], Any]] = {
     Scale: lambda scale: _short(scale, min=scale.min, max=scale.max),
     Retry: lambda retry: _short(retry, max=retry.max),
     Join: lambda join: _short(join, mode=join.mode.value),
     Rate: _rate,
+    Webhook: _webhook,
     Container: lambda container: _short(container, image=container.image),
 }
 

@@ -114,7 +114,9 @@ class Part:
             yield structs.replace(
                 copy,
                 # Scheduled calls belong to the network itself: each copy would repeat them.
-                sockets=tuple(structs.replace(socket, schedule=None) for socket in spec.sockets),
+                sockets=tuple(
+                    structs.replace(socket, schedule=None, webhook=None) for socket in spec.sockets
+                ),
                 concurrency=_concurrency(spec, present.get(copy.name)),
                 enabled=spec.enabled and self.user.enabled,
                 group=self.user.name,

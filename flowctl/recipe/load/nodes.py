@@ -22,6 +22,7 @@ from flowctl.model.networks.nodes import (
     ProcessorType,
 )
 from flowctl.recipe.load.canvases import check_canvases
+from flowctl.recipe.load.webhooks import check_webhook
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.json_schema import schema_problem
 
@@ -72,6 +73,7 @@ def check_nodes(processors: Sequence[ProcessorSpec], placed: Placed, notes: Note
         for socket in processor.sockets:
             path = f"processors.{processor.name}.sockets.{socket.name}"
             _check_socket(path, processor, socket, notes)
+            check_webhook(path, processor, socket, notes)
     for path, plug in placed:
         check_ends(path, plug, known, notes)
 

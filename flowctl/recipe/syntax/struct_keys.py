@@ -16,6 +16,7 @@ from flowctl.model.networks.flow import Join
 from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.secret import SecretReference
+from flowctl.model.networks.webhooks import Webhook
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Plain, RecordKind
 
@@ -28,6 +29,7 @@ _RECORDS: dict[Any, tuple[str, Plain | None]] = {
     QueueLimits: ("limits of a queue", None),
     Container: ("a container", scalars.CONTAINER),
     Reservation: ("what each executor reserves", None),
+    Webhook: ("a webhook", scalars.WEBHOOK),
     SecretReference: ("a secret", scalars.TEXT),
 }
 """The title and the short form of each struct that is the value of a key."""

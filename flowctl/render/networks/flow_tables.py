@@ -23,6 +23,7 @@ from flowctl.model.networks.flow import (
     schedule_text,
 )
 from flowctl.model.networks.locks import Lock
+from flowctl.model.networks.webhooks import PATH
 from flowctl.text.formatting import NOTHING, age, clock_time, duration, plain, size
 
 if TYPE_CHECKING:
@@ -263,6 +264,14 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
     return tuple((key, text) for key, text in found.items() if text)
 
 
+def _webhook(socket: Socket) -> tuple[tuple[str, str], ...]:
+    if (webhook := socket.spec.webhook) is None:
+        return ()
+    secrets = " or ".join(webhook.secrets())
+    signature = f"{webhook.signature}, with secret {secrets}" if secrets else "none"
+    return ("webhook", f"POST {PATH}{socket.id}"), ("signature", signature)
+
+
 def socket_sheet(
     socket: Socket,
     own_plugs: Sequence[Plug],
@@ -283,8 +292,9 @@ def socket_sheet(
     return Sheet(
         kind="socket",
         name=socket.name,
-        properties=properties(SOCKETS, socket, now) + _own_limits(socket.spec),
+        properties=properties(SOCKETS, socket, now) + _own_limits(socket.spec) + _webhook(socket),
         document=builtin(socket)
+        | ({"webhook": PATH + socket.id} if socket.spec.webhook else {})
         | ({"joins": list(joins.items)} if joins else {})
         | ({"queues": list(queues.items)} if queues else {}),
         tables=tuple(item for item in tables if item[1].rows),

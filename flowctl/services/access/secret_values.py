@@ -100,7 +100,7 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
     network = scope(control, network)
     users = defaultdict[tuple[str, str], list[str]](list)
     for processor in control.store.flows.processors(network):
-        for name in processor.spec.secrets():
+        for name in processor.spec.all_secrets():
             users[processor.network, name].append(processor.name)
     stored = {
         (item.network, item.name): item for item in control.store.secrets.list_secrets(network)
@@ -141,7 +141,7 @@ def delete(control: Control, address: str, *, force: bool = False) -> str:
     users = [
         processor.name
         for processor in control.store.flows.processors(network)
-        if name in processor.spec.secrets()
+        if name in processor.spec.all_secrets()
     ]
     known = {secret.name for secret in control.store.secrets.list_secrets(network)}
     if users and name in known and not force:

@@ -44,6 +44,10 @@ _KEY_CHECK = 2.0
 """Seconds that a send with a key waits for the database."""
 
 
+class CancelledKey(Refused):
+    """The key of a send belongs to a cancelled call."""
+
+
 class KeyCheck(Struct, frozen=True):
     """What earlier sends with the same key mean for some messages."""
 
@@ -113,7 +117,7 @@ def send(
 
 def cancelled_key(call_id: CallId) -> Refused:
     """Return the error for a send whose key belongs to a cancelled call."""
-    return Refused(
+    return CancelledKey(
         f"nothing was sent: the key belongs to call {call_id}, which was cancelled",
         remedy="send it with another key",
     )

@@ -98,7 +98,7 @@ def _copy_report(
     plugs: dict[str, str],
 ) -> Copied:
     missing: list[str] = []
-    if secrets := {secret for spec in copies for secret in spec.secrets()}:
+    if secrets := {secret for spec in copies for secret in spec.all_secrets()}:
         from flowctl.services.access import secret_values  # loads `cryptography`
 
         known = secret_values.missing_secrets(control, network)

@@ -19,6 +19,7 @@ from flowctl.model.cluster.alerts import subject
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease, Worker
 from flowctl.model.networks.flow import Processor
+from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings
@@ -33,6 +34,7 @@ from flowctl.text.formatting import age, duration
 _LONG_TRANSACTION = 60.0
 _SKEW = 5.0
 """Maximum seconds that a heartbeat may be in the future."""
+_RECENT_REFUSAL = timedelta(minutes=10)
 _MOST_FAILURES = 1000
 """Maximum failures of one minute that are read."""
 
@@ -142,6 +144,27 @@ def _joins(seen: Observation) -> Iterator[Finding]:
             yield findings.incomplete_joins(joins, now, has_failed=False)
 
 
+def _webhooks(seen: Observation) -> Iterator[Finding]:
+    if any(own.webhook for processor in seen.processors for own in processor.spec.sockets):
+        yield from refused_deliveries(seen.control, seen.network)
+
+
+def refused_deliveries(control: Control, network: str) -> list[Finding]:
+    """Return a finding for each recent reason for which a webhook refused deliveries."""
+    now = control.clock.now()
+    events = control.store.events.list(
+        "socket", network=network, action=REFUSED, since=now - _RECENT_REFUSAL, newest=True
+    )
+    return distinct(
+        Finding(
+            "webhooks", Severity.WARNING, f"webhook {event.object} refused deliveries: {event.note}",
+            details=f" ({age(event.at, now)} ago)", kind="socket", name=event.object,
+            network=event.network, processor=event.object.partition(".")[0],
+        )
+        for event in reversed(events)
+    )  # fmt: skip
+
+
 def _calls(seen: Observation) -> Iterator[Finding]:
     return (finding for finding, _ in recent_failures(seen.control, seen.network))
 
@@ -229,6 +252,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _queues,
     _calls,
     _joins,
+    _webhooks,
     _library,
     _copies,
     _clocks,

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from flowctl.clock import within
 from flowctl.errors import Denied
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
+from flowctl.model.networks.webhooks import PATH
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.changes.diff import Changes, with_edited
 from flowctl.services import change_log
@@ -181,16 +182,24 @@ def _refresh(control: Control, planned: Plan, action: str) -> Applied:
 def _notes(control: Control, planned: Plan) -> Iterator[str]:
     for queue, count in planned.waiting.items():
         yield f"{plural(count, 'message')} left in {queue}: flowctl queue move {queue} OTHER"
-    if any(spec.network or spec.secrets() for spec in planned.recipe.spec.processors):
+    if any(spec.network or spec.all_secrets() for spec in planned.recipe.spec.processors):
         from flowctl.services.access import secret_values  # loads `cryptography`
 
         for secret in secret_values.missing_secrets(control, planned.changes.network):
             yield f"secret {secret} has no value: flowctl secret set {secret}"
+    yield from _webhook_addresses(control, planned.recipe.spec)
     for change in planned.changes.changes:
         if change.edited and not (
             isinstance(change.after, ProcessorSpec) and change.after.source.snapshot
         ):
             yield f"changed on disk since {change.name} loaded it: {first_of(change.edited)}"
+
+
+def _webhook_addresses(control: Control, network: NetworkSpec) -> Iterator[str]:
+    if any(own.webhook for spec in network.processors for own in spec.sockets):
+        for socket in control.store.flows.sockets(network.name):
+            if socket.spec.webhook:
+                yield f"webhook {socket.name}: POST {PATH}{socket.id} (flowctl serve)"
 
 
 def by_dependency(plans: Sequence[Plan]) -> list[Plan]:

@@ -120,6 +120,11 @@ class Flows(Repository):
         """
         return flow_queries.socket(self.database, name, network)
 
+    @snapshot
+    def socket_with_id(self, socket_id: str) -> Socket | None:
+        """Return the socket with this ID, if there is one."""
+        return next(iter(flow_queries.sockets(self.database, SocketRow.id == socket_id)), None)
+
     @reading
     def plugs(self, network: str = "") -> list[Plug]:
         """Return the plugs of a network, or of all."""

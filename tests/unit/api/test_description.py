@@ -9,10 +9,11 @@ import pytest
 from msgspec import structs
 
 from flowctl.api.openapi import document, takes_text
-from flowctl.api.problems import UnsupportedType, response_of
+from flowctl.api.problems import response_of
 from flowctl.errors import CallFailed, InvalidInput
 from flowctl.model.networks.flow import Argument, Socket, SocketSpec, Task
 from flowctl.recipe.syntax.times import moment
+from flowctl.services.calls.http_bodies import UnsupportedType
 from tests.stores import NOON
 
 SOCKET = Socket(

@@ -1,0 +1,116 @@
+"""`POST /hooks/ID`: deliveries to webhooks. They have no token, so answers reveal nothing of the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import suppress
+from http import HTTPStatus
+
+from starlette.requests import Request
+from starlette.responses import PlainTextResponse, Response
+
+from flowctl.api import inputs
+from flowctl.api.access import Limits, SlowRequest, body_of
+from flowctl.api.problems import problem, status_of
+from flowctl.client.session import ClientSession
+from flowctl.clock import within
+from flowctl.errors import FlowError, Misconfigured, NotFound, PublishFailed
+from flowctl.model.calls.webhook_signatures import InvalidSignature
+from flowctl.model.networks.flow import Socket
+from flowctl.services.access.secret_keys import PrivateKeys
+from flowctl.services.calls import calls, http_bodies, webhooks
+
+_log = logging.getLogger(__name__)
+_TIMEOUT = 8.0
+"""Seconds to wait for the database and the broker; GitHub waits for ten."""
+_RECORD_TIMEOUT = 1.0
+_QUIET = 60.0
+"""Seconds in which further refusals for the same reason are not recorded: anybody can cause them."""
+_REASONS = {
+    HTTPStatus.BAD_REQUEST: "the body is not what its Content-Type says",
+    HTTPStatus.REQUEST_TIMEOUT: "the body did not arrive in time",
+    HTTPStatus.REQUEST_ENTITY_TOO_LARGE: "the body is too large; see --max-body of flowctl serve",
+    HTTPStatus.UNSUPPORTED_MEDIA_TYPE: "the body has an unknown charset or Content-Encoding",
+    HTTPStatus.UNPROCESSABLE_ENTITY: "the input does not match the schema or the annotations",
+}
+"""Recorded instead of the messages of errors, which may quote the body."""
+
+
+class WebhookHandler:
+    """Answers 200 once a delivery is durable, 4xx if a repeat would fail again, and otherwise 503."""
+
+    def __init__(self, session: ClientSession, limits: Limits) -> None:
+        self._session = session
+        self._limits = limits
+        self._keys = PrivateKeys(session.settings.secret_keys)
+        self._recorded_at: dict[tuple[str, str], float] = {}
+        """By the ID of the socket and the reason."""
+
+    async def answer(self, request: Request) -> Response:
+        """Answer a request."""
+        socket = None
+        try:
+            with within(_TIMEOUT):
+                control, socket_id = self._session.control, request.path_params["id"]
+                socket = await asyncio.to_thread(webhooks.find, control, socket_id)
+            body = await body_of(request, self._limits)
+            with within(_TIMEOUT):
+                return await asyncio.to_thread(self._accept, socket, dict(request.headers), body)
+        except FlowError as error:
+            if socket is None and isinstance(error, NotFound):
+                raise
+            await self._report(socket, _reason(error))
+            return _refusal(error)
+
+    def _accept(self, socket: Socket, headers: dict[str, str], body: bytes) -> Response:
+        control, encoding = self._session.control, headers.get("content-encoding", "")
+        found = webhooks.authenticate(control, self._keys, socket, headers, body) or webhooks.read(
+            socket, headers, http_bodies.decompress(body, encoding, self._limits.body)
+        )
+        if isinstance(found, webhooks.Verification):
+            return PlainTextResponse(found.text, headers=found.headers)
+        inputs.refuse_violations(socket, [found.payload])
+        with suppress(calls.CancelledKey):  # a repeat of a delivery that was accepted
+            calls.send(control, socket, [found.payload], found.options, ids=found.ids)
+        # Slack requires this status, and would show a body to its user.
+        return Response(headers={"Flowctl-Call": found.ids[0]})
+
+    async def _report(self, socket: Socket | None, reason: str) -> None:
+        control, key = self._session.control, (socket.id if socket else "", reason)
+        now = control.clock.monotonic()
+        self._recorded_at = {key: at for key, at in self._recorded_at.items() if now - at < _QUIET}
+        if key in self._recorded_at:
+            return
+        self._recorded_at[key] = now
+        name = f"webhook {socket.network}/{socket.name}" if socket else "a webhook"
+        _log.warning("%s refused a delivery: %s", name, reason)
+        if socket:
+            with suppress(FlowError), within(_RECORD_TIMEOUT):
+                await asyncio.to_thread(webhooks.record_refusal, control, socket, reason)
+
+
+def _status(error: FlowError) -> HTTPStatus:
+    if isinstance(error, InvalidSignature):
+        return HTTPStatus.UNAUTHORIZED
+    status = HTTPStatus.REQUEST_TIMEOUT if isinstance(error, SlowRequest) else status_of(error)
+    is_own = isinstance(error, Misconfigured) or status not in _REASONS
+    return HTTPStatus.SERVICE_UNAVAILABLE if is_own else status
+
+
+def _reason(error: FlowError) -> str:
+    if reason := _REASONS.get(_status(error)):
+        return reason
+    if isinstance(error, PublishFailed):  # without the ID, which would make each reason a new one
+        return f"the queue did not accept it: {', '.join(set(error.reasons.values()))}"
+    return f"{error.message}; {error.remedy}" if error.remedy else error.message
+
+
+def _refusal(error: FlowError) -> Response:
+    status = _status(error)
+    if status is HTTPStatus.SERVICE_UNAVAILABLE:
+        detail, headers = "the delivery cannot be accepted now", {"Retry-After": "5"}
+        return problem(status, detail, remedy="send it again later", headers=headers)
+    is_final = status not in (HTTPStatus.UNAUTHORIZED, HTTPStatus.REQUEST_TIMEOUT)
+    headers = {"X-Slack-No-Retry": "1"} if is_final else {}
+    return problem(status, error.message, remedy=error.remedy, headers=headers)

@@ -1,0 +1,195 @@
+"""The body of an HTTP request as a value: JSON, the fields of a form, text, or bytes."""
+
+from __future__ import annotations
+
+import base64
+import codecs
+import gzip
+import io
+import re
+import zlib
+from collections.abc import Iterable, Iterator
+from email.message import Message
+from email.parser import HeaderParser
+from email.utils import collapse_rfc2231_value
+from urllib.parse import unquote_to_bytes
+
+from flowctl.errors import InvalidInput, TooLarge
+from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.values import JSON
+from flowctl.portable import json_values
+from flowctl.services.calls import calls
+
+FORM, MULTIPART = "application/x-www-form-urlencoded", "multipart/form-data"
+MAX_FIELDS = 1000
+_MAX_HEADER = 4096
+"""Bytes of the headers of a field, and characters of a content type."""
+_MARKS = (
+    (codecs.BOM_UTF8, "utf-8-sig"),
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+_NO_CHARSETS = ("idna", "punycode", "unicode-escape", "raw-unicode-escape", "undefined")
+"""Codecs of Python that no document has; some take quadratic time."""
+_XML_CHARSET = re.compile(rb"""<\?xml[^>]{0,200}?encoding\s*=\s*["']([\w.-]+)""")
+_FIELDS = re.compile(rb"""[^\s{\["'=\xef\xfe\xff\0][^=]*=""")
+"""The beginning of a form. curl gives every body the type of forms, also JSON."""
+
+
+class UnsupportedType(InvalidInput):
+    """The server, or the function, cannot read a body of this type."""
+
+
+def decompress(body: bytes, encoding: str, limit: int) -> bytes:
+    """Return a body without its `Content-Encoding`.
+
+    Raises:
+        UnsupportedType: the encoding is not gzip.
+        InvalidInput: the body is damaged.
+        TooLarge: it has more than `limit` bytes.
+    """
+    name = encoding.strip().lower()
+    if name in ("", "identity"):
+        return body
+    if name not in ("gzip", "x-gzip"):
+        raise UnsupportedType(f'cannot read Content-Encoding "{name}"', remedy="use gzip, or none")
+    try:
+        plain = gzip.GzipFile(fileobj=io.BytesIO(body)).read(limit + 1)
+    except (OSError, EOFError, zlib.error) as error:
+        raise InvalidInput(
+            f"the body is not valid gzip: {error}", remedy="compress it, or omit Content-Encoding"
+        ) from error
+    if len(plain) > limit:
+        raise TooLarge(
+            f"the decompressed request is larger than {limit:,} bytes",
+            remedy="send a path or URL of the data",
+        )
+    return plain
+
+
+def is_form(body: bytes, content_type: str) -> bool:
+    """Return whether a body has fields in the syntax of URLs."""
+    return content_type.lower().startswith(FORM) and bool(_FIELDS.match(body))
+
+
+def is_text_or_bytes(content_type: str) -> bool:
+    """Return whether `payload_of` returns such a body as one text, or unchanged."""
+    kind = _kind(content_type)
+    return not (kind in ("", JSON, FORM, MULTIPART) or kind.endswith("+json"))
+
+
+def payload_of(body: bytes, content_type: str) -> Payload:
+    """Return the value of a body.
+
+    >>> payload_of(b"a=1&b=%C3%A4&a=2", FORM).body.decode(), payload_of(b"<a/>", "text/xml").body
+    ('{"a": ["1", "2"], "b": "ä"}', b'"<a/>"')
+
+    Raises:
+        InvalidInput: the body is not what its type says.
+        UnsupportedType: its charset is unknown.
+        TooLarge: a form has more than `MAX_FIELDS` fields.
+    """
+    kind, header = _kind(content_type), Message()
+    header["content-type"] = content_type[:_MAX_HEADER]
+    charset = _parameter(header, "charset")
+    if kind == MULTIPART:
+        return _form(_parts(body, _parameter(header, "boundary")))
+    if is_form(body, content_type):
+        return _form(_fields(body, charset))
+    if not is_text_or_bytes(content_type):
+        return _json(_text(body, charset) if charset and body else body or b"null")
+    if kind.endswith(("/xml", "+xml")):
+        declared = _XML_CHARSET.match(body)
+        return calls.text_payload(
+            _text(body, charset or (declared[1].decode() if declared else ""))
+        )
+    is_text = kind.startswith("text/")
+    return calls.text_payload(_text(body, charset)) if is_text else calls.bytes_payload(body)
+
+
+def _kind(content_type: str) -> str:
+    return content_type.partition(";")[0].strip().lower()
+
+
+def _parameter(headers: Message, name: str, header: str = "content-type") -> str:
+    try:
+        return collapse_rfc2231_value(headers.get_param(name, "", header))
+    except (ValueError, TypeError) as error:
+        raise InvalidInput(f"invalid {name} in the header {header}") from error
+
+
+def _text(content: bytes, charset: str) -> str:
+    """Decode text; a byte order mark overrides the charset."""
+    name = next((name for mark, name in _MARKS if content.startswith(mark)), charset or "UTF-8")
+    try:
+        if codecs.lookup(name).name in _NO_CHARSETS:
+            raise LookupError(name)
+        text = content.decode(name)
+        text.encode()  # UTF-7 can contain halves of characters
+    except UnicodeError as error:
+        remedy = "name its charset in Content-Type, or send it as application/octet-stream"
+        raise InvalidInput(f"the text is not {name}", remedy=remedy) from error
+    except (LookupError, ValueError) as error:
+        raise UnsupportedType(f"unknown charset {name[:40]!r}", remedy="use UTF-8") from error
+    return text
+
+
+def _json(body: bytes | str) -> Payload:
+    """Return the payload of a JSON body; errors name no options of the command line."""
+    try:
+        return calls.json_payload(body)
+    except InvalidInput as error:
+        if "--" not in error.remedy:
+            raise
+        remedy = "send one JSON value, or text with Content-Type: text/plain"
+        raise InvalidInput(error.message, remedy=remedy) from error
+
+
+def _form(fields: Iterable[tuple[str, object]]) -> Payload:
+    """Return an object of fields; the values of a repeated name are a list."""
+    found: dict[str, list[object]] = {}
+    for name, value in fields:
+        found.setdefault(name, []).append(value)
+    form = {name: values if values[1:] else values[0] for name, values in found.items()}
+    return Payload(body=json_values.dump(form).encode())
+
+
+def _check_count(fields: int) -> None:
+    if fields > MAX_FIELDS:
+        raise TooLarge(f"the form has more than {MAX_FIELDS:,} fields", remedy="send JSON")
+
+
+def _fields(body: bytes, charset: str) -> Iterator[tuple[str, object]]:
+    _check_count(body.count(b"&") + 1)
+    for field in filter(None, body.rstrip(b"\r\n").replace(b"+", b" ").split(b"&")):
+        name, _, value = field.partition(b"=")
+        yield _text(unquote_to_bytes(name), charset), _text(unquote_to_bytes(value), charset)
+
+
+def _parts(body: bytes, boundary: str) -> Iterator[tuple[str, object]]:
+    """Yield the fields of RFC 7578; a file is an object with its content as base64."""
+    delimiter = b"\r\n--" + boundary.encode(errors="replace")
+    fields, end, _ = (b"\r\n" + body).partition(delimiter + b"--")
+    if not (boundary and end):
+        raise InvalidInput(
+            "the form does not end with its boundary", remedy="let the client set Content-Type"
+        )
+    _check_count(fields.count(delimiter))
+    for part in fields.split(delimiter)[1:]:
+        head, gap, content = part.partition(b"\r\n\r\n")
+        is_valid = gap and len(head) <= _MAX_HEADER
+        headers = HeaderParser().parsestr(
+            head.lstrip().decode(errors="replace") if is_valid else ""
+        )
+        if not (name := _parameter(headers, "name", "content-disposition")):
+            raise InvalidInput("a field of the form has no name", remedy="see RFC 7578")
+        kind = headers.get_content_type()
+        is_file = headers.get_param("filename", None, "content-disposition") is not None
+        if not is_file and (kind.startswith("text/") or kind.endswith(("json", "xml"))):
+            yield name, _text(content, _parameter(headers, "charset"))
+            continue
+        filename = _parameter(headers, "filename", "content-disposition")
+        text = base64.b64encode(content).decode()
+        yield name, {"filename": filename, "content_type": kind, "content": text}

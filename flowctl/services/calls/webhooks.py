@@ -1,0 +1,154 @@
+"""Deliveries to webhooks: check their signatures, derive the input of the call, and record refusals."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from flowctl.errors import Misconfigured, NotFound, Refused
+from flowctl.model.calls import field_paths, webhook_signatures
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.values import BYTES
+from flowctl.model.calls.webhook_signatures import Headers
+from flowctl.model.ids import CallId, call_ids, is_id
+from flowctl.model.networks.flow import Socket
+from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
+from flowctl.services.access.secret_keys import PrivateKeys
+from flowctl.services.calls import calls, http_bodies
+from flowctl.services.control import Control
+
+_DELIVERY_IDS = {
+    Scheme.NONE: "idempotency-key",
+    Scheme.GITHUB: "x-github-delivery",
+    Scheme.STRIPE: ".id",
+    Scheme.SLACK: ".event_id",
+    Scheme.STANDARD: "webhook-id",
+}
+_MAX_SSL_CHECK = 200
+"""Bytes of Slack's test of the certificate, which is read without a signature."""
+
+
+class Verification(NamedTuple):
+    """The answer to a request with which a sender tests the address; it makes no call."""
+
+    text: str = ""
+    headers: Headers = {}
+
+
+class Delivery(NamedTuple):
+    """A request that makes a call."""
+
+    payload: Payload
+    options: SendOptions
+    ids: Sequence[CallId]
+
+
+def find(control: Control, socket_id: str) -> Socket:
+    """Return the socket of a webhook by the end of its address.
+
+    Raises:
+        NotFound: there is none; the message names no others.
+    """
+    socket = control.store.flows.socket_with_id(socket_id) if is_id(socket_id) else None
+    if socket is None or socket.spec.webhook is None:
+        remedy = "`flowctl show socket NAME` prints the address"
+        raise NotFound("webhook", "", message="no webhook has this address", remedy=remedy)
+    return socket
+
+
+def authenticate(
+    control: Control, keys: PrivateKeys, socket: Socket, headers: Headers, body: bytes
+) -> Verification | None:
+    """Check the signature of a request; return the answer if it is a verification, which has none.
+
+    Raises:
+        InvalidSignature: it is not from the sender.
+        Misconfigured: this host has no usable value of the secret.
+    """
+    webhook = _webhook(socket)
+    if webhook.signature is Scheme.NONE:
+        return None
+    is_short = webhook.signature is Scheme.SLACK and len(body) <= _MAX_SSL_CHECK
+    if is_short and b"ssl_check=1" in body.split(b"&"):
+        return Verification()
+    secrets = _secrets(control, keys, socket)
+    if webhook.signature is Scheme.STANDARD and (challenge := headers.get("webhook-challenge")):
+        response = webhook_signatures.challenge_response(secrets[0], challenge)
+        return Verification(headers={"webhook-challenge-response": response})
+    webhook_signatures.verify(webhook, secrets, headers, body, control.clock.now().timestamp())
+    return None
+
+
+def _secrets(control: Control, keys: PrivateKeys, socket: Socket) -> list[str]:
+    names = _webhook(socket).secrets()
+    stored = {secret.name: secret for secret in control.store.secrets.list_secrets(socket.network)}
+    if not (found := [stored[name] for name in names if name in stored]):
+        name = f"{socket.network}/{names[0]}"
+        raise Misconfigured(f"secret {name} has no value", remedy=f"flowctl secret set {name}")
+    try:
+        return list(map(keys.decrypt, found))
+    except Refused as error:
+        raise Misconfigured(error.message, remedy=error.remedy) from error
+
+
+def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verification:
+    """Return what an authentic request means; names of headers are in lower case.
+
+    Raises:
+        InvalidInput: the body is not what its type says.
+        TooLarge: a form has too many fields.
+    """
+    webhook = _webhook(socket)
+    scheme = webhook.signature
+    if scheme is Scheme.GITHUB and headers.get("x-github-event") == "ping":
+        return Verification("pong")
+    source = webhook.delivery_id or _DELIVERY_IDS[scheme]
+    value = raw = calls.bytes_payload(body)
+    if not webhook.raw or source.startswith(".") or scheme is Scheme.SLACK:
+        value = _value(scheme, body, headers.get("content-type", ""))
+    if scheme is Scheme.SLACK and field_paths.find("type", value) == "url_verification":
+        return Verification(str(field_paths.find("challenge", value) or ""))
+    key = (
+        field_paths.text_at(source, value) if source[0] == "." else headers.get(source.lower(), "")
+    )
+    if not key and scheme is not Scheme.NONE:  # such as a command of Slack, which has a unique body
+        key = hashlib.sha256(body).hexdigest()
+    payload = _with_headers(webhook, raw if webhook.raw else value, headers)
+    # By the ID of the socket, not by its queue: a repeat may arrive after a renaming.
+    return Delivery(payload, SendOptions(key=key), call_ids(socket.id, key, [0]))
+
+
+def _webhook(socket: Socket) -> Webhook:
+    if socket.spec.webhook is None:
+        raise Refused(f"{socket.name} is not a webhook", remedy="add `webhook` to the socket")
+    return socket.spec.webhook
+
+
+def _value(scheme: Scheme, body: bytes, content_type: str) -> Payload:
+    value = http_bodies.payload_of(body, content_type)
+    is_wrapped = scheme in (Scheme.GITHUB, Scheme.SLACK) and http_bodies.is_form(body, content_type)
+    document = field_paths.find("payload", value) if is_wrapped else None
+    return calls.json_payload(document) if isinstance(document, str) else value
+
+
+def _with_headers(webhook: Webhook, value: Payload, headers: Headers) -> Payload:
+    if not webhook.headers:
+        return value
+    is_bytes = value.content_type == BYTES
+    body = base64.b64encode(value.body).decode() if is_bytes else msgspec.Raw(value.body)
+    chosen = {name: headers[name.lower()] for name in webhook.headers if name.lower() in headers}
+    return Payload(body=msgspec.json.encode({"body": body, "headers": chosen}))
+
+
+def record_refusal(control: Control, socket: Socket, reason: str) -> None:
+    """Record an event; every reader sees it, so the reason must not quote the request."""
+    event = Event(
+        id=0, at=control.clock.now(), kind="socket", object=socket.name, action=REFUSED,
+        note=reason, network=socket.network,
+    )  # fmt: skip
+    control.store.events.add([event])
