@@ -139,6 +139,8 @@ class LocalQueue:
         self._ended += (commit_of(call, outcome) for call, outcome in decisions.ended)
         self._calls += len(decisions.ended)
         calls = [*decisions.lookups, *decisions.starts]  # no message is delivered twice here
+        if decisions.holds:
+            self._control.store.traffic.held.hold([held for _, held in decisions.holds])
         for call, arrival in decisions.arrivals:
             slots = self._control.store.traffic.joins.arrive([arrival])[arrival.call.id]
             if slots is not None:

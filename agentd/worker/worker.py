@@ -301,6 +301,8 @@ class Worker:
             self._committer.look(decisions.lookups)
         if decisions.arrivals:
             self._committer.arrive(decisions.arrivals)
+        if decisions.holds:
+            self._committer.hold(decisions.holds)
         if decisions.starts:
             self._committer.count_starts(decisions.starts)
         if decisions.skipped or decisions.refused:

@@ -26,6 +26,7 @@ class CallState(StrEnum):
     RECEIVED = "received"
     JOINING = "joining"  # the committer stores its value in a join
     LOOKING_UP = "looking up"  # the committer checks whether it has ended or runs elsewhere
+    STORING = "storing"  # the committer stores it as a held call
     WAITING = "waiting"  # for its turn
     SUSPECT = "suspect"  # its input is valid; it waits for a free executor
     COUNTING = "counting"  # the committer records the start of a suspect call
@@ -40,10 +41,11 @@ class CallState(StrEnum):
 
 _S = CallState
 TRANSITIONS: dict[CallState, set[CallState]] = {
-    _S.RECEIVED: {_S.WAITING, _S.JOINING, _S.LOOKING_UP, _S.ENDED},
+    _S.RECEIVED: {_S.WAITING, _S.JOINING, _S.LOOKING_UP, _S.STORING, _S.ENDED},
     _S.JOINING: {_S.WAITING, _S.RELEASED},
     _S.LOOKING_UP: {_S.WAITING, _S.RELEASED},
-    _S.WAITING: {_S.READY, _S.SUSPECT, _S.ENDED, _S.RELEASED},
+    _S.STORING: {_S.RELEASED},
+    _S.WAITING: {_S.READY, _S.SUSPECT, _S.STORING, _S.ENDED, _S.RELEASED},
     _S.SUSPECT: {_S.COUNTING, _S.ENDED, _S.RELEASED},
     _S.COUNTING: {_S.READY, _S.ENDED, _S.RELEASED},
     _S.READY: {_S.RUNNING, _S.QUEUED, _S.ENDED, _S.RELEASED},

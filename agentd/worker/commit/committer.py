@@ -30,6 +30,7 @@ from flowctl.errors import Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Claim
+from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.services.calls import replies
@@ -62,6 +63,7 @@ class Committer:
             self._duplicates.lease,
             self._look_up,
             self._arrive,
+            self._hold,
             self._start,
             self._record_running,
             self._claim,
@@ -121,6 +123,10 @@ class Committer:
     def arrive(self, arrivals: Sequence[tuple[ActiveCall, Arrival]]) -> None:
         """Store these values of joins, and run the calls that they complete."""
         self._queue.add(self._arrive, arrivals)
+
+    def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> None:
+        """Store these calls in the database, and acknowledge them."""
+        self._queue.add(self._hold, holds)
 
     def count_starts(self, items: Sequence[ActiveCall]) -> None:
         """Record the starts of these suspect calls, and run them."""
@@ -244,6 +250,13 @@ class Committer:
             complete(item, slots)
         self._run_unless_fatal([item for item, _ in ready if not item.may_be_duplicate])
         self._look_up([item for item, _ in ready if item.may_be_duplicate])
+
+    def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
+        items = [item for item, _ in holds]
+        self._control.store.traffic.held.hold([call for _, call in holds])
+        self._mark_sent(_outbox_entries(items))
+        self._duplicates.release(item.message.id for item in items)
+        self._acknowledge(OutputBatch(items, []))
 
     def _run_unless_fatal(self, items: Sequence[ActiveCall]) -> None:
         """Run calls, except those that crashed every worker."""

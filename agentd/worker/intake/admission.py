@@ -25,6 +25,7 @@ from agentd.worker.intake.rate import TokenBucket
 from flowctl.clock import Clock
 from flowctl.errors import Malformed
 from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import ABSENT
@@ -50,8 +51,8 @@ class Action(Enum):
     """Only for `START_RULES`: the call waits for the rate of its socket, and those of other sockets pass."""
 
 
-Decision = CallEnd | Failure | Arrival | Action
-"""An outcome, which may be retried; a refusal, which is not; a value for a join; or another action."""
+Decision = CallEnd | Failure | Arrival | HeldCall | Action
+"""An outcome, which may be retried; a refusal, which is not; a value for a join; a call to store; or another action."""
 Rule = Callable[[ActiveCall, "Admission"], Decision | None]
 
 
@@ -156,6 +157,7 @@ class Decisions(Struct):
     refused: list[tuple[ActiveCall, Failure]] = []
     skipped: list[ActiveCall] = []
     arrivals: list[tuple[ActiveCall, Arrival]] = []
+    holds: list[tuple[ActiveCall, HeldCall]] = []
     lookups: list[ActiveCall] = []
     starts: list[ActiveCall] = []
 
@@ -174,14 +176,16 @@ class Decisions(Struct):
             case Arrival():
                 call.move(CallState.JOINING)
                 self.arrivals.append((call, decision))
+            case HeldCall():
+                call.move(CallState.STORING)
+                self.holds.append((call, decision))
             case Action.LOOK_UP:
                 call.move(CallState.LOOKING_UP)
                 self.lookups.append(call)
             case Action.COUNT_START:
                 call.move(CallState.COUNTING)
                 self.starts.append(call)
-            case Action.WAIT | Action.HOLD:
-                assert call.state is not _RECEIVED, "only a start rule can let a call wait"
+        assert call.state is not _RECEIVED, "only a start rule can let a call wait"
 
 
 class Executors(Protocol):

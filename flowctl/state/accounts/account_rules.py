@@ -101,6 +101,7 @@ _CANVAS = {
 _OF_WORKER = rf"substring(worker FROM '[.]([^.]+)[.][^.]+[.]worker[.]\d') = ANY ({NETWORKS})"
 """The name of a worker contains its network."""
 _END_CLAIM = "UPDATE (queue, message)"
+_END_HELD = "UPDATE (reason, due_at, message)"
 _STAMP = "receipt, updated_at"
 
 RULES: dict[str, Rule] = {
@@ -268,6 +269,21 @@ RULES: dict[str, Rule] = {
         },
         reads="operate",
         payloads=("message",),
+    ),
+    # People end held calls and decide about them; only workers add some, or let them run.
+    "held_call": Rule(
+        _begins("socket"),
+        {
+            "send": f"{_END_HELD}, DELETE",
+            "operate": f"{_END_HELD}, DELETE",
+            "develop": "UPDATE (socket, queue, limit_name), DELETE",
+            "agent": _ALL,
+            "scheduler": _ALL,
+        },
+        payloads=("message", "partition", "limit_partition", "fair_partition"),
+        checks=_begins("queue"),
+        limits={"UPDATE": "TRUE"},
+        updated=f"{_NO_PERSON} OR reason = 'ended' OR flowctl_may('develop')",
     ),
     # Workers lease and claim calls; others only end claims.
     "call_owner": Rule(

@@ -97,6 +97,11 @@ def release(database: Database, at: datetime) -> int:
     database.execute(
         "DELETE FROM outbox WHERE (message_id, attempt) IN (SELECT message_id, attempt FROM timer)"
     )
+    # A message that was held after the queues were read is in both.
+    database.execute(
+        "DELETE FROM outbox WHERE (message_id, attempt, queue) IN"
+        " (SELECT call_id, attempt, queue FROM held_call WHERE reason <> 'ended')"
+    )
     _set_timers(database, at)
     return _delete_incomplete(database)
 
@@ -118,6 +123,7 @@ def _delete_incomplete(database: Database) -> int:
         for table, key in (
             ("outbox", "message_id"),
             ("timer", "message_id"),
+            ("held_call", "call_id"),
             ("call_owner", "call_id"),
         )
     )

@@ -73,7 +73,7 @@ CONDITIONS: Mapping[str, Condition] = {
         ),
         _equals("network"),
     ),
-    **dict.fromkeys(("slot", "gathering", "firing", "fire"), _begins("socket", ".")),
+    **dict.fromkeys(("slot", "gathering", "firing", "fire", "held_call"), _begins("socket", ".")),
     **dict.fromkeys(("outbox", "timer"), _begins("queue", ".")),
     "call_owner": _owner,
     **dict.fromkeys(("alert", "event"), _with_hosts),

@@ -96,6 +96,34 @@ class TimerRow(Table):
         primary_key = CompositeKey("message_id", "attempt", "queue")
 
 
+class HeldCallRow(Table):
+    """Calls that wait for their partition, their turn or a decision: the fields of `HeldCall`, and their place."""
+
+    seq = BigIntegerField()
+    call_id = TextField()
+    attempt = BigIntegerField()
+    socket = TextField()
+    queue = TextField()
+    reason = TextField()
+    partition = TextField()
+    since = TimeColumn()
+    due_at = TimeColumn(null=True)
+    run_id = TextField()
+    canvas = TextField()
+    priority = BigIntegerField()
+    limit_name = TextField()
+    limit_partition = TextField()
+    fair_partition = TextField()
+    turn = BigIntegerField()
+    next_start = BigIntegerField()
+    lease = TextField()
+    starts = BigIntegerField()
+    message = JsonColumn(Message, null=True)
+
+    class Meta:
+        primary_key = False
+
+
 class CancelRow(Table):
     """Running calls to cancel, as clients of earlier releases record them."""
 

@@ -33,6 +33,7 @@ from flowctl.recipe.load.new_names import (
     renamed_processor,
     with_own_steps,
 )
+from flowctl.state.calls.held_calls import lock_held
 from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.database import Database, Repository, reading, writing
@@ -56,7 +57,7 @@ from flowctl.state.db.tables import (
     SocketRow,
     WorkerRow,
 )
-from flowctl.state.db.traffic_tables import FireRow, FiringRow, GatheringRow, SlotRow
+from flowctl.state.db.traffic_tables import FireRow, FiringRow, GatheringRow, HeldCallRow, SlotRow
 from flowctl.state.networks import embedded_networks, flow_queries
 from flowctl.state.networks.journal import follow_network
 from flowctl.state.networks.project_files import ProjectFiles
@@ -163,6 +164,9 @@ class Renaming(Repository):
         values = {"name": name, "spec": changed, "queue": plug_queue(network, changed)}
         where = exactly(PlugRow, network=network, name=was)
         update(self.database, PlugRow, where, **values, **write_stamp(self.database))
+        moved = [HeldCallRow.queue == plug_queue(network, spec)]
+        if not leaves_network(spec):
+            update(self.database, HeldCallRow, moved, queue=values["queue"])
         if name != was and not leaves_network(spec):
             self._announce("plug", was, name, network)
 
@@ -239,9 +243,15 @@ def _check_names(known: set[str], kind: str, old: str, new: str) -> None:
 
 
 def _rename_values(database: Database, old: str, new: str) -> None:
-    """Rename the sockets of waiting values, and of fired due times."""
+    """Rename the sockets of waiting values, of held calls and of fired due times."""
     for table in (SlotRow, GatheringRow, FiringRow, FireRow):
         _rename_prefix(database, table.socket, old, new)
+    lock_held(database, [old])
+    # A queue of a plug keeps its name unless the network is renamed.
+    is_moved = [HeldCallRow.queue == HeldCallRow.socket] if "." in old else []
+    _rename_prefix(database, HeldCallRow.queue, old, new, *is_moved)
+    for column in (HeldCallRow.limit_name, HeldCallRow.socket):
+        _rename_prefix(database, column, old, new)
 
 
 def _rename_prefix(database: Database, column: Any, old: str, new: str, *where: Any) -> None:

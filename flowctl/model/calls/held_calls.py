@@ -1,0 +1,66 @@
+"""Held calls: their messages wait in the database instead of a queue, and use no worker."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from datetime import datetime
+from enum import StrEnum
+
+from msgspec import Struct
+
+from flowctl.model.calls.messages import Message
+
+
+class HoldReason(StrEnum):
+    """What a held call waits for. A call passes those of `debounce`, `limit` and `fair` in this order."""
+
+    APPROVAL = "approval"  # a decision
+    DEBOUNCE = "debounce"  # a time without a later value of its partition
+    LIMIT = "limit"  # a place in its partition, or the rate of its partition
+    FAIR = "fair"  # a free executor, in turn with other partitions; it has its place
+    RETRY = "retry"  # its next attempt; it keeps the only place of its partition
+
+
+class HeldCall(Struct, frozen=True, kw_only=True):
+    """A message that was acknowledged, and is stored until its call may run."""
+
+    message: Message
+    socket: str
+    """`network.processor.socket`."""
+    queue: str
+    """The queue that it came from."""
+    reason: HoldReason
+    since: datetime
+    partition: str = ""
+    """The value of the field by which it waits; empty if there is none."""
+    due_at: datetime | None = None
+    """When it is checked again: at its timeout or expiry, or at the end of a debounce or of a retry's delay."""
+    limit_name: str = ""
+    """`network.name` for a limit with a name, else the socket; empty without a limit."""
+    limit_partition: str = ""
+    fair_partition: str = ""
+
+
+class HeldQuery(Struct, frozen=True):
+    """Selects the held calls that match all conditions that are set."""
+
+    network: str = ""
+    socket: str = ""
+    """`network.processor.socket`."""
+    queue: str = ""
+    reason: HoldReason | None = None
+    partition: str | None = None
+    ids: Collection[str] | None = None
+    run_id: str = ""
+    due_before: datetime | None = None
+
+
+class HeldCount(Struct, frozen=True, kw_only=True):
+    """The calls of a socket that are held for one reason, in one partition or in all."""
+
+    socket: str
+    """`network.processor.socket`."""
+    reason: HoldReason
+    partition: str
+    count: int
+    oldest_at: datetime

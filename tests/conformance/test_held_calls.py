@@ -1,0 +1,56 @@
+"""The table of held calls, on both databases."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
+from flowctl.model.calls.messages import Message, SendOptions
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId
+from flowctl.state.store import Store
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+SOCKET = "shop.orders.check"
+
+
+def held(name: str, partition: str = "", *, run: str = "", hours: int = 0) -> HeldCall:
+    return HeldCall(
+        message=Message.first(CallId(name), Value(b"1"), SendOptions(run_id=run)),
+        socket=SOCKET, queue=SOCKET, reason=HoldReason.APPROVAL, since=NOW, partition=partition,
+        due_at=NOW + timedelta(hours=hours) if hours else None,
+    )  # fmt: skip
+
+
+def test_calls_are_held_once_and_found_by_each_condition(store: Store) -> None:
+    calls = store.traffic.held
+    one, two, three = held("one", "a"), held("two", "a", run="one", hours=1), held("three", "b")
+    calls.hold([one, two])
+    calls.hold([two, three])
+    assert (
+        calls.calls(HeldQuery("shop")) == calls.calls(HeldQuery(socket=SOCKET)) == [one, two, three]
+    )
+    assert calls.calls(HeldQuery("sho")) == calls.calls(HeldQuery(reason=HoldReason.LIMIT)) == []
+    assert (
+        calls.calls(HeldQuery(partition="a")) == calls.calls(HeldQuery(run_id="one")) == [one, two]
+    )
+    assert (
+        calls.calls(HeldQuery(due_before=NOW + timedelta(hours=1)))
+        == calls.calls(HeldQuery(ids=["two"]))
+        == [two]
+    )
+    (bare,) = calls.calls(HeldQuery(), limit=1, offset=1, with_payload=False)
+    assert (bare.message.id, bare.message.body, bare.partition) == ("two", b"", "")
+    assert [(c.count, c.oldest_at) for c in calls.counts(HeldQuery("shop"))] == [(3, NOW)]
+    by_partition = calls.counts(HeldQuery(), by_partition=True)
+    assert [(c.partition, c.count) for c in by_partition] == [("a", 2), ("b", 1)]
+
+
+def test_a_call_is_removed_or_released_once(store: Store) -> None:
+    calls = store.traffic.held
+    calls.hold([held("one"), held("two")])
+    assert calls.remove(["one", "other"]) == [held("one")]
+    (outgoing,) = calls.release(["one", "two"])
+    assert (outgoing.queue, outgoing.message) == (SOCKET, held("two").message)
+    assert store.traffic.outbox.unsent_message("two") == outgoing
+    assert calls.calls(HeldQuery()) == []
