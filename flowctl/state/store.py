@@ -24,8 +24,10 @@ if TYPE_CHECKING:
     from flowctl.state.calls.calls import Calls
     from flowctl.state.calls.cancels import Cancels
     from flowctl.state.calls.commit import Recorder
+    from flowctl.state.calls.held_calls import HeldCalls
     from flowctl.state.calls.joins import Joins
     from flowctl.state.calls.outbox import Outbox
+    from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.timers import Timers
     from flowctl.state.calls.unrun_calls import UnrunCalls
@@ -94,6 +96,10 @@ class Traffic:
     """Messages that the broker has not confirmed."""
     joins: Joins = _repository("calls.joins", "Joins")
     """Values that wait in joins and gathers."""
+    held: HeldCalls = _repository("calls.held_calls", "HeldCalls")
+    """Calls that wait for their partition, their turn or a decision."""
+    partitions: Partitions = _repository("calls.partitions", "Partitions")
+    """Decides which held call of a socket with a limit, `fair` or `debounce` runs next."""
     owners: CallOwners = _repository("calls.call_owners", "CallOwners")
     """Which worker runs a call, and the messages of long calls."""
     cancels: Cancels = _repository("calls.cancels", "Cancels")
