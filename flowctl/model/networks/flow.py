@@ -25,6 +25,7 @@ from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import EnvFile, SecretReference
 from flowctl.model.networks.source import Source as Source
 from flowctl.model.networks.source import SourceKind as SourceKind
+from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.text.formatting import duration
 
@@ -123,6 +124,10 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         RecipeKey(
             "Rate limit of this socket, in addition to that of the processor.", default="no limit"
         ),
+    ] = None
+    webhook: Annotated[
+        Webhook | None,
+        RecipeKey("Accept HTTP requests without a token, at an address that `apply` prints."),
     ] = None
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
@@ -287,6 +292,10 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         names = {item.secret for item in self.env.values() if isinstance(item, SecretReference)}
         names |= {file.secret for file in self.env_file}
         return frozenset(names | {self.container.credentials} - {""})
+
+    def all_secrets(self) -> frozenset[str]:
+        """Return its `secrets` and those of its webhooks, which only the HTTP API needs."""
+        return self.secrets().union(*(own.webhook.secrets() for own in self.sockets if own.webhook))
 
     @property
     def required_level(self) -> int:

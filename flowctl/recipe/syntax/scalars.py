@@ -303,6 +303,10 @@ def _mode(word: Scalar) -> dict[str, str]:
     return {"mode": JOIN_MODE.convert(word)}
 
 
+def _webhook(word: Scalar) -> dict[str, str]:
+    return {} if word.value is True else {"signature": _SIGNED.convert(word)}
+
+
 def _web(word: Scalar) -> str:
     if not re.fullmatch(r"https?://[^\s/]\S*", text := _text(word)):
         raise ValueError
@@ -357,6 +361,8 @@ SAME_RUN = _flag("run")
 ALL_PLUGS = _flag("all")
 JOIN = Plain(JOIN_MODE.expects, _mode, JOIN_MODE.json)
 MOMENT = Plain("a moment such as 2027-01-31T06:00:00Z", _moment)
+_SIGNED = choice("github", "stripe", "slack", "standard")
+WEBHOOK = Plain(f"true, or {_SIGNED.expects}", _webhook, {"oneOf": [{"const": True}, _SIGNED.json]})
 WEB = Plain("an address that begins with https:// or http://", _web)
 URL = Plain("a git address", _text_converter(safe_arguments.git_url_problem))
 REF = Plain("a branch, tag or commit", _text_converter(safe_arguments.git_ref_problem))
