@@ -69,6 +69,18 @@ def check(token: Token, right: Right, network: str) -> None:
         )
 
 
+def check_socket(token: Token, right: Right, network: str, socket: str) -> None:
+    """Refuse as `check` does, but let a caller call its sockets and read their results."""
+    if f"{network}/{socket}" in token.sockets:
+        return
+    if token.sockets:
+        raise Denied(
+            f"token {token.name} may only call {', '.join(token.sockets)}",
+            remedy="use another token",
+        )
+    check(token, right, network)
+
+
 def call_id_of(request: Request) -> CallId:
     """Return the ID of the call in the address of a request.
 

@@ -30,6 +30,7 @@ from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import FlowError
 from flowctl.exit_codes import DENIED, TIMEOUT
+from flowctl.model.cluster.access import Right
 from flowctl.model.networks import webhooks
 from flowctl.services.control import check_servers
 from flowctl.services.networks import sockets
@@ -65,7 +66,10 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
             token = token_of(session, request)
             found = sockets.list_sockets(session.control)
             return openapi.document(
-                socket for socket in found if not token.networks or socket.network in token.networks
+                socket
+                for socket in found
+                if token.may(Right.READ, socket.network)
+                or f"{socket.network}/{socket.name}" in token.sockets
             )
 
         return json_response(await asyncio.to_thread(read))

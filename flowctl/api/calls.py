@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from flowctl.api import inputs
-from flowctl.api.access import Limits, body_of, call_id_of, check, token_of
+from flowctl.api.access import Limits, body_of, call_id_of, check, check_socket, token_of
 from flowctl.api.documents import json_response
 from flowctl.api.problems import RejectedInput, response_of, result_address
 from flowctl.client.session import ClientSession
@@ -21,7 +21,7 @@ from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.values import NULL
-from flowctl.model.cluster.access import Right, Token
+from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls import calls, cancellations, http_bodies, queued
@@ -62,7 +62,7 @@ class CallHandlers:
 
         def authorize() -> Token:
             token = token_of(self._session, request)
-            check(token, Right.SEND, network)
+            check_socket(token, Right.SEND, network, request.path_params["socket"])
             return token
 
         if int(request.headers.get("content-length") or _SMALL + 1) > _SMALL:
@@ -140,6 +140,8 @@ class CallHandlers:
 
         def look() -> Answer | None:
             token = token_of(self._session, request)
+            if token.role is Role.METRICS:
+                check(token, Right.READ, next(iter(token.networks), ""))
             control = self._session.control
             try:
                 call = calls.find(control, call_id)
@@ -150,7 +152,7 @@ class CallHandlers:
                 if answer is None:
                     missing.outcome(control)  # only for its error: the token may not see the call
                 return answer
-            check(token, Right.READ, call.network)
+            check_socket(token, Right.READ, call.network, call.socket)
             return RecordedCall(call.id).poll(control)
 
         answer = await asyncio.to_thread(look)
@@ -162,6 +164,7 @@ class CallHandlers:
 
         def act() -> CancelledCall:
             token, control = token_of(self._session, request), self._session.control
+            check(token, Right.SEND, next(iter(token.networks), ""))
             try:
                 network = queued.find(control.limit_to(token), call_id).call.network
             except NotFound:

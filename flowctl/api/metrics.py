@@ -10,10 +10,10 @@ from prometheus_client import generate_latest
 from starlette.requests import Request
 from starlette.responses import Response
 
-from flowctl.api.access import token_of
-from flowctl.api.reading import scope_control
+from flowctl.api.access import check, token_of
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
+from flowctl.model.cluster.access import Right, Role
 from flowctl.services.monitoring.cluster_metrics import ClusterMetrics
 
 _FORMAT = "text/plain; version=0.0.4; charset=utf-8"
@@ -38,7 +38,9 @@ class MetricsHandler:
 
     def _text(self, request: Request) -> bytes:
         token = token_of(self._session, request)
-        control = scope_control(self._session.control, token, "")
+        if token.role is not Role.METRICS:
+            check(token, Right.READ, next(iter(token.networks), ""))
+        control = self._session.control.limit_to(token)
         control = replace(control, settings=replace(control.settings, network=""))
         now = control.clock.monotonic
         with within(_READ_TIMEOUT), self._lock:

@@ -5,11 +5,15 @@ from __future__ import annotations
 import copy
 import json
 from collections.abc import Iterator
+from contextlib import closing
 
+import pika
+import psycopg2
 import pytest
+from pika.exceptions import ChannelClosedByBroker
 
 from flowctl.config.settings import load
-from flowctl.exit_codes import DENIED
+from flowctl.exit_codes import DENIED, NOT_FOUND
 from flowctl.services.calls.run_progress import RunProgress
 from tests.api import Api
 from tests.cluster import Cluster, until
@@ -168,3 +172,40 @@ def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
         assert api("GET", "/health").status_code == 200
     finally:
         api.stop()
+
+
+@pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
+def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
+    cluster, price = shop.cluster, shop.code_processor(CODE, "total", "receipt")
+    shop.apply({"price": price})
+    given = json.loads(shop.command("user", "add", "till", "--socket", "price.total", "-o", "json"))
+    (urls,) = given["contexts"].values()
+    env = cluster.env | {"FLOWCTL_STATE": urls["state"], "FLOWCTL_BROKER": urls["broker"]}
+
+    def run(*words: str) -> str:
+        done = cluster.invoke("-n", "shop", *words, env=env)
+        return done.stdout.strip() if done.returncode == 0 else f"{done.returncode}: {done.stderr}"
+
+    try:
+        (other,) = shop.send("price.receipt", [1])
+        assert shop.values([other]) == ["1 EUR"]
+        assert run("call", "price.total", "2", "--key", "a") == "8"
+        assert run("result", run("send", "price.total", "3", "--delay", "1s"), "--wait") == "12"
+        for words in (("call", "price.receipt", "1"), ("result", other), ("stop", "price")):
+            assert run(*words).startswith((f"{DENIED}: ", f"{NOT_FOUND}: ")), words
+        with closing(psycopg2.connect(urls["state"])) as database, database.cursor() as cursor:
+            cursor.execute("SELECT DISTINCT socket FROM result LEFT JOIN call ON id = call_id")
+            assert cursor.fetchall() == [("price.total",)]
+        with pika.BlockingConnection(pika.URLParameters(urls["broker"].partition("?")[0])) as link:
+            for exchange in ("", "flowctl.network.shop"):
+                channel = link.channel()
+                channel.confirm_delivery()
+                with pytest.raises(ChannelClosedByBroker, match="ACCESS_REFUSED"):
+                    channel.basic_publish(exchange, "shop.price.total", b"1")
+        price["sockets"]["total"] = {"task": "total", "queue": {"max_length": 50}}  # a new queue
+        shop.apply({"price": price})
+        assert run("call", "price.total", "4") == "16"
+        shop.command("rename", "processor", "price", "cost", "--wait")
+        assert run("call", "cost.total", "5") == "20"
+    finally:
+        cluster.flowctl("user", "delete", "till", "-y")

@@ -38,6 +38,7 @@ processors:
       chat: {task: echo, webhook: slack}
       private: echo
 """
+SOCKETS = "/v1/networks/shop/sockets"
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
@@ -154,6 +155,30 @@ def test_only_pages_of_an_allowed_origin_use_the_api(api: Api, site: int, tmp_pa
         assert asyncio.run(seen_by(base, "localhost", token)) == "blocked"
 
 
+def test_limited_tokens_do_nothing_else(api: Api) -> None:
+    add = partial(api.cluster.flowctl, "token", "add")
+    caller = add("caller", "--socket", "inbox.private").strip()
+    metrics = add("prometheus", "--role", "metrics").strip()
+    own = api("POST", f"{SOCKETS}/inbox.private", caller, data={"a": "1"})
+    assert own.json()["value"] == {"a": "1"}
+    other = api("POST", address(api, "inbox.plain"), json={})
+    result(api, other)
+    call, foreign = (f"/v1/calls/{answer.headers['flowctl-call']}" for answer in (own, other))
+    assert api("GET", f"{call}/result", caller).json() == own.json()
+    assert "flowctl_calls_total" in api("GET", "/metrics", metrics).text
+    refused = [("POST", f"{SOCKETS}/inbox.{name}") for name in ("plain", "privat")]
+    reads = (f"{foreign}/result", foreign, "/v1/sockets", "/v1/logs", "/v1/events/stream")
+    refused += [("DELETE", call), *(("GET", path) for path in reads)]
+    for token, more in ((caller, ("GET", "/metrics")), (metrics, ("GET", f"{call}/result"))):
+        for method, path in (*refused, more):
+            assert api(method, path, token).status_code == 403, path
+        paths = api("GET", "/openapi.json", token).json()["paths"]
+        described = [path for path in paths if path.startswith(SOCKETS)]
+        assert described == [f"{SOCKETS}/inbox.private"] * (token == caller)
+    for words in (("--role", "caller"), ("--role", "viewer", "--socket", "inbox.private")):
+        assert api.cluster.invoke("token", "add", "bad", *words).returncode == 2
+
+
 def test_a_signed_delivery_runs_once_also_after_a_renaming(api: Api) -> None:
     flowctl, place = api.cluster.flowctl, address(api, "inbox.push")
     body = b"payload=%7B%22ref%22%3A+%22main%22%7D"
@@ -168,6 +193,7 @@ def test_a_signed_delivery_runs_once_also_after_a_renaming(api: Api) -> None:
     first = api("POST", place, **from_github(body, "newer", "d1"))
     ran = result(api, first)
     assert ran["value"] == {"body": {"ref": "main"}, "headers": {"X-GitHub-Event": "push"}}
+    token = flowctl("token", "add", "renamed", "--socket", "shop/inbox.private").strip()
     flowctl("rename", "processor", "inbox", "hooks")
     flowctl("rename", "network", "shop", "store")
     try:
@@ -177,6 +203,7 @@ def test_a_signed_delivery_runs_once_also_after_a_renaming(api: Api) -> None:
         # It is behind the repeat in the queue of one executor.
         assert result(api, api("POST", place, **from_github(body, "older", "d2"))) != ran
         assert result(api, again) == ran
+        assert api("POST", "/v1/networks/store/sockets/hooks.private", token, json=1).ok
     finally:
         flowctl("rename", "network", "store", "shop")
         flowctl("rename", "processor", "hooks", "inbox")

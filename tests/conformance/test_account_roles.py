@@ -14,7 +14,7 @@ from flowctl.errors import Denied
 from flowctl.model.calls.canvas import Canvas, Launch, Pipeline, Step
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import Value
-from flowctl.model.cluster.access import Role, Token
+from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.cluster.alerts import Alert
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.reports import Fire, Sample, WorkerBeat
@@ -298,3 +298,9 @@ def test_plain_sql_grants_no_extra_permissions(team: Team, role: Role) -> None:
     refused = team.refusals(f"role_{role}", SQL)
     expected = {statement for statement, roles in SQL.items() if role not in roles.split()}
     assert refused.keys() == expected, refused
+
+
+@pytest.mark.usefixtures("shop")
+def test_an_account_without_any_right_has_none(team: Team) -> None:
+    team.add("role_none", Role.VIEWER, revoked=(Right.READ,))
+    assert team.refusals("role_none", SQL).keys() == SQL.keys()

@@ -30,17 +30,24 @@ _TLS = {
 """Options of an `amqps://` address: those of RabbitMQ, and those of kombu."""
 _BY_NETWORK = ("exchange", "network")
 """The option of accounts that have no permission for the default exchange: `?exchange=network`."""
+_BY_SOCKET = ("exchange", "socket")
+"""That of callers, which have none for the exchanges of networks either."""
 _UNVERIFIED = {"verify_none", "none", "cert_none"}
 _UNUSABLE = (ValueError, TypeError, SyntaxError, OSError)
 
 
 def is_by_network(url: str) -> bool:
-    """Return whether the user of a URL publishes to the exchanges of networks.
+    """Return whether the user of a URL publishes to the exchanges of networks, or to those of sockets.
 
     >>> is_by_network("amqp://ana:secret@mq/?exchange=network"), is_by_network("amqp://mq")
     (True, False)
     """
-    return _BY_NETWORK in parse_qsl(url.partition("?")[2])
+    return _BY_NETWORK in parse_qsl(url.partition("?")[2]) or is_by_socket(url)
+
+
+def is_by_socket(url: str) -> bool:
+    """Return whether the user of a URL publishes to the exchanges of sockets."""
+    return _BY_SOCKET in parse_qsl(url.partition("?")[2])
 
 
 def tls_files(url: str) -> tuple[bool, tuple[str, str] | None]:
@@ -82,7 +89,8 @@ def parameters_of(url: str, name: str) -> pika.URLParameters:
     options = parse_qsl(query, keep_blank_values=True)
     tls = {_TLS[option]: value for option, value in options if option in _TLS}
     parameters = _parse_url(
-        place, [pair for pair in options if pair[0] not in _TLS and pair != _BY_NETWORK]
+        place,
+        [pair for pair in options if pair[0] not in _TLS and pair not in (_BY_NETWORK, _BY_SOCKET)],
     )
     parameters.connection_attempts, parameters.retry_delay = 1, 0
     parameters.socket_timeout, parameters.stack_timeout = 5, 10

@@ -37,6 +37,8 @@ DELAY = "flowctl.delay."
 """Prefix of the exchanges and queues in which delayed messages wait."""
 NETWORK = "flowctl.network."
 """Prefix of the exchanges to which only the queues of one network are bound."""
+SOCKET = "flowctl.socket."
+"""Prefix of the exchanges to which only the queue of one socket is bound; they exist only for callers."""
 PROBE = "flowctl.probe"
 """The name of a queue and an exchange that are never declared."""
 LEAST_DELAY = 100
@@ -95,6 +97,14 @@ def network_exchange(queue: str) -> str:
     'flowctl.network.shop'
     """
     return NETWORK + queue.partition(".")[0]
+
+
+def socket_exchange(queue: str) -> str:
+    """Return the exchange through which callers reach a queue.
+
+    No routing key is checked instead: the headers CC and BCC would add others.
+    """
+    return SOCKET + queue
 
 
 def delay_names(level: int) -> tuple[str, str]:

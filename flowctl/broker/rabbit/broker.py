@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from flowctl.broker.base import Broken, Delivery, Depth, QueuePosition, QueueSpec
 from flowctl.broker.rabbit import admin, export, probe, search
-from flowctl.broker.rabbit.address import is_by_network, parameters_of
+from flowctl.broker.rabbit.address import is_by_network, is_by_socket, parameters_of
 from flowctl.broker.rabbit.arguments import LOST, word
 from flowctl.broker.rabbit.channel_script import Script, Step, run
 from flowctl.broker.rabbit.connection import RabbitConnection
@@ -84,7 +84,7 @@ class RabbitBroker:
             RabbitConnection(self._loop, one, self._place, passwords) for one in parameters
         ]
         self._publish_link, self._consume_link, self._admin_link = self._links
-        self._topology = Topology(by_network=is_by_network(url))
+        self._topology = Topology(by_network=is_by_network(url), by_socket=is_by_socket(url))
         self._publisher = Publisher(self._loop, self._publish_link, self._topology)
         self._reply_sender = ReplySender(self._loop, self._publish_link)
         self._subscriptions: list[RabbitSubscription] = []

@@ -24,7 +24,6 @@ from flowctl.broker.rabbit.amqp.codec import (
 )
 from flowctl.broker.rabbit.amqp.wire import header_of
 from flowctl.broker.rabbit.arguments import (
-    network_exchange,
     permission_error,
     refused_name,
     size_limit,
@@ -174,7 +173,7 @@ class Publisher:
             item.batch = batch
         if self._topology.by_network:
             for item in items:
-                item.exchange = network_exchange(item.queue)
+                item.exchange = self._topology.exchange_of(item.queue)
         self._loop.call(lambda: self._accept(batch, items, timeout))
         return batch.future
 

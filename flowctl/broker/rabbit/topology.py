@@ -21,6 +21,7 @@ from flowctl.broker.rabbit.arguments import (
     network_exchange,
     queue_arguments,
     refusal,
+    socket_exchange,
 )
 from flowctl.broker.rabbit.channel_script import (
     Script,
@@ -42,6 +43,7 @@ queue again without the messages that it had confirmed, so a declaration returns
 """
 APPEARANCE_CHECKS, APPEARANCE_PAUSE = 50, 0.1
 """Number of checks for an object that the scheduler declares, and seconds between them."""
+_DOTS_OF_SOCKETS = 2
 DELETION_CHECKS, DELETION_PAUSE = 10, 0.1
 """Number of checks, and seconds between them, whether a queue whose consumers were cancelled is deleted."""
 
@@ -49,9 +51,11 @@ DELETION_CHECKS, DELETION_PAUSE = 10, 0.1
 class Topology:
     """What this broker object declared."""
 
-    def __init__(self, *, by_network: bool = False) -> None:
+    def __init__(self, *, by_network: bool = False, by_socket: bool = False) -> None:
         self.by_network = by_network
         """Whether this user may use only the exchanges of networks."""
+        self.exchange_of = socket_exchange if by_socket else network_exchange
+        """Returns the exchange through which such a user reaches a queue."""
         self.specs: dict[str, QueueSpec] = {}
         """The last declaration by queue name."""
 
@@ -132,6 +136,17 @@ def _bind(queue: str, *, by_network: bool) -> Script[None]:
         yield bind(queue, exchange, queue)
 
 
+def _bind_for_callers(queue: str) -> Script[None]:
+    """Bind a new queue to the exchange of its socket, if an account has needed one."""
+    if queue.count(".") != _DOTS_OF_SOCKETS:
+        return
+    try:
+        yield bind(queue, socket_exchange(queue), queue)
+    except ChannelClosedByBroker as error:
+        if not is_missing(error) and error.reply_code != REFUSED:
+            raise
+
+
 def _appears(queue: str) -> Script[bool]:
     """Return whether a queue exists that this user may not declare: the scheduler does it."""
     for _ in range(APPEARANCE_CHECKS):
@@ -156,6 +171,8 @@ def _create(name: str, arguments: dict[str, Any]) -> Script[bool]:
             raise
         fresh = True
     yield declare_queue(name, arguments)
+    if fresh:
+        yield from _bind_for_callers(name)
     return fresh
 
 

@@ -11,7 +11,7 @@ from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, show_document, show_done, show_table
-from flowctl.cli.frame.parameters import NoPrompt
+from flowctl.cli.frame.parameters import CallerSockets, NoPrompt
 from flowctl.cli.frame.session import session_of
 from flowctl.model.cluster.access import Role
 from flowctl.recipe.syntax.times import seconds
@@ -23,28 +23,33 @@ app = command_app(group=True)
 
 
 class TokenRole(StrEnum):
-    """The roles of people."""
+    """The roles of all but daemons."""
 
     VIEWER = Role.VIEWER
     OPERATOR = Role.OPERATOR
     DEVELOPER = Role.DEVELOPER
     ADMIN = Role.ADMIN
+    CALLER = Role.CALLER
+    METRICS = Role.METRICS
 
 
 @app.command(
     name="add",
-    epilog="flowctl token add webshop --role operator --network shop --expires 90d",
+    epilog="flowctl token add webshop --role operator --network shop --expires 90d\n"
+    "flowctl token add checkout --socket shop/price.total\n"
+    "flowctl token add prometheus --role metrics",
 )
 def add(
     ctx: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the program or person.")],
     role: Annotated[
-        TokenRole,
+        TokenRole | None,
         typer.Option(
             "--role",
-            help="viewer reads; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything.",
+            help="viewer (default) reads; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything; caller only calls the sockets of --socket and reads their results; metrics only reads /metrics.",
         ),
-    ] = TokenRole.VIEWER,
+    ] = None,
+    socket: CallerSockets = None,
     expires: Annotated[
         str,
         typer.Option(
@@ -59,9 +64,10 @@ def add(
     session = session_of(ctx)
     networks = [name for name in session.flags.network.split(",") if name]
     with session.control() as control:
-        token, secret = tokens.add(control, name, Role(role), networks, seconds(expires))
+        chosen = Role(role or (Role.CALLER if socket else Role.VIEWER))
+        token, secret = tokens.add(control, name, chosen, networks, seconds(expires), socket or ())
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE, OutputFormat.NAME):
-        print_message(session.flags, f"{role} token {name}; it is not shown again:")
+        print_message(session.flags, f"{token.role} token {name}; it is not shown again:")
         emit(f"{secret}\n")
     else:
         document = {"version": VERSION, "kind": "token", **builtin(token), "token": secret}

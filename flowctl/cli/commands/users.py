@@ -23,7 +23,7 @@ from flowctl.cli.frame.output import (
     show_sheet,
     show_table,
 )
-from flowctl.cli.frame.parameters import Yes
+from flowctl.cli.frame.parameters import CallerSockets, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.config.contexts import Context
 from flowctl.config.settings import redact
@@ -31,7 +31,7 @@ from flowctl.errors import InvalidInput, Unavailable
 from flowctl.model.cluster.access import DAEMONS, Account, Right, Role
 from flowctl.render.basics.table import VERSION, builtin
 from flowctl.render.cluster import access as views
-from flowctl.services.access import accounts, contexts, shared_broker
+from flowctl.services.access import accounts, callers, contexts, shared_broker
 from flowctl.services.control import Control
 
 app = command_app(group=True)
@@ -65,6 +65,7 @@ Out = Annotated[
     name="add",
     epilog=(
         "flowctl user add ana --role operator --network shop\n"
+        "flowctl user add checkout --socket shop/price.total\n"
         "flowctl user add host7 --role agent --out host7.env"
     ),
 )
@@ -72,12 +73,13 @@ def add(
     ctx: typer.Context,
     name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the person or program.")],
     role: Annotated[
-        Role,
+        Role | None,
         typer.Option(
             "--role",
-            help="viewer reads; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything; agent, scheduler and api are for daemons.",
+            help="viewer (default) reads; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything; caller only calls the sockets of --socket and reads their results; metrics only reads measurements; agent, scheduler and api are for daemons.",
         ),
-    ] = Role.VIEWER,
+    ] = None,
+    socket: CallerSockets = None,
     payloads: Annotated[
         Payloads, typer.Option("--payloads", help="Hide the inputs and results of calls.")
     ] = Payloads.VISIBLE,
@@ -98,12 +100,13 @@ def add(
         account = accounts.new(
             control,
             name,
-            role,
+            role or (Role.CALLER if socket else Role.VIEWER),
             _networks(session),
             granted=grant or (),
             revoked=revoke or (),
             hides_payloads=payloads is Payloads.HIDDEN,
         )
+        account = callers.limited_to(control, account, socket or ())
         context = accounts.add(control, account, management_address(management))
         _hand_over(session, account, context, out)
         _warn_if_shared(session, control, account, management)
@@ -140,6 +143,7 @@ def update(
     role: Annotated[
         Role | None, typer.Option("--role", help="New role; see `flowctl user add --help`.")
     ] = None,
+    socket: CallerSockets = None,
     all_networks: Annotated[
         bool, typer.Option("--all-networks", help="Remove the limit to networks.")
     ] = False,
@@ -153,7 +157,7 @@ def update(
 ) -> None:
     """Change the role, rights or networks of an account.
 
-    --network replaces the networks that it is limited to. The password remains valid. Open connections of the account are closed.
+    --network and --socket replace what it is limited to. The password remains valid. Open connections of the account are closed.
     """
     session = session_of(ctx)
     with session.control() as control:
@@ -161,12 +165,13 @@ def update(
         added, removed = set(grant or ()), set(revoke or ())
         account = replace(
             before,
-            role=role or before.role,
+            role=role or (Role.CALLER if socket else before.role),
             networks=() if all_networks else _networks(session) or before.networks,
             granted=tuple(sorted((set(before.granted) | added) - removed)),
             revoked=tuple(sorted((set(before.revoked) | removed) - added)),
             hides_payloads=payloads is Payloads.HIDDEN if payloads else before.hides_payloads,
         )
+        account = callers.limited_to(control, account, socket or ())
         has_valid_context = accounts.update(control, account, management_address(management))
         _warn_if_shared(session, control, account, management)
     show_done(session.flags, "account", name, f"account {name} changed", {})

@@ -51,3 +51,11 @@ Since = Annotated[
     typer.Option("--since", help="Start time, such as 10m (ago), 14:00 or 2026-11-05T14:00."),
 ]
 Until = Annotated[str, typer.Option("--until", help="End time, in the same formats as --since.")]
+CallerSockets = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--socket",
+        metavar="SOCKET",
+        help="Socket that a caller may call (repeatable); implies --role caller.",
+    ),
+]

@@ -30,6 +30,10 @@ class Role(StrEnum):
     OPERATOR = "operator"
     DEVELOPER = "developer"
     ADMIN = "admin"
+    CALLER = "caller"
+    """Calls the sockets that it is limited to, and reads their results."""
+    METRICS = "metrics"
+    """Reads only measurements."""
     AGENT = "agent"
     """What an agent and its workers need; for accounts only."""
     SCHEDULER = "scheduler"
@@ -41,11 +45,16 @@ class Role(StrEnum):
 DAEMONS = frozenset({Role.AGENT, Role.SCHEDULER, Role.API})
 """Roles of programs: they include what only this program does, besides the rights below."""
 
+LIMITED = frozenset({Role.CALLER, Role.METRICS})
+"""Roles without any of the rights below: they may do only what is checked for them by name."""
+
 RIGHTS: dict[Role, frozenset[Right]] = {
     Role.VIEWER: frozenset({Right.READ}),
     Role.OPERATOR: frozenset({Right.READ, Right.SEND, Right.OPERATE}),
     Role.DEVELOPER: frozenset({Right.READ, Right.SEND, Right.OPERATE, Right.DEVELOP}),
     Role.ADMIN: frozenset(Right),
+    Role.CALLER: frozenset(),
+    Role.METRICS: frozenset(),
     Role.AGENT: frozenset({Right.READ}),
     Role.SCHEDULER: frozenset({Right.READ}),
     Role.API: frozenset({Right.READ, Right.SEND, Right.OPERATE, Right.DEVELOP}),
@@ -59,6 +68,8 @@ class Account(Struct, frozen=True, kw_only=True):
     role: Role
     networks: tuple[str, ...] = ()
     """Networks that it is limited to; empty means all."""
+    sockets: tuple[str, ...] = ()
+    """Those that a caller may call, as `network/processor.socket`."""
     granted: tuple[Right, ...] = ()
     """Rights besides those of the role."""
     revoked: tuple[Right, ...] = ()
@@ -85,6 +96,8 @@ class Token(Struct, frozen=True, kw_only=True):
     role: Role
     networks: tuple[str, ...]
     """Networks that it is limited to; empty means all."""
+    sockets: tuple[str, ...] = ()
+    """Those that a caller may call, as `network/processor.socket`."""
     created_by: str
     created_at: datetime
     expires_at: datetime | None

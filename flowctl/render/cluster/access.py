@@ -46,7 +46,8 @@ def _access(account: Account) -> tuple[tuple[str, str], ...]:
     return (
         ("role", account.role),
         ("networks", ", ".join(account.networks) or "all"),
-        ("rights", ", ".join(_rights(account))),
+        *([("sockets", ", ".join(account.sockets))] if account.sockets else []),
+        ("rights", ", ".join(_rights(account)) or "only those of its role"),
         ("payloads", "hidden" if account.hides_payloads else "visible"),
     )
 
@@ -65,6 +66,7 @@ def _end(value: Any, now: datetime) -> str:
     return f"in {duration((value - now).total_seconds())}" if value > now else "expired"
 
 
+_SOCKETS = Field("sockets", show=lambda value, _now: ", ".join(value))
 _TOKENS = (
     Field("name", lambda token: token.name),
     Field("role", lambda token: token.role),
@@ -72,6 +74,7 @@ _TOKENS = (
     Field("expires_at", lambda token: token.expires_at, _end, title="EXPIRES"),
     Field("created_at", lambda token: token.created_at, age, title="AGE"),
     Field("created_by", lambda token: token.created_by),
+    _SOCKETS,
 )
 
 _ACCOUNTS = (
@@ -82,4 +85,5 @@ _ACCOUNTS = (
     Field("payloads", lambda account: "hidden" if account.hides_payloads else "visible"),
     Field("created_at", show=age, title="AGE"),
     Field("created_by"),
+    _SOCKETS,
 )

@@ -18,7 +18,7 @@ from flowctl.broker.rabbit.management.permissions import is_unlimited
 from flowctl.config.addresses import with_login
 from flowctl.config.contexts import DEFAULT, Context
 from flowctl.errors import Conflict, Denied, FlowError, InvalidInput, NotFound, Refused, Unavailable
-from flowctl.model.cluster.access import DAEMONS, Account, Right, Role
+from flowctl.model.cluster.access import DAEMONS, LIMITED, Account, Right, Role
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
 from flowctl.services.control import Control, current_user
@@ -27,6 +27,8 @@ from flowctl.text.formatting import first_of
 
 if TYPE_CHECKING:
     from flowctl.broker.rabbit.management.management import RabbitAccounts, SavedUser
+
+_AFTER_UPDATE = "can send to it after an administrator has run `flowctl user update NAME`"
 
 
 def new(
@@ -110,6 +112,8 @@ def update(control: Control, account: Account, management: str = "") -> bool:
 
     _change(control, users, account, "", write)
     users.disconnect(account.name)
+    if (account.role is Role.CALLER) != (before.role is Role.CALLER):
+        return False
     return is_unlimited(account) or not is_unlimited(before)
 
 
@@ -196,20 +200,37 @@ def accounts_limited_to(control: Control, network: str) -> list[str]:
 def follow_network(control: Control, network: str) -> str:
     """Let the accounts of a renamed network use its queues; return what is left to do, or an empty text."""
     own = control.store.accounts.current()
-    remedy = "can send to it after an administrator has run `flowctl user update NAME`"
     if control.token or (own and not own.may(Right.ADMINISTER)):
         return (
-            f"accounts that are limited to it {remedy}; `flowctl doctor` lists them" if own else ""
+            f"accounts that are limited to it {_AFTER_UPDATE}; `flowctl doctor` lists them"
+            if own
+            else ""
         )
     found = [
         account for account in control.store.accounts.list_accounts() if network in account.networks
     ]
+    return _renew_permissions(control, found)
+
+
+def follow_processor(control: Control, network: str, name: str) -> None:
+    """Let the callers of a renamed processor use its queues, if the user may; `problems` reports the rest."""
+    own = control.store.accounts.current()
+    if not control.token and (own is None or own.may(Right.ADMINISTER)):
+        found = [
+            account
+            for account in control.store.accounts.list_accounts()
+            if any(socket.startswith(f"{network}/{name}.") for socket in account.sockets)
+        ]
+        _renew_permissions(control, found)
+
+
+def _renew_permissions(control: Control, found: Sequence[Account]) -> str:
     if not found or not control.settings.shared:
         return ""
     try:
         users = _users(control, os.environ.get("FLOWCTL_MANAGEMENT", "").strip())
     except Unavailable as error:
-        return f"{first_of([account.name for account in found])} {remedy}: {error.message}"
+        return f"{first_of([account.name for account in found])} {_AFTER_UPDATE}: {error.message}"
     left = []
     for account in found:
         try:
@@ -219,7 +240,7 @@ def follow_network(control: Control, network: str) -> str:
                 users.disconnect(account.name)
         except (Conflict, InvalidInput, Unavailable):
             left.append(account.name)
-    return f"{first_of(left)} {remedy}" if left else ""
+    return f"{first_of(left)} {_AFTER_UPDATE}" if left else ""
 
 
 def problems(control: Control, management: str = "") -> Iterator[tuple[str, str]]:
@@ -293,7 +314,9 @@ def context_of(control: Control, account: Account, password: str) -> Context:
     settings = control.settings
     # Moving messages needs their content, so the scheduler does it for those who may not see that.
     is_direct = is_unlimited(account) and (account.role in DAEMONS or not account.hides_payloads)
-    options = {} if is_direct else {"exchange": "network"}
+    options = (
+        {} if is_direct else {"exchange": "socket" if account.role is Role.CALLER else "network"}
+    )
     return Context(
         name=settings.context if settings.context != DEFAULT else account.name,
         state=with_login(settings.state, account.name, password),
@@ -332,6 +355,11 @@ def _check(control: Control, account: Account) -> None:
         raise InvalidInput(
             f"an account with the role {account.role} cannot be limited to networks",
             remedy="omit --network",
+        )
+    if account.role in LIMITED and (account.granted or account.hides_payloads):
+        raise InvalidInput(
+            f"the role {account.role} cannot be combined with --grant or --payloads hidden",
+            remedy="use a second account; in `user update`, add --revoke or --payloads visible",
         )
 
 

@@ -12,6 +12,7 @@ from flowctl.errors import Denied, InvalidInput
 from flowctl.model.cluster.access import DAEMONS, Role, Token
 from flowctl.recipe.syntax.scalars import NAME
 from flowctl.services import change_log
+from flowctl.services.access import callers
 from flowctl.services.control import Control, current_user
 
 PREFIX = "flowctl_"
@@ -19,7 +20,12 @@ PREFIX = "flowctl_"
 
 
 def add(
-    control: Control, name: str, role: Role, networks: Sequence[str] = (), lifetime: float = 0.0
+    control: Control,
+    name: str,
+    role: Role,
+    networks: Sequence[str] = (),
+    lifetime: float = 0.0,
+    sockets: Sequence[str] = (),
 ) -> tuple[Token, str]:
     """Add a token, and return it with its secret, which is not stored.
 
@@ -27,7 +33,7 @@ def add(
 
     Raises:
         Conflict: there is a token of this name.
-        NotFound: a network does not exist.
+        NotFound: a network or a socket does not exist.
     """
     control.may_write()
     if role in DAEMONS:
@@ -45,6 +51,7 @@ def add(
         created_at=now,
         expires_at=now + timedelta(seconds=lifetime) if lifetime else None,
     )
+    token = callers.limited_to(control, token, sockets)
     control.store.tokens.add(token, _digest(secret))
     change_log.note(
         control,

@@ -21,7 +21,6 @@ from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, Call
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Payload, SendOptions
 from flowctl.model.calls.values import BYTES
-from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
@@ -135,7 +134,7 @@ def reuse_key(
     ids = [message.id for message in made if message.keyed]
     if not ids:
         return KeyCheck(made)
-    control.may_write(Right.SEND, socket.network)
+    control.may_send(socket.network, socket.name)
     traffic = control.store.traffic
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(_KEY_CHECK):

@@ -18,7 +18,7 @@ from flowctl.errors import (
     Unavailable,
 )
 from flowctl.model.calls.messages import Message, Outgoing
-from flowctl.model.cluster.access import DAEMONS, Right
+from flowctl.model.cluster.access import DAEMONS, LIMITED, Right
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
@@ -55,7 +55,7 @@ def publish(
     Raises:
         PublishFailed: the queue refused some; `accepted` names those that it took.
     """
-    control.may_write(Right.SEND, socket.network)
+    control.may_send(socket.network, socket.name)
     outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
     if delay:
         _set_timers(control, outgoing)
@@ -126,7 +126,7 @@ def _refuse_without_right(control: Control, network: str) -> None:
     own = None
     with suppress(Unavailable):
         own = control.store.accounts.current()
-    if own is not None and own.role not in DAEMONS and not own.may(Right.SEND, network):
+    if own is not None and own.role not in DAEMONS | LIMITED and not own.may(Right.SEND, network):
         raise BrokerDenied(
             f'{own.name} lacks the right "send"',
             remedy=f"an administrator can grant it: flowctl user update {own.name} --grant send",

@@ -8,7 +8,7 @@ from functools import partial
 
 from msgspec import Struct, structs
 
-from flowctl.errors import Refused
+from flowctl.errors import Refused, StateDenied
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Deployment, Worker
 from flowctl.model.networks.embedding import with_totals
@@ -319,7 +319,10 @@ def _add_missing_daemon(
 
 def unserved_reason(control: Control, network: str, name: str) -> str:
     """Return why the calls of a processor are not executed now; empty if they are."""
-    found = live(control, control.store.flows.processor(name, network))
+    try:
+        found = live(control, control.store.flows.processor(name, network))
+    except StateDenied:  # callers do not see workers
+        return ""
     if gate := findings.closed_gate(found):
         return gate.text
     standing = check_desired(found)

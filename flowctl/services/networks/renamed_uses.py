@@ -27,6 +27,8 @@ def rename_processor(control: Control, network: str, old: str, new: str) -> None
 
     def rename() -> None:
         control.store.renaming.processor(network, old, new)
+        if control.store.accounts.current() is None:  # else the server does it
+            control.store.tokens.follow_sockets(f"{network}/{old}.", f"{network}/{new}.")
 
     _follow(control, f"{network}/{old}", f"{network}/{new}", ".", rename)
 

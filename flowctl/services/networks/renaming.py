@@ -47,6 +47,7 @@ def rename_processor(control: Control, address: str, new: str) -> str:
     _check_name(new)
     _check_use(control, network, old, new)
     _carry_out(control, network, "processor", old, new)
+    accounts.follow_processor(control, network, new)
     return network
 
 
@@ -83,7 +84,9 @@ def reverse(control: Control, entry: Entry, made: Entry, *, again: bool) -> None
         _check_use(control, entry.network, str(change.before), str(change.after))
     network = entry.network if is_processor else str(change.after)
     _rename(control, change, structs.replace(made, network=network))
-    if not is_processor:
+    if is_processor:
+        accounts.follow_processor(control, network, str(change.after))
+    else:
         accounts.follow_network(control, network)
 
 

@@ -16,7 +16,7 @@ import msgspec
 
 from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BY_USER
-from flowctl.model.cluster.access import DAEMONS, RIGHTS
+from flowctl.model.cluster.access import DAEMONS, LIMITED, RIGHTS
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.state.accounts import (
     account_history,
@@ -35,12 +35,13 @@ LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
 _FUNCTIONS = """
 CREATE OR REPLACE FUNCTION flowctl_rights_of(account) RETURNS text[]
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
-    SELECT array_agg(name) FROM (
+    SELECT COALESCE(array_agg(name), '{}') FROM (  -- with NULL, `flowctl_may` would permit everything
         (SELECT jsonb_array_elements_text('@rights'::jsonb -> $1.role)
         UNION SELECT jsonb_array_elements_text($1.granted::jsonb))
         EXCEPT SELECT jsonb_array_elements_text($1.revoked::jsonb)
     ) AS held (name)
-    WHERE $1.networks = '[]' OR name <> 'administer'  -- it could lift its own limit
+    WHERE ($1.networks = '[]' OR name <> 'administer')  -- it could lift its own limit
+        AND ($1.role <> 'caller' OR $1.networks <> '[]' AND name = 'caller')  -- as its rules assume
 $$;
 
 -- In plpgsql, because it plans its queries once per connection: every statement calls this.
@@ -50,6 +51,16 @@ BEGIN
     RETURN (
         SELECT ARRAY(SELECT jsonb_array_elements_text(networks::jsonb)) FROM account
         WHERE name = session_user::text AND networks <> '[]'
+    );
+END
+$$;
+
+CREATE OR REPLACE FUNCTION flowctl_sockets() RETURNS text[]
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+BEGIN
+    RETURN (
+        SELECT ARRAY(SELECT jsonb_array_elements_text(sockets::jsonb)) FROM account
+        WHERE name = session_user::text AND role = 'caller'
     );
 END
 $$;
@@ -149,7 +160,7 @@ FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
 
 _REMOVE = """
 DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
-    flowctl_may, flowctl_networks CASCADE;
+    flowctl_may, flowctl_networks, flowctl_sockets CASCADE;
 DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
 """
 _REMOVED = "".join(
@@ -288,7 +299,9 @@ def _fill_template(text: str, schema: str) -> str:
         "@responses": f"{schema}.daemon_response".replace("'", "''"),
         "@nodes": f"{schema}.node".replace("'", "''"),
         "@mark": account_roles.MARK,
-        "@rights": {role: sorted(rights | ({role} & DAEMONS)) for role, rights in RIGHTS.items()},
+        "@rights": {
+            role: sorted(rights | ({role} & (DAEMONS | LIMITED))) for role, rights in RIGHTS.items()
+        },
         "@rules": [
             {
                 "target": table,

@@ -127,6 +127,22 @@ BEGIN
 END
 $$;
 
+CREATE OR REPLACE FUNCTION flowctl_follow_socket() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+DECLARE
+    limited text;
+BEGIN
+    FOREACH limited IN ARRAY '{token,account}'::text[] LOOP
+        EXECUTE format('UPDATE %I SET sockets = (
+            SELECT json_agg(DISTINCT CASE socket WHEN $1 THEN $2 ELSE socket END)::text
+            FROM jsonb_array_elements_text(sockets::jsonb) AS socket
+        ) WHERE sockets::jsonb ? $1', limited)
+        USING OLD.network || '/' || OLD.name, NEW.network || '/' || NEW.name;
+    END LOOP;
+    RETURN NEW;
+END
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_check_processor() RETURNS trigger
 LANGUAGE plpgsql SET search_path = @schema, pg_temp AS $$
 BEGIN
@@ -273,7 +289,8 @@ REVOKE EXECUTE ON FUNCTION flowctl_is_operation FROM PUBLIC;
 REMOVED = """
 DROP FUNCTION IF EXISTS flowctl_check_locks, flowctl_check_processor, flowctl_check_call,
     flowctl_check_deleted_event, flowctl_check_entry, flowctl_check_links, flowctl_check_embedded,
-    flowctl_follow_network, flowctl_ignores_locks, flowctl_is_person, flowctl_unscaled CASCADE;
+    flowctl_follow_network, flowctl_follow_socket, flowctl_ignores_locks,
+    flowctl_is_person, flowctl_unscaled CASCADE;
 DROP FUNCTION IF EXISTS flowctl_is_operation(journal, jsonb) CASCADE;
 """
 
@@ -349,6 +366,7 @@ _TRIGGERS = {
         _Trigger(
             "network", "AFTER UPDATE OF name", "flowctl_follow_network()", "OLD.name <> NEW.name"
         ),
+        _Trigger("socket", "BEFORE UPDATE OF network, name", "flowctl_follow_socket()", "TRUE"),
     ),
     "flowctl_locks_value": (_lock_trigger("secret", "UPDATE")._replace(condition=_SAME_KEY),),
     "flowctl_history": (

@@ -44,6 +44,18 @@ class Tokens(Repository):
                 update(
                     self.database, TokenRow, [TokenRow.name == token.name], networks=tuple(names)
                 )
+        self.follow_sockets(f"{old}/", f"{new}/")
+
+    @writing
+    def follow_sockets(self, old: str, new: str) -> None:
+        """Replace the beginning of the names of sockets in tokens, such as `shop/price.`."""
+        for token in load(self.database.unlimited, Token, TokenRow):
+            names = tuple(
+                new + name.removeprefix(old) if name.startswith(old) else name
+                for name in token.sockets
+            )
+            if names != token.sockets:
+                update(self.database, TokenRow, [TokenRow.name == token.name], sockets=names)
 
     @writing
     def delete(self, name: str) -> None:

@@ -77,6 +77,7 @@ class TokenRow(Table):
     created_by = TextColumn()
     created_at = TimeColumn()
     expires_at = TimeColumn(null=True)
+    sockets = JsonColumn(tuple[str, ...])
 
 
 class AccountRow(Table):
@@ -90,6 +91,7 @@ class AccountRow(Table):
     hides_payloads = BooleanField()
     created_by = TextColumn()
     created_at = TimeColumn()
+    sockets = JsonColumn(tuple[str, ...])
 
 
 class SecretKeyRow(Table):

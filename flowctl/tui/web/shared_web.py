@@ -21,7 +21,7 @@ from aiohttp import web
 from textual_serve.server import to_int
 
 from flowctl.errors import Denied, FlowError, Misconfigured, NotFound
-from flowctl.model.cluster.access import DAEMONS
+from flowctl.model.cluster.access import DAEMONS, LIMITED
 from flowctl.services.access import accounts, tokens
 from flowctl.services.control import Control, check_servers, open_control
 from flowctl.tui.web.page_server import CockpitProcess, Handler, PageServer, listen
@@ -72,7 +72,10 @@ def _token_login(control: Control, secret: str) -> Login:
         Denied: the token is not valid.
     """
     check = partial(tokens.check, control, secret)
-    return Login(check().name, {VARIABLE: secret}, check)
+    token = check()
+    if token.role in LIMITED:
+        raise Denied(f"a token with the role {token.role} cannot open the cockpit")
+    return Login(token.name, {VARIABLE: secret}, check)
 
 
 def _password_login(control: Control, name: str, password: str) -> Login:
@@ -92,6 +95,8 @@ def _password_login(control: Control, name: str, password: str) -> Login:
         raise Denied("wrong name or password") from error
     if account.role in DAEMONS:
         raise Denied(f"{name} is an account of a daemon")
+    if account.role in LIMITED:
+        raise Denied(f"an account with the role {account.role} cannot open the cockpit")
     urls = {"FLOWCTL_STATE": context.state, "FLOWCTL_BROKER": context.broker}
     return Login(name, {**urls, "FLOWCTL_NETWORK": context.network}, check)
 

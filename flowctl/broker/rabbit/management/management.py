@@ -12,8 +12,8 @@ from msgspec import Struct
 
 from flowctl import decoding
 from flowctl.broker.rabbit.address import tls_context
-from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange
-from flowctl.broker.rabbit.management.permissions import RESERVED, permissions_of
+from flowctl.broker.rabbit.arguments import UNTRUSTED, network_exchange, socket_exchange
+from flowctl.broker.rabbit.management.permissions import RESERVED, permissions_of, queues_of
 from flowctl.broker.rabbit.management.policies import QueuePolicy, policy_of
 from flowctl.config.addresses import nodes_of
 from flowctl.errors import BrokerDenied, BrokerUnavailable, Conflict, InvalidInput, NotFound
@@ -137,6 +137,10 @@ class RabbitAccounts:
         for network in account.networks:
             exchange = network_exchange(network)
             self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
+        for queue in queues_of(account):  # one that is missing is bound when it is declared
+            exchange, key = socket_exchange(queue), {"routing_key": queue}
+            self._request("PUT", "exchanges", self._vhost, exchange, json=_DIRECT)
+            self._request("POST", "bindings", self._vhost, "e", exchange, "q", queue, json=key)
         granted = permissions_of(account)
         login = (
             {"password": password}

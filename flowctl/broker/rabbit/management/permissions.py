@@ -15,8 +15,8 @@ from collections.abc import Iterable
 
 from msgspec import Struct
 
-from flowctl.broker.rabbit.arguments import DELAY, DUE, LOST, NETWORK, PROBE
-from flowctl.model.cluster.access import Account, Right, Role
+from flowctl.broker.rabbit.arguments import DELAY, DUE, LOST, NETWORK, PROBE, socket_exchange
+from flowctl.model.cluster.access import LIMITED, Account, Right, Role
 
 EVERYTHING, NOTHING = ".*", "^$"
 RESERVED = frozenset({"flowctl", "amq"})
@@ -52,6 +52,11 @@ def permissions_of(account: Account) -> Permissions:
         return Permissions(
             configure=EVERYTHING, write=EVERYTHING, read=EVERYTHING, is_administrator=True
         )
+    if account.role in LIMITED:
+        queues = queues_of(account)
+        names = (*queues, *map(socket_exchange, queues), PROBE)
+        write = _pattern(*(f"{re.escape(name)}$" for name in names))
+        return Permissions(configure=NOTHING, write=write, read=NOTHING)
     network = f"({'|'.join(map(re.escape, account.networks))})" if account.networks else _ANY
     sending = (rf"{re.escape(NETWORK)}{network}$", rf"{re.escape(PROBE)}$")
     return Permissions(
@@ -61,6 +66,11 @@ def permissions_of(account: Account) -> Permissions:
         write=_pattern(rf"{network}\.", *(sending if Right.SEND in account.rights else ())),
         read=NOTHING,
     )
+
+
+def queues_of(account: Account) -> list[str]:
+    """Return the queues of the sockets of a caller."""
+    return sorted(socket.replace("/", ".") for socket in account.sockets)
 
 
 def usable(granted: Permissions, queues: Iterable[str], exchanges: Iterable[str]) -> list[str]:

@@ -1,0 +1,41 @@
+"""The sockets that a token or an account with the role `caller` is limited to."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypeVar
+
+from msgspec import structs
+
+from flowctl.errors import InvalidInput
+from flowctl.model.cluster.access import Account, Role, Token
+from flowctl.services.control import Control
+from flowctl.services.object_names import split
+
+Login = TypeVar("Login", Account, Token)
+
+
+def limited_to(control: Control, login: Login, names: Sequence[str]) -> Login:
+    """Return a token or an account with the full names of these sockets, and with their networks.
+
+    Raises:
+        InvalidInput: sockets and role do not go together.
+        NotFound: a socket does not exist.
+    """
+    if login.role is not Role.CALLER:
+        if names:
+            message = f"the role {login.role} cannot be limited to sockets"
+            raise InvalidInput(message, remedy="use --role caller")
+        return structs.replace(login, sockets=())
+    if not names and login.sockets:
+        return _with_sockets(login, login.sockets)
+    if not names:
+        raise InvalidInput("a caller needs sockets", remedy="add --socket NETWORK/PROCESSOR.SOCKET")
+    places = [split(control, name) for text in names for name in text.split(",")]
+    found = [control.store.flows.socket(name, network) for network, name in places]
+    return _with_sockets(login, [f"{socket.network}/{socket.name}" for socket in found])
+
+
+def _with_sockets(login: Login, sockets: Sequence[str]) -> Login:
+    networks = dict.fromkeys(name.partition("/")[0] for name in sockets)
+    return structs.replace(login, sockets=tuple(dict.fromkeys(sockets)), networks=tuple(networks))

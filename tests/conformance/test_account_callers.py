@@ -1,0 +1,65 @@
+"""Postgres limits callers to their sockets, and accounts for metrics to measurements."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from flowctl.model.cluster.access import Role
+from flowctl.state.accounts.account_rules import RULES
+from tests import stores
+from tests.accounts import OWNER, Team
+from tests.servers.postgres import PostgresServer
+
+
+@pytest.fixture(scope="module")
+def team(shared_postgres: PostgresServer) -> Iterator[Team]:
+    made = Team(shared_postgres)
+    stores.apply(made.owner, stores.shop())
+    made.add("till", Role.CALLER, networks=("shop",), sockets=("shop/parse.rows",))
+    made.add("grafana", Role.METRICS)
+    made.add("renamer", Role.DEVELOPER)
+    yield made
+    made.close()
+
+
+def privileges(team: Team, name: str, verb: str) -> set[str]:
+    function = "has_table_privilege" if verb == "DELETE" else "has_any_column_privilege"
+    query = f"SELECT name FROM unnest(%s) AS name WHERE {function}(%s, name, %s)"
+    return {table for (table,) in team.sql(OWNER, query, list(RULES), name, verb)}
+
+
+def test_limited_accounts_have_few_privileges(team: Team) -> None:
+    assert privileges(team, "grafana", "SELECT") == {
+        "schema_version",
+        "account",
+        "sample",
+        "worker",
+    }
+    assert team.sql("grafana", "SELECT count(*) FROM sample") == [(0,)]
+    assert not privileges(team, "till", "SELECT") & {"secret", "event", "journal", "plug", "slot"}
+    assert privileges(team, "till", "INSERT") >= {"timer"}
+    assert not privileges(team, "till", "INSERT") & {"call", "outbox", "canvas", "dropped"}
+    for name in ("till", "grafana"):
+        assert privileges(team, name, "DELETE") == privileges(team, name, "UPDATE") == set()
+
+
+def test_a_caller_delays_only_its_own_messages(team: Team) -> None:
+    insert = (
+        "INSERT INTO timer (message_id, attempt, queue, due_at, place, in_trash, run_id, canvas, message)"
+        " VALUES ('m', 1, '%s', 0, 0, 0, 'r', '', '')"
+    )
+    own, other = (insert % queue for queue in ("shop.parse.rows", "shop.store.rows"))
+    assert team.refusals("till", [own, other]).keys() == {other}
+
+
+def test_a_caller_sees_only_its_sockets_also_after_a_renaming(team: Team) -> None:
+    for old, new in (("parse", "read"), ("read", "parse")):
+        assert team.sql("till", "SELECT name FROM socket") == [(f"{old}.rows",)]
+        assert team.sql("till", "SELECT name FROM processor") == [(old,)]
+        with team.store("renamer") as store:
+            store.renaming.processor("shop", old, new)
+    with team.store("renamer") as store:
+        store.renaming.network("shop", "store", [])
+    assert team.sql("till", "SELECT network, name FROM socket") == [("store", "parse.rows")]
