@@ -33,6 +33,18 @@ class SentCall:
         raise RuntimeError(_NO_WAITING) if is_of_handle else AttributeError(name)
 
 
+def _parent_in(batch: dict[str, Any], request: sending.Request) -> dict[str, Any]:
+    """Return the head of the call that sends: the message belongs to its run, and needs its success."""
+    call_id = getattr(request.parent, "call_id", None)
+    for head, _size in batch["batch"]:
+        if head["id"] == call_id:
+            return head  # type: ignore[no-any-return]
+    raise RuntimeError(
+        "a batch function must name the call that sends, by an item of its list of contexts: "
+        f"{request.task.name}.options(parent=context).send(...)"
+    )
+
+
 class Sends(sending.Dispatcher):
     """The dispatcher of one processor's code; any thread of the running call may use it."""
 
@@ -52,6 +64,8 @@ class Sends(sending.Dispatcher):
         call = self.running
         if call is None or os.getpid() != self._pid:
             sending.refuse_outside_call(request)
+        if "batch" in call:
+            call = _parent_in(call, request)
         socket, delay = self._socket(request.task), to_delay(request.delay)
         body = encode(request.arguments)
         size, key = len(body.encode()), request.key

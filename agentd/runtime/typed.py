@@ -27,11 +27,11 @@ class TypedTask(Task):
     def __init__(self, function: Callable[..., Any], wait: Callable[[Any], Any]) -> None:
         declared = function if isinstance(function, app.Task) else None
         super().__init__(declared.function if declared else function)
+        self.declared, self._wait = declared, wait
         try:
-            self._signature = declared.signature if declared else Signature(function, 0, OFFERED)
+            self._signature = self._make_signature()
         except Mismatch as error:
             raise Fault("task", f"{getattr(function, '__name__', function)}(): {error}") from None
-        self.declared, self._wait = declared, wait
         self.offers = () if declared else self.offers
         parameters, converters = self._signature.parameters, self._signature.converters
         self.arguments = [
@@ -44,6 +44,10 @@ class TypedTask(Task):
         result = self._signature.result
         self.result_schema = _RAW if result.name in _BYTES else _schema_text(result)
 
+    def _make_signature(self) -> Signature:
+        declared: app.Task[Any, Any] | None = self.declared
+        return declared.signature if declared else Signature(self.function, 0, OFFERED)
+
     def call(self, value: Any, form: dict[str, Any], offered: dict[str, Any]) -> Any:
         """Call the function with converted arguments; what it returns or yields becomes JSON values."""
         signature = self._signature
@@ -53,17 +57,17 @@ class TypedTask(Task):
             raise Fault("schema", str(error)) from None
         declared = self.declared
         if declared and (declared.takes_context or declared.app.hooks.around_call):
-            result = run_task(declared, _context(form), args, kwargs, self._wait)
+            result = run_task(declared, context_of(form), args, kwargs, self._wait)
         else:
             result = self.function(*args, **kwargs)
         if type(result) in PLAIN:
-            return _dump(signature.result, result)
+            return dump_result(signature.result, result)
         if inspect.isgenerator(result):
             return self._generate(result)
         if inspect.isasyncgen(result):
             return self._generate_async(result)
         is_pending = inspect.isawaitable(result)
-        return self._await(result) if is_pending else _dump(signature.result, result)
+        return self._await(result) if is_pending else dump_result(signature.result, result)
 
     def _by_name(self, value: Any, form: dict[str, Any]) -> dict[str, Any]:
         if form.get("named"):
@@ -75,29 +79,29 @@ class TypedTask(Task):
         return arguments_of(value, self._parameters)
 
     async def _await(self, awaitable: Any) -> Any:
-        return _dump(self._signature.result, await awaitable)
+        return dump_result(self._signature.result, await awaitable)
 
     def _generate(self, generator: Any) -> Any:
         try:
             while True:
-                yield _dump(self._signature.yields, next(generator))
+                yield dump_result(self._signature.yields, next(generator))
         except StopIteration as end:
-            return _dump(self._signature.result, end.value)
+            return dump_result(self._signature.result, end.value)
         finally:
             generator.close()
 
     async def _generate_async(self, generator: Any) -> Any:
         try:
             async for value in generator:
-                yield _dump(self._signature.yields, value)
+                yield dump_result(self._signature.yields, value)
         finally:
             await generator.aclose()
 
 
-def _dump(converter: Converter, value: Any) -> Any:
+def dump_result(converter: Converter, value: Any) -> Any:
     """Return a result as JSON values; bytes that are the whole result stay bytes."""
     if type(value) not in PLAIN and is_route(value):
-        return Route(_dump(converter, value.result), value.plugs)
+        return Route(dump_result(converter, value.result), value.plugs)
     try:
         if isinstance(value, _BINARY) and converter.name in ("Any", *_BYTES):
             return value
@@ -108,7 +112,8 @@ def _dump(converter: Converter, value: Any) -> Any:
         raise Fault("result", "the result is nested too deeply, or contains itself") from None
 
 
-def _context(call: dict[str, Any]) -> app.Context:
+def context_of(call: dict[str, Any]) -> app.Context:
+    """Return the context of a call for the task of an app."""
     known = MAKE["context"](call)
     names = ("call_id", "run_id", "socket", "network", "parent", "attempt")
     values = {name: value for name, value in vars(known).items() if name in names}

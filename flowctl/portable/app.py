@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
-from collections.abc import Coroutine, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -24,7 +24,7 @@ from flowctl.portable.signatures import Signature
 if TYPE_CHECKING:
     from typing import Concatenate, ParamSpec, Protocol, Unpack
 
-    from flowctl.authoring.options import AppOptions, PlugOptions, ProcessorKeys, SocketOptions
+    from flowctl.authoring.options import AppOptions, PlugOptions, ProcessorKeys, TaskOptions
     from flowctl.client.handles import Handle
 
     P = ParamSpec("P")
@@ -79,15 +79,17 @@ class Sender(Generic[P, R]):
         delay: float | str | timedelta | datetime | None = None,
         key: str | None = None,
         timeout: float | str | timedelta | datetime | None = None,
+        parent: Context | None = None,
     ) -> Sender[P, R]:
         """Return a sender with options; the task itself is unchanged.
 
         `delay` holds the call back, for a duration or until a time. All sends with one `key` run the task once.
-        `timeout` limits how long `call` waits; the call itself continues.
+        `timeout` limits how long `call` waits; the call itself continues. A batch function names with
+        `parent` which of its calls sends.
         """
         if not isinstance(key, (str, type(None))):
             raise TypeError(f"the key must be text, got {key!r}")
-        given = {"delay": delay, "key": key, "timeout": timeout}
+        given = {"delay": delay, "key": key, "timeout": timeout, "parent": parent}
         chosen = {name: value for name, value in given.items() if value is not None}
         return Sender(self._task, {**self._options, **chosen})
 
@@ -136,7 +138,10 @@ class Task(Sender[P, R]):
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Run the function here, without checks; with `context=True` it gets an empty `Context`."""
-        first = [Context(socket=self.socket, network=self.app.name)] * self.takes_context
+        context: Any = Context(socket=self.socket, network=self.app.name)
+        if self.takes_context and "batch" in self.recipe_keys:
+            context = [context] * len(next(iter([*args, *kwargs.values()]), ()))  # type: ignore[arg-type]
+        first = [context] * self.takes_context
         return self.function(*first, *args, **kwargs)  # type: ignore[no-any-return]
 
     def __repr__(self) -> str:
@@ -156,7 +161,8 @@ class Task(Sender[P, R]):
     @functools.cached_property
     def signature(self) -> Signature:
         """The converters; compiled at the first use, when the classes in the annotations exist."""
-        return Signature(self.function, int(self.takes_context))
+        is_batch = "batch" in self.recipe_keys
+        return Signature(self.function, int(self.takes_context), is_batch=is_batch)
 
     def handle(self, call_id: str) -> Handle[R]:
         """Return the handle of a call of this task, which any process may have sent."""
@@ -237,10 +243,21 @@ class App:
         self,
         /,
         *,
+        batch: Mapping[str, object],
+        context: bool = False,
+        name: str = "",
+        processor: str = SHARED,
+        **options: Unpack[TaskOptions],
+    ) -> Callable[[Callable[..., Any]], Task[..., Any]]: ...
+    @overload
+    def task(
+        self,
+        /,
+        *,
         context: Literal[True],
         name: str = "",
         processor: str = SHARED,
-        **options: Unpack[SocketOptions],
+        **options: Unpack[TaskOptions],
     ) -> _ContextDecorator: ...
     @overload
     def task(
@@ -250,7 +267,7 @@ class App:
         context: Literal[False] = False,
         name: str = "",
         processor: str = SHARED,
-        **options: Unpack[SocketOptions],
+        **options: Unpack[TaskOptions],
     ) -> _Decorator: ...
     def task(
         self,
@@ -265,7 +282,8 @@ class App:
         """Declare a function as a task: `@app.task`, or `@app.task(retry=3, cron="0 3 * * *")`.
 
         Options are the keys of a socket in a recipe. Tasks share the processor `tasks` unless they name another.
-        With `context=True`, the first parameter receives the `Context` of the call.
+        With `context=True`, the first parameter receives the `Context` of the call. With
+        `batch={"size": 32}`, callers send single values, and each parameter receives a list.
         """
 
         def declare(function: Any) -> Task[..., Any]:

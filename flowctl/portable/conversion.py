@@ -37,7 +37,7 @@ _LISTS: dict[Any, type] = {
 }
 """The class that the receiver gets for each annotation of a collection."""
 _MAPPINGS = (dict, abc.Mapping, abc.MutableMapping, collections.OrderedDict)
-_UNIONS = (typing.Union, getattr(types, "UnionType", typing.Union))
+UNIONS = (typing.Union, getattr(types, "UnionType", typing.Union))
 _QUALIFIERS = frozenset({"Required", "NotRequired", "ReadOnly", "Final"})
 _EXACT = {bool: "bool", int: "int", float: "float", type(None): "None"}
 """The JSON values that stay what they are in a union that has their type."""
@@ -77,7 +77,7 @@ class _Compiler:
         return self._generic(origin, [self.compile(part, variables) for part in parts])
 
     def _generic(self, origin: Any, parts: list[Converter]) -> Converter:
-        if origin in _UNIONS:
+        if origin in UNIONS:
             return _union(parts)
         if origin is tuple and parts:
             return _tuple(parts)

@@ -54,9 +54,11 @@ def run_task(
     """Call the function of a `Task` inside the `around_call` hooks of its app; `args` exclude the context.
 
     Returns what the function does: a result, or a coroutine or generator that the caller must run to its end.
+    For a batch, `context` is a list, and the hooks get its first item.
     """
     function, arguments = task.function, [context] * task.takes_context + list(args)
-    scopes = [_Scope(hook, context, wait) for hook in task.app.hooks.around_call]
+    first = context[0] if isinstance(context, list) else context
+    scopes = [_Scope(hook, first, wait) for hook in task.app.hooks.around_call]
     if not scopes:
         return function(*arguments, **kwargs)
     bound = partial(function, *arguments, **kwargs)

@@ -21,6 +21,8 @@ class Request(NamedTuple):
     """As the caller gave it: seconds, a text such as `10m`, a timedelta, or the datetime of the start."""
     timeout: Any = None
     """How long `call` waits, in the same forms; None for no limit."""
+    parent: Any = None
+    """In a batch function: the context of the call that sends."""
 
 
 class Dispatcher(ABC):

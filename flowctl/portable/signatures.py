@@ -12,7 +12,7 @@ import typing
 from collections import abc, defaultdict
 from typing import TYPE_CHECKING, Any, Callable
 
-from flowctl.portable.conversion import ANY, converter
+from flowctl.portable.conversion import ANY, UNIONS, converter
 from flowctl.portable.record_types import check_names, convert_each, hints, inline_root
 from flowctl.portable.scalar_types import Converter, Mismatch
 
@@ -24,6 +24,7 @@ _P = inspect.Parameter
 _PLACED = (_P.POSITIONAL_ONLY, _P.POSITIONAL_OR_KEYWORD)
 _STREAMS = (abc.Iterable, abc.Iterator, abc.Generator)
 _STREAMS += (abc.AsyncIterable, abc.AsyncIterator, abc.AsyncGenerator)  # type: ignore[assignment]
+_BATCHES = (list, abc.Sequence, abc.Collection, abc.Iterable)
 _FORMAT: dict[str, Any] = {}
 if sys.version_info >= (3, 14):
     from annotationlib import Format
@@ -35,12 +36,20 @@ if sys.version_info >= (3, 14):
 class Signature:
     """The converters of a function, compiled once. Its methods raise `Mismatch`.
 
-    The first `skipped` parameters, and those named in `offered`, are not part of the input.
+    The first `skipped` parameters, and those named in `offered`, are not part of the input. A function that
+    `is_batch` takes and returns lists, and the converters are those of their items.
     """
 
     def __init__(
-        self, function: Callable[..., Any], skipped: int = 0, offered: tuple[str, ...] = ()
+        self,
+        function: Callable[..., Any],
+        skipped: int = 0,
+        offered: tuple[str, ...] = (),
+        *,
+        is_batch: bool = False,
+        is_typed: bool = True,
     ) -> None:
+        self._is_batch, self._is_typed = is_batch, is_typed
         found = inspect.signature(function, **_FORMAT)
         inner = inspect.unwrap(function)
         self._names = getattr(inner, "__globals__", {})
@@ -62,6 +71,14 @@ class Signature:
             or any(item.kind is _P.POSITIONAL_ONLY for item in every)
             or _has_positional_wrapper(function, skipped, every)
         )
+        self.keyword_defaults = {
+            item.name: item.default
+            for item in self.parameters
+            if item.default is not _P.empty and not (self._by_place and item in self._placed)
+        }
+        """The defaults of the parameters that `load` passes by name."""
+        if is_batch:
+            self._check_batch(inner)
         self._dumps, self._loads = self._steps("dump"), self._steps("load")
         self.yields: Converter = ANY
         self.result = self._of_result(found.return_annotation, inner)
@@ -86,6 +103,12 @@ class Signature:
             return [], kwargs
         args = [kwargs.pop(item.name, item.default) for item in self._placed]
         return [*args, *kwargs.pop(self._rest, ())], kwargs
+
+    def _check_batch(self, function: Any) -> None:
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            raise Mismatch("a batch function must return a list, not yield")
+        if self._rest or self._others or not self.parameters:
+            raise Mismatch("a batch function needs named parameters, and no *args or **kwargs")
 
     def _convert(self, values: dict[str, Any], steps: dict[str, Any]) -> dict[str, Any]:
         if values.keys() != steps.keys() or self._others:
@@ -125,10 +148,35 @@ class Signature:
             raise error.inside("result") from None
 
     def _evaluate(self, annotation: Any) -> Any:
-        if annotation is _P.empty:
+        if annotation is _P.empty or not self._is_typed:
             return Any
         holder = types.SimpleNamespace(__annotations__={"value": annotation})
-        return hints(holder, self._names)["value"]
+        hint = hints(holder, self._names)["value"]
+        return _item_of(hint) if self._is_batch else hint
+
+
+def _item_of(hint: Any) -> Any:
+    """Return the type of the items in the list of a batch, without exceptions.
+
+    >>> _item_of(typing.List[typing.Union[int, ValueError]]), _item_of(list)
+    (<class 'int'>, typing.Any)
+    """
+    lists = [part for part in _members(hint) if part is not type(None)]
+    if hint is Any or not lists:
+        return hint
+    if lists[1:] or (typing.get_origin(lists[0]) or lists[0]) not in _BATCHES:
+        raise Mismatch("a batch function takes and returns lists; annotate it as list[...]")
+    items = _members((typing.get_args(lists[0]) or (Any,))[0])
+    return typing.Union[tuple(item for item in items if not _is_exception(item)) or Any]
+
+
+def _members(hint: Any) -> tuple[Any, ...]:
+    return typing.get_args(hint) if typing.get_origin(hint) in UNIONS else (hint,)
+
+
+def _is_exception(hint: Any) -> bool:
+    is_class = isinstance(hint, type) and typing.get_origin(hint) is None
+    return is_class and issubclass(hint, BaseException)
 
 
 def _has_positional_wrapper(function: Any, skipped: int, every: list[inspect.Parameter]) -> bool:

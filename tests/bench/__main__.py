@@ -29,6 +29,7 @@ TITLES = {
     "editing": "Graph editor", "cockpit": "Cockpit over SSH",
     "trip": "Steps of a round trip", "payloads": "Sizes of values",
     "typed": "Typed calls", "planner": "Planning", "containers": "Containers",
+    "batches": "Batches",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
     "large": "Large", "backlog": "A million messages that wait", "run": "This run",
 }  # fmt: skip

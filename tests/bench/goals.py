@@ -178,6 +178,7 @@ GOALS = (
     Goal("6b", "calls that compute for 20 ms: rate of two executors, compared with one", ratio(_race(OURS, "20 ms of cpu, 2"), _race(OURS, "20 ms of cpu, 1")), 1.85, False, unit="x"),
     Goal("6c", "additional run time of `make demo` on one core, compared with `multiprocessing.Pool`", of("codestats/1/overhead, %"), 10, unit="%"),
     Goal("6d", "additional run time of `make demo` on two cores, compared with `multiprocessing.Pool`", of("codestats/2/overhead, %"), 10, unit="%"),
+    Goal("6e", "function of 20 ms a call and 0.1 ms a value: rate with `batch`, compared with calling it directly with full batches", ratio(f"batches/{OURS}/values a second", "batches/called directly/values a second"), 0.8, False, unit="x"),
     Goal("7a", "CPU use of an idle worker with its executor, of one core", worst(*(f"idle/{n}/worker, % of a cpu" for n in (EMBEDDED, OURS))), 0.3, unit="%"),
     Goal("7b", "CPU use of an idle agentd, of one core", worst(*(f"idle/{n}/agentd, % of a cpu" for n in (EMBEDDED, OURS))), 0.5, unit="%"),
     Goal("7c", "CPU use of an idle schedulerd, of one core", worst(*(f"idle/{n}/schedulerd, % of a cpu" for n in (EMBEDDED, OURS))), 0.5, unit="%"),

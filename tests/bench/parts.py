@@ -9,6 +9,7 @@ from typing import NamedTuple
 from tests.bench import (
     api,
     backlog,
+    batches,
     cockpit,
     codestats,
     containers,
@@ -51,6 +52,7 @@ PARTS = {
     "trip": Part(trip.measure, "the steps of a round trip to an idle worker"),
     "payloads": Part(payloads.measure, "round trips with large values"),
     "typed": Part(typed.measure, "a typed call beside a plain one"),
+    "batches": Part(batches.measure, "batches beside direct calls and Ray Serve"),
     "unused": Part(unused.measure, "processors that nobody calls", limit=3600.0),
     "api": Part(api.measure, "the HTTP API beside the Python client"),
     "containers": Part(containers.measure, "functions in containers beside the same on the host"),

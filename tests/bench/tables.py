@@ -96,6 +96,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
+        "batches": batches(figures),
         "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
         "endurance": endurance(figures),
         "api": api(figures),
@@ -368,6 +369,15 @@ def by_pair(figures: Figures, part: str, title: str, label: Callable[[str], str]
         for what in measures
     ]
     return _table(rows, [title, "SQLite", "RabbitMQ + Postgres"])
+
+
+def batches(figures: Figures) -> str:
+    """The rate of a function with batches, by who calls it."""
+    rows = [
+        [who.partition("/")[0], _cell(figures, f"batches/{who}")]
+        for who in figures.below("batches/")
+    ]
+    return _table(rows, ["20 ms a call and 0.1 ms a value, batches of 32", "values a second"])
 
 
 def payloads(figures: Figures) -> str:

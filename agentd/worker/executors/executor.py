@@ -119,6 +119,8 @@ def call_head(call: ActiveCall) -> dict[str, Any]:
         },
         **route.extras,
     }
+    if call.members:
+        head["batch"] = [(call_head(member), len(member.input.body)) for member in call.members]
     if message.traceparent:
         head["traceparent"] = message.traceparent
     return {**head, "parts": call.parts} if call.parts else head

@@ -41,6 +41,8 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
         )
         item.yielded += len(frame.body) + _OUTPUT
     elif frame.kind is Kind.EMIT:
+        index = frame.head.get("member", -1)
+        item = item.members[int(index)] if index in range(len(item.members)) else item
         item.emitted.take(_emission(item, frame, clock))
     elif frame.kind is Kind.DONE:
         return from_done_frame(item, frame, clock)

@@ -1,8 +1,8 @@
-"""A worker's subscriptions, called lanes: for calls, for values of gathers, and for each socket with a rate.
+"""A worker's subscriptions, called lanes: for calls, for values of gathers, and for each socket with a rate or batches.
 
 A value for a gather is only stored, and thousands of them lead to one call. With the prefetch of
 long calls, a worker would receive them one at a time. The calls that wait for the rate of their
-socket would fill a shared prefetch, and keep those of other sockets out.
+socket would fill a shared prefetch, and keep those of other sockets out. Batches need a multiple of the prefetch.
 """
 
 from __future__ import annotations

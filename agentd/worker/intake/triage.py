@@ -151,7 +151,7 @@ class Triage:
 def _lane(route: CallRoute) -> str:
     if route.inbound and route.inbound.spec.gather:
         return GATHERS
-    return route.socket.name if route.socket.spec.rate else CALLS
+    return route.socket.name if route.socket.spec.rate or route.socket.spec.batch else CALLS
 
 
 def _waits(assignment: Assignment, socket: Socket) -> tuple[str, ...]:

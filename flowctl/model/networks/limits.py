@@ -62,6 +62,15 @@ class Rate(Struct, frozen=True, kw_only=True):
     ] = RateScope.PROCESSOR
 
 
+class Batch(Struct, frozen=True, kw_only=True):
+    """How calls are collected for one run of their function."""
+
+    size: Annotated[int, RecipeKey("Maximum number of values in a batch.", least=1, most=10_000)]
+    wait: Annotated[float, RecipeKey("Longest time that a value waits for others, up to 5m.")] = (
+        0.01
+    )
+
+
 class QueueLimits(Struct, frozen=True, kw_only=True):
     """Limits of a queue. Zero means no limit."""
 

@@ -83,6 +83,7 @@ _WORDS = {
         "queue: {ttl: ...}": "expires expiration ttl message_ttl",
         "queue: {max_length: ...}": "max_length maxsize max_size limit",
         "wait": "trigger_rule",
+        "batch: {size: ...}": "batch_size max_batch_size batched flush_every",
     },
     "a plug": {
         "from": "source src upstream sender",
@@ -103,6 +104,10 @@ _WORDS = {
         "cooldown": "stabilization_window_seconds cool_down delay",
     },
     "a rate limit": {"calls": "limit count rate max", "per": "period interval window"},
+    "batches": {
+        "size": "max max_size max_batch_size count length flush_every",
+        "wait": "timeout wait_ms max_wait batch_wait_timeout_s flush_interval",
+    },
     "what each executor reserves": {
         "memory": "mem ram size",
         "gpu": "gpus num_gpus count devices",

@@ -1,0 +1,142 @@
+"""Functions of sockets with `batch`: each parameter gets a list, with one item for each call.
+
+The CALL frame of a batch has the heads of its calls, and their inputs one after the other. The body of its DONE
+frame consists of the frames that these calls would have sent alone.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Awaitable, Callable, Mapping, Sized
+from typing import Any
+
+from flowctl.portable.hooks import run_task
+from flowctl.portable.scalar_types import Mismatch
+from flowctl.portable.signatures import Signature
+
+from .failures import failure_of
+from .outcome_frames import send_outcome
+from .outputs import Emitter
+from .tasks import MAKE, OFFERED, Output, Task
+from .typed import TypedTask, context_of, dump_result
+from .values import BYTES, Fault, Outcome, encode, parse, read_input
+from .wire import EMIT, FRAME, Wire
+
+_MOST_BYTES = 192 << 20
+"""Of all results of a batch; a worker accepts frames of 256 MiB."""
+
+
+class _Member(Wire):
+    """One call of a batch; as a wire, it keeps the frames of its outcome."""
+
+    def __init__(self, batch: dict[str, Any], index: int, head: dict[str, Any]) -> None:
+        self._batch, self._index = batch, index
+        self.head = head
+        self.frames = bytearray()
+        self.args: list[Any] = []
+        self.kwargs: dict[str, Any] = {}
+        self.offered: dict[str, Any] = {}
+        head["wire"] = self
+
+    def send(self, kind: int, head: str, body: bytes = b"") -> None:
+        """Keep a frame; events are sent at once."""
+        if kind == EMIT:
+            named = dict(parse(head), id=self._batch["id"], member=self._index)
+            self._batch["wire"].send(kind, encode(named), body)
+        else:
+            about = head.encode("utf-8", "replace")
+            self.frames += FRAME.pack(kind, len(about), len(body)) + about + body
+
+    def fail(self, error: BaseException) -> None:
+        """End it with an exception."""
+        send_outcome(self, self.head, failure_of(error), 0.0)
+
+
+class BatchTask(TypedTask):
+    """A batch function; its `arguments` and converters are those of one call."""
+
+    def __init__(
+        self, function: Callable[..., Any], wait: Callable[[Any], Any], is_typed: bool
+    ) -> None:
+        self._is_typed = is_typed
+        super().__init__(function, wait)
+        if not is_typed:
+            self.arguments, self.result_schema = Task(self.function).arguments, ""
+
+    def _make_signature(self) -> Signature:
+        skipped, offered = (int(self.declared.takes_context), ()) if self.declared else (0, OFFERED)
+        return Signature(self.function, skipped, offered, is_batch=True, is_typed=self._is_typed)
+
+    def start(self, batch: dict[str, Any], body: bytes, limit: int) -> Outcome | Awaitable[Outcome]:
+        """Run the function with the valid inputs of a batch; the others fail alone."""
+        members, valid, start = [], [], 0
+        for index, (head, size) in enumerate(batch["batch"]):
+            members.append(member := _Member(batch, index, head))
+            try:
+                self._bind(member, body[start : start + size])
+                valid.append(member)
+            except Fault as fault:
+                member.fail(fault)
+            start += size
+
+        def finish(results: Any) -> Outcome:
+            for member, result in zip(valid, _one_for_each(results, len(valid))):
+                self._end(member, result, limit)
+            frames = b"".join(member.frames for member in members)
+            if len(frames) > _MOST_BYTES:
+                raise Fault("TooLarge", f"the outputs have more than {_MOST_BYTES >> 20} MiB")
+            return Outcome(BYTES, frames)
+
+        async def finish_later(pending: Awaitable[Any]) -> Outcome:
+            return finish(await pending)
+
+        results = self._call_with_lists(valid) if valid else []
+        return finish_later(results) if inspect.isawaitable(results) else finish(results)
+
+    def _bind(self, member: _Member, body: bytes) -> None:
+        head = member.head
+        member.offered = {name: MAKE[name](head) for name in self.offers if name != "output"}
+        offered = {**member.offered, "output": None} if "output" in self.offers else member.offered
+        try:
+            values = self._by_name(read_input(head, body), head)
+            member.args, kwargs = self._signature.load(values, **offered)
+        except Mismatch as error:
+            raise Fault("schema" if self._is_typed else "malformed", str(error)) from None
+        member.kwargs = {**self._signature.keyword_defaults, **kwargs}
+
+    def _call_with_lists(self, members: list[_Member]) -> Any:
+        args = [list(column) for column in zip(*(member.args for member in members))]
+        kwargs: dict[str, Any] = {
+            name: [member.kwargs[name] for member in members] for name in members[0].kwargs
+        }
+        if "output" in kwargs and "output" in self.offers:  # printed text belongs to all calls
+            kwargs["output"] = members[0].offered["output"] = Output()
+        declared = self.declared
+        if not (declared and (declared.takes_context or declared.app.hooks.around_call)):
+            return self.function(*args, **kwargs)
+        contexts = [context_of(member.head) for member in members]
+        return run_task(declared, contexts, args, kwargs, self._wait)
+
+    def _end(self, member: _Member, result: Any, limit: int) -> None:
+        if isinstance(result, BaseException):
+            member.fail(result)
+            return
+        try:
+            result = dump_result(self._signature.result, result) if self._is_typed else result
+            outcome = Emitter(member, member.head, member.offered, limit).finish(result, False)
+        except Fault as fault:
+            member.fail(fault)
+            return
+        outcome.sends = member.head.get("sends")
+        send_outcome(member, member.head, outcome, 0.0)
+
+
+def _one_for_each(results: Any, count: int) -> Any:
+    """Return the results of a function that got `count` values; None is the result of all."""
+    if results is None:
+        return [None] * count
+    if not isinstance(results, Sized) or isinstance(results, (str, bytes, Mapping, set)):
+        raise Fault("result", f"a batch function must return a list, not {type(results).__name__}")
+    if len(results) != count:
+        raise Fault("result", f"the function returned a list of {len(results)} for {count} values")
+    return results

@@ -1,0 +1,88 @@
+"""Collects the admitted calls of sockets with `batch`, and decides when a batch starts. Pure.
+
+An executor gets a batch as one call, whose `members` are the real ones. So every kind of executor runs batches,
+and applies timeouts and memory limits to them as a whole.
+"""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from operator import attrgetter
+
+from msgspec import structs
+
+from agentd.worker.call.active_call import ActiveCall, CallState
+from flowctl.model.calls.values import Value
+from flowctl.model.networks.limits import Batch
+
+MAX_BYTES = 64 << 20
+"""Of all inputs of a batch; a single value may be larger."""
+_REDELIVERED_WAIT = 0.05
+"""Most seconds that a call waits for others if it may have done so in another worker."""
+_rank = attrgetter("route.rank")
+
+
+@dataclass(slots=True)
+class OpenBatch:
+    """The calls of one socket that wait for the start of their batch, by priority."""
+
+    rule: Batch
+    calls: list[ActiveCall] = field(default_factory=list)
+    due: float = 0.0
+    """While it has calls: when it starts, in monotonic seconds."""
+    fitted: int = 0
+    """The length of the last batch if `MAX_BYTES` limited it, else 0."""
+    _bytes: int = 0
+
+    def add(self, call: ActiveCall) -> bool:
+        """Add a call, unless a whole batch is ahead of it."""
+        calls = self.calls
+        if self.is_full() and _rank(calls[min(len(calls), self.rule.size) - 1]) <= _rank(call):
+            return False
+        self._insert(call)
+        return True
+
+    def take(self) -> list[ActiveCall]:
+        """Remove and return the calls of the next batch."""
+        calls, count, total = self.withdraw(), 0, 0
+        for call in calls[: self.rule.size]:
+            total += len(call.input.body)
+            if count and total > MAX_BYTES:
+                break
+            count += 1
+        self.fitted = count if total >= MAX_BYTES else 0
+        self.extend(calls[count:])
+        return calls[:count]
+
+    def withdraw(self) -> list[ActiveCall]:
+        """Remove and return all calls."""
+        calls, self.calls, self._bytes = self.calls, [], 0
+        return calls
+
+    def extend(self, calls: Iterable[ActiveCall]) -> None:
+        """Add calls that it had before."""
+        for call in calls:
+            self._insert(call)
+
+    def _insert(self, call: ActiveCall) -> None:
+        wait = min(self.rule.wait, _REDELIVERED_WAIT) if call.redelivered else self.rule.wait
+        due = call.delivered + wait
+        self.due = min(self.due, due) if self.calls else due
+        insort(self.calls, call, key=_rank)
+        self._bytes += len(call.input.body)
+        if self.is_full():
+            self.due = min(self.due, call.delivered)
+
+    def is_full(self) -> bool:
+        """Return whether its calls fill a batch."""
+        return len(self.calls) >= self.rule.size or self._bytes >= MAX_BYTES
+
+
+def batch_of(members: Sequence[ActiveCall]) -> ActiveCall:
+    """Return the call that runs these calls of one socket; its message is a copy of the first one's."""
+    first, inputs = members[0], Value(b"".join([member.input.body for member in members]))
+    batch = ActiveCall([], structs.replace(first.message), first.route, first.received_at)
+    batch.state, batch.input, batch.members = CallState.READY, inputs, members
+    return batch

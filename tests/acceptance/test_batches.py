@@ -1,0 +1,111 @@
+"""Sockets with `batch`: the function gets lists, and each value remains a call."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from flowctl import CallFailed, Flow
+from tests.cluster import Cluster, until
+
+pytestmark = pytest.mark.process
+
+RECIPE = """network: model
+processors:
+  p:
+    concurrency: 1
+    source:
+      code: |
+        import asyncio, os, time
+        def double(values):
+            if "raise" in values: raise ValueError("bad value")
+            if "crash" in values: os._exit(3)
+            if "hang" in values: time.sleep(60)
+            return [2 * value for value in values if value != "short"]
+        async def describe(values, context, emit):
+            await asyncio.sleep(0)
+            print("printed")
+            for value, own in zip(values, emit): own("data", value)
+            return [
+                KeyError(value) if value < 0 else [len(values), own.call_id]
+                for value, own in zip(values, context)
+            ]
+        def hold(paths):
+            while not os.path.exists(paths[0]): time.sleep(0.02)
+            return [len(paths)] * len(paths)
+        def keep(value): return value
+    sockets:
+      double: {batch: {size: 32, wait: 10ms}}
+      limited: {task: double, batch: {size: 2, wait: 1m}, timeout: 1s}
+      describe: {batch: {size: 3, wait: 1m}}
+      hold: {batch: {size: 2, wait: 1m}}
+      keep: keep
+plugs:
+  - p.describe -> p.keep
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    made = Cluster(tmp_path_factory.mktemp("batches"))
+    try:
+        made.start().flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
+        yield made
+    finally:
+        made.stop()
+
+
+@pytest.fixture
+def flow(cluster: Cluster) -> Iterator[Flow]:
+    with Flow("model", state=cluster.settings.state, broker=cluster.settings.broker) as opened:
+        yield opened
+
+
+def test_a_single_value_starts_after_the_wait(flow: Flow) -> None:
+    assert flow.p.double(21, timeout=60) == 42
+
+
+@pytest.mark.parametrize(
+    ("bad", "count", "failure"),
+    [("raise", 1000, "bad value"), ("short", 40, "list of 0 for 1"), ("crash", 4, "exited with 3")],
+)
+def test_one_bad_value_makes_one_dead_letter(
+    cluster: Cluster, flow: Flow, bad: str, count: int, failure: str
+) -> None:
+    handles = flow.p.double.send_many([0, bad, *range(2, count)])
+    with pytest.raises(CallFailed, match=failure):
+        handles.pop(1).result(120)
+    assert [handle.result(120) for handle in handles] == [0, *range(4, 2 * count, 2)]
+    assert {handle.call.attempt for handle in handles[:40]} == {1}
+    with cluster.control() as control:
+        letters = until(lambda: control.broker.peek("model.p.double.dead"), "a dead letter")
+        assert [letter.body.decode() for letter in letters] == [f'"{bad}"']
+        control.broker.purge("model.p.double.dead")
+
+
+def test_only_the_slow_value_times_out(flow: Flow) -> None:
+    good, slow = flow.p.limited.send_many([1, "hang"])
+    assert (good.result(60), good.call.attempt) == (2, 1)
+    with pytest.raises(CallFailed, match="longer than 1 s"):
+        slow.result(60)
+
+
+def test_each_value_has_its_context_events_failure_and_plugs(flow: Flow) -> None:
+    first, failing, last = flow.p.describe.send_many([1, -2, 3])
+    with pytest.raises(CallFailed, match="KeyError"):
+        failing.result(60)
+    for handle, value in ((first, 1), (last, 3)):
+        assert (handle.result(60), handle.progress) == ([3, handle.id], value)
+        assert handle.call.output == "printed\n"
+        until(lambda: len(handle.trace()) == 2, "the call behind the plug")  # noqa: B023
+
+
+def test_a_cancelled_call_ends_while_its_batch_continues(flow: Flow, tmp_path: Path) -> None:
+    cancelled, other = flow.p.hold.send_many([str(tmp_path / "go")] * 2)
+    until(lambda: other.status == "running", "the batch is shown as running")
+    assert cancelled.cancel()
+    until(lambda: cancelled.status == "cancelled", "the call is cancelled")
+    (tmp_path / "go").touch()
+    assert other.result(60) == 2
