@@ -15,9 +15,11 @@ from math import inf
 from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
-from agentd.worker.call.routing import running_record
+from agentd.worker.call.routing import CallEnd, running_record
 from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
+from agentd.worker.executors.batch_outcomes import divide
 from agentd.worker.intake.admission import Admission, Decisions
+from agentd.worker.intake.batching import OpenBatch, batch_of
 from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.model.calls.messages import Outgoing
@@ -43,6 +45,8 @@ class LocalQueue:
         self._runners: dict[str, ProcessorRunner] = {}
         self._admissions: dict[str, Admission] = {}
         self._ended: list[Commit] = []
+        self._batches: dict[str, OpenBatch] = {}
+        """By the queue of their socket; they start when they are full, or no other message is due."""
         self._dead: set[str] = set()
         self._waiting: deque[Outgoing] = deque()
         self._later: list[tuple[float, int, Outgoing]] = []
@@ -105,6 +109,9 @@ class LocalQueue:
                 self._waiting.append(outgoing)
             while self._waiting and len(self._ended) < most:
                 self._deliver(self._waiting.popleft())
+            for batch in () if self._waiting else self._batches.values():
+                while batch.calls:
+                    self._run_batch(batch.take())
             self._commit()
 
     def ending(self) -> Ending:
@@ -157,17 +164,38 @@ class LocalQueue:
         return True
 
     def take(self, call: ActiveCall) -> bool:
-        """Run a call to its end."""
+        """Run a call to its end, or add it to its batch."""
         self._calls += 1
+        socket = call.route.socket
+        if socket.spec.batch is None:
+            self._ended.append(commit_of(call, self._run(call)))
+            return True
+        batch = self._batches.setdefault(socket.queue, OpenBatch(socket.spec.batch))
+        batch.add(call)
+        while batch.is_full():
+            self._run_batch(batch.take())
+        return True
+
+    def _run_batch(self, members: list[ActiveCall]) -> None:
+        clock = self._control.clock
+        for member in members:
+            if not member.started_at:
+                member.start(clock.monotonic(), clock.now())
+        batch = batch_of(members)
+        ended, halves = divide(batch, self._run(batch), clock)
+        self._ended += (commit_of(call, outcome) for call, outcome in ended)
+        for half in halves:
+            self._run_batch(half)
+
+    def _run(self, call: ActiveCall) -> CallEnd:
         if self._order.capture:  # the function may end this process
             now = self._control.clock.now()
-            record = running_record(
-                call.route, call.message, received_at=call.received_at, started_at=now
-            )
-            self._control.store.traffic.recorder.begin([record])
-        outcome = self._runners[call.route.queue].run(call)
-        self._ended.append(commit_of(call, outcome))
-        return True
+            records = [
+                running_record(own.route, own.message, received_at=own.received_at, started_at=now)
+                for own in call.members or [call]
+            ]
+            self._control.store.traffic.recorder.begin(records)
+        return self._runners[call.route.queue].run(call)
 
     def _commit(self) -> None:
         batch, self._ended = [commit.finished for commit in self._ended], []

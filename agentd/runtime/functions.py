@@ -50,6 +50,8 @@ class Python:
         self._texts: dict[str, Any] = {}
         """The entries of `linecache` for code without a file."""
         self._is_typed = bool(setup.get("typed"))
+        self._batches = setup.get("batches") or ()
+        """The names of the functions that take lists."""
         self._tasks: dict[str, Task] = {}
         self._loop: EventLoop | None = None
         self._state: State | None = None
@@ -108,6 +110,9 @@ class Python:
         call["wire"] = wire
         if "tests" in call:
             return self._test(call, body)
+        if "batch" in call:
+            task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
+            return task.start(call, body, self._limit)  # type: ignore[no-any-return]
         result, offered = self._call(call["task"], call, body)
         if not offered and type(result) in PLAIN:
             content_type, body = write_value(result, self._limit)
@@ -179,7 +184,12 @@ class Python:
         if not callable(function):
             where = f"module {module.__name__}" if owner is module else f"class {self._class}"
             raise Fault("task", _describe_missing(word, owner, where))
-        if self._is_typed or type(function).__module__ == _APPS:
+        is_typed = self._is_typed or type(function).__module__ == _APPS
+        if name in self._batches:
+            from .batches import BatchTask
+
+            return self._tasks.setdefault(name, BatchTask(function, self._wait, is_typed))
+        if is_typed:
             from .typed import TypedTask  # its imports take time
 
             return self._tasks.setdefault(name, TypedTask(function, self._wait))
@@ -218,6 +228,7 @@ class Python:
             "module": module.__name__ if ":" in name else self._name,
             "arguments": task.arguments,
             **({"result": task.result_schema} if task.result_schema else {}),
+            **({"is_batch": True} if name in self._batches else {}),
             "source": "" if self.is_shared else source_of(task.function),
         }
 

@@ -20,8 +20,8 @@ from agentd.worker.call.joins import is_gathered
 from agentd.worker.commit.batches import CommitterCallbacks, commit_of, unrun_commits
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import LongCalls
+from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
-from agentd.worker.executors.executor_manager import ExecutorManager
 from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
 from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.idle_timer import IdleTimer
@@ -72,12 +72,10 @@ class Worker:
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._next_tick, self._supervise_at, self._timeout_at, self._prefetch = 0.0, inf, inf, 0
         self._has_timeouts = False
-        self._callbacks = ExecutorCallbacks(
+        callbacks = ExecutorCallbacks(
             self._on_ended, self._on_returned, self._on_ready, self._on_broken
         )
-        self._executors = ExecutorManager(
-            self._selector, self._make_executor, self._callbacks, self._clock
-        )
+        self._executors = BatchManager(self._selector, self._make_executor, callbacks, self._clock)
         self._code = LoadedCode(self._executors.pool, identity.status, self._clock)
         self._triage = Triage(identity, self._clock, control.has_accounts)
         self._admission = Admission(self._executors, self._clock)
@@ -191,6 +189,7 @@ class Worker:
         if self._admission.assign(assignment):
             self._give_back()  # there may be more calls than the new limits let start soon
         self._consumer.consume(self._triage.lanes())
+        self._executors.set_batches(sockets=assignment.sockets)
         self._set_up_executors(assignment)
 
     def _set_up_executors(self, assignment: Assignment) -> None:
@@ -244,7 +243,9 @@ class Worker:
     def _make_executor(self, number: int) -> Executor | None:
         assert self._setup is not None  # the pool starts none before the first assignment
         self._code.record_start(number, self._setup)
-        return make_executor(self._setup, self._identity, self._callbacks, self._clock, number)
+        return make_executor(
+            self._setup, self._identity, self._executors.callbacks, self._clock, number
+        )
 
     def _timeout(self) -> float:
         return self._setup.processor.spec.timeout if self._setup else 0.0
@@ -347,6 +348,7 @@ class Worker:
     def _on_ready(self, head: dict[str, Any]) -> None:
         self._reporter.set_start_error("")
         self._code.ready()
+        self._executors.set_batches(tasks=head.get("tasks") or [])
         if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
             self._admission.tasks = tasks
             self._watcher.show_tasks(tasks)
@@ -366,7 +368,7 @@ class Worker:
         now = self._clock.monotonic()
         self._next_tick = now + (IDLE_TICK if self._executors.pool.is_idle else TICK)
         self._timeout_at = inf
-        if self.shutdown.has_begun:
+        if self.shutdown.has_begun and not self._executors.has_batches:
             self._executors.pool.stop()
         if self.shutdown.is_cut_short:
             self._executors.cut_short()
@@ -378,7 +380,7 @@ class Worker:
             self._end_if_idle(now)
 
     def _record_running(self, now: float) -> None:
-        running = self._executors.running_calls()
+        running = self._executors.recorded_calls()
         begun, claims = self._long_calls.due(running, now)
         # Events that the committer cannot write yet stay with their call, which holds a limited number.
         shown = [] if self._committer.is_behind else [call for call in running if call.is_recorded]
@@ -404,22 +406,31 @@ class Worker:
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
         claimed = sum(call.state is CallState.CLAIMED for call in running)
         held = max(0, self._executors.window() - claimed)
-        held = min(held, self._admission.rate.window(len(running), TICK), self._idle.window(mine))
+        most = min(self._admission.rate.window(len(running), TICK), self._idle.window(mine))
         # While every executor is in a long call, further deliveries would only wait.
-        self._prefetch = 0 if idle or stuck else held
+        self._prefetch = 0 if idle or stuck else min(held, most)
         waiting = self._admission.waiting
         self._is_crowded = stuck and (self._is_crowded or any(map(is_gathered, waiting)))
         windows = {CALLS: self._prefetch, GATHERS: 0 if idle or self._is_crowded else MAX_GATHERED}
-        for socket, rate in self._admission.socket_rates.items():
-            own = sum(call.route.socket.name == socket for call in running)
-            windows[socket] = min(self._prefetch, rate.window(own, TICK))
+        for socket in mine.sockets if mine else ():
+            if socket.spec.rate or socket.spec.batch:
+                windows[socket.name] = self._socket_window(socket.name, running, most)
         self._consumer.window(windows)
         if idle or stuck:
-            self._give_back()
+            self._give_back(keeps_batches=not idle)
 
-    def _give_back(self) -> None:
+    def _socket_window(self, socket: str, running: Sequence[ActiveCall], most: int) -> int:
+        """Return the prefetch of a socket with a separate lane; `most` is the limit of the processor."""
+        window, batched = self._executors.batch_window(socket, self._prefetch)
+        if rate := self._admission.socket_rates.get(socket):
+            own = sum(call.route.socket.name == socket for call in running)
+            most = min(most, rate.window(own, TICK))
+        return min(window, most + batched)
+
+    def _give_back(self, *, keeps_batches: bool = False) -> None:
         """Return calls that have not started, so that other workers may run them."""
-        if items := self._admission.withdraw():
+        batched = self._executors.withdraw_batches(only_overdue=keeps_batches)
+        if items := batched + self._admission.withdraw():
             self._committer.give_up(items)
             self._consumer.nack([tag for item in items for tag in item.take_tags()])
             self._release(items)

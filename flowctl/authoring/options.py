@@ -97,8 +97,8 @@ class ProcessorKeys(ProcessorOptions, total=False):
     """Sockets other than tasks, as in a recipe."""
 
 
-class SocketOptions(TypedDict, total=False):
-    """Options of `socket` and `App.task`."""
+class TaskOptions(TypedDict, total=False):
+    """Options of `App.task`, whose `batch` also changes the type of the task."""
 
     timeout: str | float | timedelta
     retry: int | Mapping[str, Json]
@@ -122,6 +122,13 @@ class SocketOptions(TypedDict, total=False):
     url: str
     join: str | Mapping[str, Json]
     queue: Mapping[str, Json]
+
+
+class SocketOptions(TaskOptions, total=False):
+    """Options of `socket`."""
+
+    batch: Mapping[str, Json]
+    """`size` and `wait`: the function gets a list for each parameter, and returns a list."""
 
 
 class PlugOptions(TypedDict, total=False):

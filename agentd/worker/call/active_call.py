@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
 
@@ -80,6 +81,8 @@ class ActiveCall(Struct):
     """The scatters that its outputs belong to, if a gather ended some."""
     joined: tuple[Message, ...] = ()
     """Other messages whose senders wait for the reply: duplicates, and those combined by a join."""
+    members: Sequence[ActiveCall] = ()
+    """If it stands for a batch in an executor: the calls in it."""
     delivered: float = 0.0
     """Monotonic seconds at which the broker delivered it."""
     started: float = 0.0

@@ -95,6 +95,8 @@ class CallRoute:
     """Additional fields of each CALL frame, by the type of the processor."""
     queues: Mapping[str, str] = field(default_factory=dict)
     """The queues to which the function may send, by socket."""
+    rank: int = 1
+    """That of the priority of its calls; see `rank_of`."""
 
     @cached_property
     def plug_names(self) -> list[str]:

@@ -49,6 +49,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "packages": identity.packages,
         "tasks": tasks,
         "typed": spec.typed,
+        "batches": sorted({socket.spec.task for socket in sockets if socket.spec.batch}),
         "place": {
             "network": identity.network,
             "processor": spec.name,

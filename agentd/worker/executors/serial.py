@@ -77,7 +77,13 @@ class SerialExecutor:
         call.mask = process.mask
         self.calls.append(call)
         self._unpermitted += 1
-        if call.parts or message.due or message.traceparent or not process.reads_short_calls:
+        if (
+            call.parts
+            or call.members
+            or message.due
+            or message.traceparent
+            or not process.reads_short_calls
+        ):
             process.send(Kind.CALL, call_head(call), call.input.body)
             return
         if call.route is not self._route or (call.input.content_type, call.named) != self._input:

@@ -16,7 +16,7 @@ from msgspec import Struct, structs
 from flowctl.model.declarations import CommandOption, RecipeKey
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
+from flowctl.model.networks.limits import Batch, QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.pages import Page
@@ -129,6 +129,13 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
         Webhook | None,
         RecipeKey("Accept HTTP requests without a token, at an address that `apply` prints."),
     ] = None
+    batch: Annotated[
+        Batch | None,
+        RecipeKey(
+            "Call the function with lists of values; each value remains a separate call.",
+            default="single values",
+        ),
+    ] = None
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -137,6 +144,8 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
+        if self.batch:
+            return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
 
     def functions(self) -> tuple[str, ...]:

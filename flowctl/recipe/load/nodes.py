@@ -29,6 +29,8 @@ from flowctl.recipe.syntax.json_schema import schema_problem
 Values = Mapping[str, Any]
 Placed = Sequence[tuple[str, PlugSpec]]
 _WITHOUT_TASKS = CANVASES | {ProcessorType.SCHEMA}
+_LONGEST_BATCH_WAIT = 300.0
+"""Seconds; RabbitMQ takes back deliveries that are not acknowledged within 30 minutes."""
 INLINE = tuple(kind.value for kind in InlineKind)
 """The keys of a socket that contain an object or its URL."""
 
@@ -110,8 +112,22 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
     if UNMATCHED in socket.routes:
         message = f'the route "{UNMATCHED}" is reserved for values that match no other route'
         notes.add(f"{path}.routes.{UNMATCHED}", message, "remove it")
+    if socket.batch:
+        _check_batch(f"{path}.batch", owner, socket, notes)
     if rule := _RULES.get(owner.type):
         rule(path, owner, socket, notes)
+
+
+def _check_batch(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
+    if owner.type is not ProcessorType.TASK:
+        notes.add(path, f"a processor of the type {owner.type} takes no batches", "remove it")
+    elif owner.source.kind is SourceKind.COMMAND:
+        notes.add(path, "a program takes no batches", "write the function in Python")
+    elif other := next((s for s in owner.sockets if s.task == socket.task and not s.batch), None):
+        message = f"the socket {other.name} calls {socket.task} with single values"
+        notes.add(path, message, "add `batch` there, or use another function")
+    if socket.batch and socket.batch.wait > _LONGEST_BATCH_WAIT:
+        notes.add(f"{path}.wait", "a value can wait for at most 5m", "use a shorter time")
 
 
 def _check_data(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:

@@ -13,7 +13,7 @@ from msgspec import NODEFAULT, Struct
 from flowctl.model.declarations import DeclaredField, declared_fields
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Join
-from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
+from flowctl.model.networks.limits import Batch, QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.secret import SecretReference
 from flowctl.model.networks.webhooks import Webhook
@@ -26,6 +26,7 @@ _RECORDS: dict[Any, tuple[str, Plain | None]] = {
     Retry: ("retries", scalars.RETRY),
     Rate: ("a rate limit", scalars.RATE),
     Join: ("how values for several arguments are combined", scalars.JOIN),
+    Batch: ("batches", None),
     QueueLimits: ("limits of a queue", None),
     Container: ("a container", scalars.CONTAINER),
     Reservation: ("what each executor reserves", None),
