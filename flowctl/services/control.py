@@ -21,7 +21,7 @@ from flowctl.config import passwords
 from flowctl.config.settings import Settings
 from flowctl.errors import Denied, StateUnavailable
 from flowctl.forking import Lock, ProcessBound, notice
-from flowctl.model.cluster.access import DAEMONS, Account, Right, Token
+from flowctl.model.cluster.access import DAEMONS, Account, Right, Role, Token
 from flowctl.model.cluster.journal import Author
 from flowctl.model.ids import new_id
 
@@ -148,6 +148,20 @@ class Control:
         self.refuse_readonly()
         self._check_right(right, networks or ("",))
 
+    def may_send(self, network: str, socket: str) -> None:
+        """Check that the user may call a socket; raises as `may_write` does."""
+        try:
+            self.may_write(Right.SEND, network)
+        except Denied:
+            self.refuse_readonly()
+            accounts, name = self.store.accounts, f"{network}/{socket}"
+            # No query for each message: the broker refuses those of a caller that has lost the socket.
+            account = accounts.cached
+            if account and name not in account.sockets:
+                account = accounts.current()
+            if not (account and name in account.sockets):
+                raise
+
     def may_read_messages(self, *networks: str) -> None:
         """Check that the user may read the messages in queues of these networks, or of all.
 
@@ -182,6 +196,11 @@ class Control:
         if account is None or account.role in DAEMONS:
             return
         # No query for each message: the broker refuses those of an account that has lost the right.
+        if account.role is Role.CALLER:
+            raise Denied(
+                f"{account.name} may only call {', '.join(account.sockets)}",
+                remedy=f"an administrator can change that: flowctl user update {account.name}",
+            )
         if right is Right.SEND and all(account.may(right, network) for network in networks):
             return
         if account := self.store.accounts.current():

@@ -2,7 +2,7 @@
 
 `account_sql.py` turns these rules into grants and row-level security. An account has the rights of
 its role; one that is not limited to networks also has each right "everywhere". The roles `agent`,
-`scheduler` and `api` are rights as well: what only these programs do.
+`scheduler` and `api` are rights as well: what only these programs do. `caller` and `metrics` have no others.
 """
 
 from __future__ import annotations
@@ -207,7 +207,12 @@ RULES: dict[str, Rule] = {
     ),
     "worker": Rule(
         _in_networks("network"),
-        {"operate": "UPDATE (doomed)", "develop": "UPDATE (processor)", "agent": _ALL},
+        {
+            "operate": "UPDATE (doomed)",
+            "develop": "UPDATE (processor)",
+            "agent": _ALL,
+            "metrics": "SELECT (name)",  # for the rule of `sample`
+        },
         limits=dict.fromkeys(("INSERT", "UPDATE", "DELETE"), OF_HOST),
     ),
     "call": Rule(
@@ -406,7 +411,7 @@ RULES: dict[str, Rule] = {
             " WHEN 'worker' THEN EXISTS (SELECT 1 FROM worker WHERE worker.name = object)"
             " ELSE TRUE END"
         ),
-        {"administer": "DELETE", "scheduler": "INSERT, DELETE"},
+        {"administer": "DELETE", "scheduler": "INSERT, DELETE", "metrics": "SELECT"},
     ),
     "journal": Rule(
         _if_limited(f"network = ANY ({NETWORKS}) OR (network = '' AND who = session_user::text)"),
@@ -454,3 +459,32 @@ RULES: dict[str, Rule] = {
     ),
 }
 RULES |= {table: Rule(**rule) for table, rule in previous_release.ACCOUNT_RULES.items()}
+
+
+def _allow_callers(table: str, own: str = "", privileges: str = "SELECT") -> None:
+    """Let callers use the rows of their networks that meet a condition; they can use no other tables."""
+    rule = RULES[table]
+    # Callers are always limited to networks, so daemons do not evaluate this.
+    limited = f"({rule.rows.removeprefix(_if_limited(''))}) AND ({_SOCKETS} IS NULL OR {own})"
+    rows = _if_limited(limited) if own else rule.rows
+    RULES[table] = rule._replace(rows=rows, writes=rule.writes | {"caller": privileges})
+
+
+_SOCKETS = "((SELECT flowctl_sockets())::text[])"
+"""The sockets of the present account; NULL if it is not a caller."""
+_HAS_SOCKET = "EXISTS (SELECT 1 FROM socket AS own WHERE own.network = {0}.network AND {1})"
+_allow_callers("counter")
+_allow_callers("network")
+_allow_callers("socket", f"network || '/' || name = ANY ({_SOCKETS})")
+_allow_callers("processor", _HAS_SOCKET.format("processor", "own.processor = processor.name"))
+_allow_callers(
+    "task", _HAS_SOCKET.format("task", "(own.processor, own.task) = (task.processor, task.name)")
+)
+_allow_callers("call", f"network || '/' || socket = ANY ({_SOCKETS})")
+_allow_callers("result")
+_allow_callers("dropped")
+_allow_callers(
+    "timer",
+    f"regexp_replace(queue, '[.]', '/') = ANY ({_SOCKETS})",
+    f"INSERT, {RULES['timer'].writes['read']}",
+)
