@@ -51,6 +51,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "tasks": tasks,
         "typed": spec.typed,
         "calls": spec.calls_per_executor,
+        "batches": sorted({socket.spec.task for socket in sockets if socket.spec.batch}),
         "place": {
             "network": identity.network,
             "processor": spec.name,

@@ -16,7 +16,7 @@ from msgspec import Struct, structs
 from flowctl.model.declarations import CommandOption, RecipeKey
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.limits import QueueLimits, Rate, Retry, Scale
+from flowctl.model.networks.limits import Batch, QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.pages import Page
@@ -25,6 +25,7 @@ from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import EnvFile, SecretReference
 from flowctl.model.networks.source import Source as Source
 from flowctl.model.networks.source import SourceKind as SourceKind
+from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.text.formatting import duration
 
@@ -124,6 +125,17 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             "Rate limit of this socket, in addition to that of the processor.", default="no limit"
         ),
     ] = None
+    webhook: Annotated[
+        Webhook | None,
+        RecipeKey("Accept HTTP requests without a token, at an address that `apply` prints."),
+    ] = None
+    batch: Annotated[
+        Batch | None,
+        RecipeKey(
+            "Call the function with lists of values; each value remains a separate call.",
+            default="single values",
+        ),
+    ] = None
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -132,6 +144,8 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
+        if self.batch:
+            return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
 
     def functions(self) -> tuple[str, ...]:
@@ -287,6 +301,10 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         names = {item.secret for item in self.env.values() if isinstance(item, SecretReference)}
         names |= {file.secret for file in self.env_file}
         return frozenset(names | {self.container.credentials} - {""})
+
+    def all_secrets(self) -> frozenset[str]:
+        """Return its `secrets` and those of its webhooks, which only the HTTP API needs."""
+        return self.secrets().union(*(own.webhook.secrets() for own in self.sockets if own.webhook))
 
     @property
     def required_level(self) -> int:
