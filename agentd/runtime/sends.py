@@ -8,6 +8,7 @@ from typing import Any, NoReturn
 
 from flowctl.portable import sending
 
+from .running_call import own_call
 from .values import encode
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
@@ -61,7 +62,7 @@ class Sends(sending.Dispatcher):
         from flowctl.portable.derived_ids import sent_id  # their imports take time
         from flowctl.portable.durations import to_delay
 
-        call = self.running
+        call = own.head if (own := own_call()) else self.running
         if call is None or os.getpid() != self._pid:
             sending.refuse_outside_call(request)
         if "batch" in call:

@@ -12,6 +12,7 @@ import msgspec
 from agentd.machine.inputs import WorkerReport
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
+from flowctl.model.cluster.fleet import BLOCKED_LOOP
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
 from flowctl.system.files import write_atomically
@@ -39,6 +40,8 @@ class WorkerSnapshot:
     """Whether executors cannot start until others have released their GPUs."""
     is_assigned: bool = True
     """Whether it consumes its queues; executors start before that."""
+    blocked_at: str = ""
+    """The line that recently blocked the event loop of an executor with many calls."""
 
 
 def snapshot(
@@ -47,11 +50,12 @@ def snapshot(
     """Return the present state of a worker with these executors and this assignment."""
     return WorkerSnapshot(
         serving=len(pool.serving_executors()),
-        busy=len(pool.busy_executors()),
+        busy=pool.count_running(),
         pids=tuple(executor.process.pid for executor in pool),
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,
+        blocked_at=next((e.process.blocked_at for e in pool if now < e.process.blocked_until), ""),
         is_assigned=assignment is not None,
         generation=assignment.processor.generation if assignment else 0,
         restarts=assignment.processor.restarts if assignment else 0,
@@ -162,6 +166,8 @@ class StatusReporter:
     def _wait_reason(self, view: WorkerSnapshot | None = None) -> str:
         if self._full:
             return f"queue {self._full} is full: calls wait for it"
+        if view and view.blocked_at:
+            return BLOCKED_LOOP + view.blocked_at
         return WAITS_FOR_GPUS if view and view.waits_for_gpus else ""
 
     def _state(self, view: WorkerSnapshot) -> WorkerStatus:

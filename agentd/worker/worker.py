@@ -71,6 +71,8 @@ class Worker:
         self._is_crowded = False
         """Whether calls with complete gathers wait while every executor is in a long call."""
         self._next_tick, self._supervise_at, self._timeout_at, self._prefetch = 0.0, inf, inf, 0
+        self._window = 0
+        """The window of the executors from which the prefetch was last derived."""
         self._has_timeouts = False
         callbacks = ExecutorCallbacks(
             self._on_ended, self._on_returned, self._on_ready, self._on_broken
@@ -203,7 +205,7 @@ class Worker:
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
             self._executors.pool.replace_all()
-        self._executors.pool.size = assignment.deployment.concurrency
+        self._executors.pool.resize(assignment.processor.spec, assignment.deployment.concurrency)
         self._tick()
 
     def _on_agent_change(self) -> None:
@@ -339,7 +341,7 @@ class Worker:
         commits = [commit_of(item, outcome) for item, outcome in ended]
         self._committer.commit(commits, self._executors.linger(commits, self._admission.waiting))
         # Calls turned out to be shorter than assumed
-        if 2 * self._prefetch < self._executors.window():
+        if 1.5 * self._window < self._executors.window():
             self._set_prefetch()
 
     def _on_returned(self, items: Sequence[ActiveCall]) -> None:
@@ -405,7 +407,8 @@ class Worker:
         stuck, running = self._executors.is_stuck(), self._executors.running_calls()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
         claimed = sum(call.state is CallState.CLAIMED for call in running)
-        held = max(0, self._executors.window() - claimed)
+        self._window = 0 if stuck else self._executors.window()
+        held = max(0, self._window - claimed)
         most = min(self._admission.rate.window(len(running), TICK), self._idle.window(mine))
         # While every executor is in a long call, further deliveries would only wait.
         self._prefetch = 0 if idle or stuck else min(held, most)

@@ -45,6 +45,7 @@ class ProcessorSettings(TypedDict, total=False):
     concurrency: int | Literal["auto"]
     cpus: int | Literal["auto"]
     """The older name of `concurrency`."""
+    calls_per_executor: int
     scale: Mapping[str, Json]
     idle_after: str | float | timedelta
     timeout: str | float | timedelta

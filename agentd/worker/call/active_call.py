@@ -51,9 +51,9 @@ TRANSITIONS: dict[CallState, set[CallState]] = {
     _S.COUNTING: {_S.READY, _S.ENDED, _S.RELEASED},
     _S.READY: {_S.RUNNING, _S.QUEUED, _S.ENDED, _S.RELEASED},
     _S.QUEUED: {_S.RUNNING, _S.READY},
-    _S.RUNNING: {_S.SHOWN, _S.ENDED},
-    _S.SHOWN: {_S.CLAIMED, _S.ENDED},
-    _S.CLAIMED: {_S.ENDED},
+    _S.RUNNING: {_S.SHOWN, _S.ENDED, _S.READY},
+    _S.SHOWN: {_S.CLAIMED, _S.ENDED, _S.READY},
+    _S.CLAIMED: {_S.ENDED, _S.READY},
     _S.ENDED: {_S.RELEASED},
     _S.RELEASED: set(),
 }
@@ -120,6 +120,11 @@ class ActiveCall(Struct):
         """Move it to RUNNING; `now` is in monotonic seconds."""
         self.move(_RUNNING)
         self.started, self.started_at = now, at
+
+    def reset(self) -> None:
+        """Move a running call back to READY, to run the same attempt again: another call ended its executor."""
+        self.move(CallState.READY)
+        self.outputs, self.yielded, self.transcript = None, 0, None
 
     @property
     def may_be_duplicate(self) -> bool:

@@ -91,7 +91,7 @@ class Executor(Protocol):
         ...
 
     def handle_exit(self, status: int) -> None:
-        """Report the calls that it held when its process ended."""
+        """Report the calls that it held when its process ended; those that it keeps become `Suspects`."""
         ...
 
     def abandon(self) -> None:

@@ -20,7 +20,7 @@ from flowctl.model.networks.limits import Batch, QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.pages import Page
-from flowctl.model.networks.reservations import Reservation
+from flowctl.model.networks.reservations import Reservation, executors_for
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import EnvFile, SecretReference
 from flowctl.model.networks.source import Source as Source
@@ -234,6 +234,15 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         CommandOption("Concurrency: maximum number of calls at the same time."),
     ] = msgspec.field(default=1, name="cpus")
     """With `scale` the initial concurrency."""
+    calls_per_executor: Annotated[
+        int,
+        RecipeKey(
+            "Calls that share one process and slot: async functions in an event loop, others in threads.",
+            least=1,
+            most=100_000,
+        ),
+        CommandOption(),
+    ] = 1
     scale: Annotated[Scale | None, RecipeKey("Adapt the concurrency to the load.")] = None
     idle_after: Annotated[
         float,
@@ -296,6 +305,10 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         str, RecipeKey("Library entry that it was made from, as ENTRY/PROCESSOR@VERSION.")
     ] = ""
 
+    def executors_for(self, concurrency: int) -> int:
+        """Return the slots that one deployment needs for this concurrency."""
+        return executors_for(concurrency, self.calls_per_executor)
+
     def secrets(self) -> frozenset[str]:
         """Return the names of the secrets that its environment variables and its container use."""
         names = {item.secret for item in self.env.values() if isinstance(item, SecretReference)}
@@ -311,7 +324,7 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         """The `AGENT_LEVEL` from which agents know all its keys; earlier ones would ignore some."""
         source = self.source
         is_project = source.snapshot or source.dependencies or self.python or self.env_file
-        levels = [int(bool(is_project or self.typed))]
+        levels = [int(bool(is_project or self.typed)), 2 * (self.calls_per_executor > 1)]
         return max(levels + [socket.required_level for socket in self.sockets])
 
 
@@ -323,7 +336,7 @@ class AgentSpec(Struct, frozen=True, kw_only=True):
     slots: Annotated[
         int,
         RecipeKey(
-            "Maximum number of concurrent calls on the agent.",
+            "Maximum number of executors on the agent.",
             default="one per core",
             name="slots",
         ),
@@ -403,7 +416,7 @@ class Processor(Record, frozen=True, kw_only=True):
     deployed_concurrency: int = msgspec.field(default=0, name="deployed_cpus")
     """Sum of the concurrency of its deployments."""
     running_concurrency: int = msgspec.field(default=0, name="running_cpus")
-    """Number of executors that are ready."""
+    """Calls that its ready executors can run at once."""
     closed: bool = False
     """gate: closed by a user; messages wait in its queues."""
     lock: Lock | None = None

@@ -51,6 +51,7 @@ _WORDS = {
         "labels": "node_selector selector constraints tags affinity",
         "requirements": "dependencies packages pip requires install_requires",
         "scale": "autoscale autoscaling autoscaler hpa",
+        "calls_per_executor": "max_inputs max_concurrent_inputs max_async_tasks calls_per_process",
         "idle_after": "idle_timeout scale_to_zero scale_to_zero_after stop_when_idle",
         "scale: {min: ...}": "min_replicas min_cpus min_concurrency",
         "scale: {max: ...}": "max_replicas max_cpus max_concurrency",

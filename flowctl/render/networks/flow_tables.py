@@ -228,6 +228,7 @@ def processor_sheet(
         "labels": plain(spec.labels),
         "run as": spec.run_as,
         "container": spec.container.image,
+        "calls per executor": str(spec.calls_per_executor) if spec.calls_per_executor > 1 else "",
         "idle after": duration(spec.idle_after) if spec.idle_after else "",
         "memory": size(spec.memory) if spec.memory else "",
         "reserved memory": size(spec.resources.memory) if spec.resources.memory else "",

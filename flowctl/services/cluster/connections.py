@@ -96,7 +96,9 @@ def most_workers(fleet: Fleet, planned: Sequence[NetworkSpec] = ()) -> int:
             most = (
                 0
                 if spec.idle_after
-                else min(spec.scale.max if spec.scale else spec.concurrency, hosts)
+                else min(
+                    spec.executors_for(spec.scale.max if spec.scale else spec.concurrency), hosts
+                )
             )
             total += max(most, present[network, spec.name]) if spec.enabled else 0
         return total
