@@ -50,6 +50,8 @@ class Python:
         self._texts: dict[str, Any] = {}
         """The entries of `linecache` for code without a file."""
         self._is_typed = bool(setup.get("typed"))
+        self._batches = setup.get("batches") or ()
+        """The names of the functions that take lists."""
         self._tasks: dict[str, Task] = {}
         self._loop: EventLoop | None = None
         self._state: State | None = None
@@ -108,6 +110,9 @@ class Python:
         call["wire"] = wire
         if "tests" in call:
             return self._test(call, body)
+        if "batch" in call:
+            task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
+            return task.start(call, body, self._limit)  # type: ignore[no-any-return]
         result, offered = self._call(call["task"], call, body)
         if not offered and type(result) in PLAIN:
             content_type, body = write_value(result, self._limit)
@@ -179,7 +184,12 @@ class Python:
         if not callable(function):
             where = f"module {module.__name__}" if owner is module else f"class {self._class}"
             raise Fault("task", _describe_missing(word, owner, where))
-        if self._is_typed or type(function).__module__ == _APPS:
+        is_typed = self._is_typed or type(function).__module__ == _APPS
+        if name in self._batches:
+            from .batches import BatchTask
+
+            return self._tasks.setdefault(name, BatchTask(function, self._wait, is_typed))
+        if is_typed:
             from .typed import TypedTask  # its imports take time
 
             return self._tasks.setdefault(name, TypedTask(function, self._wait))
@@ -218,15 +228,25 @@ class Python:
             "module": module.__name__ if ":" in name else self._name,
             "arguments": task.arguments,
             **({"result": task.result_schema} if task.result_schema else {}),
+            **({"is_batch": True} if name in self._batches else {}),
             "source": "" if self.is_shared else source_of(task.function),
         }
 
-    def _wait(self, awaitable: Any) -> Any:
+    def is_async(self, call: dict[str, Any]) -> bool:
+        """Return whether `start` runs no code of the user for a call, and so cannot block the event loop."""
+        task = self._tasks.get(call["task"])
+        return task is not None and "tests" not in call and task.is_async
+
+    def event_loop(self) -> EventLoop:
+        """Return the event loop of its async functions and hooks."""
         if self._loop is None or self._loop.is_closed:
             from .event_loop import EventLoop  # asyncio takes time to load
 
             self._loop = EventLoop(self._owner, is_shared=self.is_shared)
-        return self._loop.run(_await(awaitable))
+        return self._loop
+
+    def _wait(self, awaitable: Any) -> Any:
+        return self.event_loop().run(_await(awaitable))
 
 
 async def _finish_async(result: Any, emitter: Emitter) -> Outcome:

@@ -45,6 +45,7 @@ class ProcessorSettings(TypedDict, total=False):
     concurrency: int | Literal["auto"]
     cpus: int | Literal["auto"]
     """The older name of `concurrency`."""
+    calls_per_executor: int
     scale: Mapping[str, Json]
     idle_after: str | float | timedelta
     timeout: str | float | timedelta
@@ -97,12 +98,13 @@ class ProcessorKeys(ProcessorOptions, total=False):
     """Sockets other than tasks, as in a recipe."""
 
 
-class SocketOptions(TypedDict, total=False):
-    """Options of `socket` and `App.task`."""
+class TaskOptions(TypedDict, total=False):
+    """Options of `App.task`, whose `batch` also changes the type of the task."""
 
     timeout: str | float | timedelta
     retry: int | Mapping[str, Json]
     rate: str | Mapping[str, Json]
+    webhook: Literal[True, "github", "stripe", "slack", "standard"] | Mapping[str, Json]
     cron: str
     every: str | float | timedelta
     at: str | datetime
@@ -121,6 +123,13 @@ class SocketOptions(TypedDict, total=False):
     url: str
     join: str | Mapping[str, Json]
     queue: Mapping[str, Json]
+
+
+class SocketOptions(TaskOptions, total=False):
+    """Options of `socket`."""
+
+    batch: Mapping[str, Json]
+    """`size` and `wait`: the function gets a list for each parameter, and returns a list."""
 
 
 class PlugOptions(TypedDict, total=False):

@@ -21,7 +21,6 @@ from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, Call
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Payload, SendOptions
 from flowctl.model.calls.values import BYTES
-from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
@@ -42,6 +41,10 @@ WAITS_AGAIN = (_SENTENCES[CallStatus.QUEUED], _SENTENCES[CallStatus.RETRYING])
 """The sentences about a recorded call whose message waits for a worker."""
 _KEY_CHECK = 2.0
 """Seconds that a send with a key waits for the database."""
+
+
+class CancelledKey(Refused):
+    """The key of a send belongs to a cancelled call."""
 
 
 class KeyCheck(Struct, frozen=True):
@@ -113,7 +116,7 @@ def send(
 
 def cancelled_key(call_id: CallId) -> Refused:
     """Return the error for a send whose key belongs to a cancelled call."""
-    return Refused(
+    return CancelledKey(
         f"nothing was sent: the key belongs to call {call_id}, which was cancelled",
         remedy="send it with another key",
     )
@@ -131,7 +134,7 @@ def reuse_key(
     ids = [message.id for message in made if message.keyed]
     if not ids:
         return KeyCheck(made)
-    control.may_write(Right.SEND, socket.network)
+    control.may_send(socket.network, socket.name)
     traffic = control.store.traffic
     # Messages are accepted while the database is unavailable; workers check the key in any case.
     with suppress(StateUnavailable), within(_KEY_CHECK):
