@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import gc
 import statistics
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
+from timeit import timeit
 
 import psutil
 
+from flowctl import Flow
+from flowctl.broker.base import QueueSpec
 from flowctl.clock import boot_id
 from flowctl.model.calls.timing import CallTimes
 from flowctl.services.calls import calls
@@ -19,8 +24,12 @@ from tests.bench.figures import Notes
 from tests.bench.idle import family, start_cluster
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
+from tests.bench.race import bare
 
 WARM, TRIPS = 50, 400
+TURNS, TURN = 8, 150
+CLIENT = "round trip of the Python client, ms"
+BARE = "round trip to a program that only receives, records and replies, ms"
 SERVERS = {"beam.smp": "RabbitMQ", "postgres": "Postgres"}
 
 
@@ -39,6 +48,24 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
                 notes.keep(
                     f"{name}/cpu time of {program}, ms", 1000 * (seconds - before[program]) / TRIPS
                 )
+            if name == OURS:
+                notes.take(name, partial(beside_bare, cluster))
+
+
+def beside_bare(cluster: Cluster) -> dict[str, float]:
+    """Compare calls of the Python client with those to a program that only receives, records and replies.
+
+    They take turns, because the speed of a machine and of its disk changes over time.
+    """
+    state, broker, queue = cluster.settings.state, cluster.settings.broker, "idle.bare"
+    with cluster.control() as control:
+        control.broker.declare([QueueSpec(name=queue)])
+    ours, least = [], []
+    with Flow("idle", state=state, broker=broker) as flow:
+        for _ in range(TURNS):
+            ours += [timeit(partial(flow.p.f, 1), gc.enable, number=1) for _ in range(WARM + TURN)][WARM:]
+            least += bare.trips(broker, state, queue, WARM + TURN)[WARM:]
+    return {CLIENT: 1000 * statistics.median(ours), BARE: 1000 * statistics.median(least)}
 
 
 class Trips:

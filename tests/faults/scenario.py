@@ -72,12 +72,16 @@ class Site:
         assert self.agents_at_work() == {"a1"}
 
     def _start_daemons(self, scheduler: str, agent: str) -> None:
-        for name, words in ((scheduler, ["schedulerd"]), (agent, ["agentd", "--cpus", "6"])):
-            host = self.host(name)
-            command = host.command(sys.executable, "-m", *words, "--name", name)
-            self.daemons[name] = Daemon(command, self._env_of(host), self._folder / f"{name}.log")
-            self._stack.callback(_end, self.daemons[name])
+        self.start_daemon(scheduler, "schedulerd")
+        self.start_daemon(agent, "agentd", "--cpus", "6")
         until(lambda: self.control.store.fleet.agents()[int(agent[1]) - 1 :], f"{agent} registers")
+
+    def start_daemon(self, name: str, *words: str) -> None:
+        """Start a daemon on the host of its name."""
+        host = self.host(name)
+        command = host.command(sys.executable, "-m", *words, "--name", name)
+        self.daemons[name] = Daemon(command, self._env_of(host), self._folder / f"{name}.log")
+        self._stack.callback(_end, self.daemons[name])
 
     def _env_of(self, host: Host) -> dict[str, str]:
         home = {} if self._is_embedded else {"FLOWCTL_HOME": str(host.home)}

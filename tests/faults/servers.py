@@ -14,11 +14,12 @@ from tests.servers.rabbitmq import RabbitServer
 
 @contextmanager
 def postgres(
-    *, parent: Path | None = None, primary: PostgresServer | None = None
+    *, parent: Path | None = None, primary: PostgresServer | None = None, max_connections: int = 60
 ) -> Iterator[PostgresServer]:
     """Yield a running server, or a synchronous standby of `primary`."""
     with closing(PostgresServer(careful=True, parent=parent, primary=primary)) as server:
         server.options["listen_addresses"] = f"127.0.0.1,{SERVERS}"
+        server.options["max_connections"] = str(max_connections)
         with (server.folder / "data/pg_hba.conf").open("a") as rules:
             rules.write("host all all 10.231.0.0/16 trust\n")
         if primary is None:
