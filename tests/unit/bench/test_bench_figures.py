@@ -72,6 +72,6 @@ def test_the_headline_marks_the_best_system_of_each_figure() -> None:
 
 
 def test_missed_goal_needs_an_explanation() -> None:
-    run = sample_record(**{f"race/{OURS}/one": 10.0, f"race/{OURS}/p50": 100.0})
-    assert limits("- **1a** Two\n  cpus.\n- **2a** None.\n", run) == {"1a": "Two cpus.", "3a": ""}
-    assert limits("- **1a, 3a** Two cpus.\n", run) == {"1a": "Two cpus.", "3a": "Two cpus."}
+    run = sample_record(**{f"race/{OURS}/one": 10.0, f"race/{OURS}/p99": 100.0})
+    assert limits("- **1a** Two\n  cpus.\n- **2a** None.\n", run) == {"1a": "Two cpus.", "3b": ""}
+    assert limits("- **1a, 3b** Two cpus.\n", run) == {"1a": "Two cpus.", "3b": "Two cpus."}

@@ -123,3 +123,23 @@ def test_a_consumer_that_the_broker_ended_is_forgotten_and_its_queue_known() -> 
     assert flows.end_consumer(tag) is flow
     assert flow.granted == 0
     assert flows.end_consumer("unknown") is None
+
+
+class IdleQueue(Queue):
+    """A queue without messages."""
+
+    def deliver(self) -> None:
+        pass
+
+
+@given(st.lists(st.integers(1, 1024), min_size=1, max_size=30).map(sorted))
+def test_consumers_come_to_rest_if_cancels_are_confirmed_one_by_one(windows: list[int]) -> None:
+    queue, consumers = IdleQueue(), SubscriptionConsumers("w")
+    flow = consumers.by_queue["q"] = QueueConsumers("q")
+    for window in windows:
+        consumers.grant(queue, flow, window, queue)
+        for _ in range(MAX_CONSUMERS):
+            if queue.ending:
+                consumers.over(queue.ending.pop(0))
+                consumers.grant(queue, flow, window, queue)
+        assert (queue.ending, flow.granted) == ([], window)
