@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass
 
-from starlette.requests import Request
+from starlette.requests import ClientDisconnect, Request
 
 from flowctl.client.session import ClientSession
 from flowctl.errors import Denied, NotFound, TimedOut, TooLarge
@@ -112,6 +112,8 @@ async def body_of(request: Request, limits: Limits) -> bytes:
                     chunks.append(chunk)
         except TimeoutError as error:
             raise SlowRequest(f"the body did not arrive within {limits.wait:g} s") from error
+        except ClientDisconnect as error:
+            raise SlowRequest("the connection was closed before the body arrived") from error
     if size > limits.body:
         raise TooLarge(
             f"the request is larger than {limits.body:,} bytes",

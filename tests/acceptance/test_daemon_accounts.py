@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import hmac
 import json
 from collections.abc import Iterator
 from contextlib import closing
@@ -14,6 +15,7 @@ from pika.exceptions import ChannelClosedByBroker
 
 from flowctl.config.settings import load
 from flowctl.exit_codes import DENIED, NOT_FOUND
+from flowctl.model.ids import CallId
 from flowctl.services.calls.run_progress import RunProgress
 from tests.api import Api
 from tests.cluster import Cluster, until
@@ -137,8 +139,11 @@ def test_limited_accounts_wait_for_runs_and_retry_failures(shop: Stage) -> None:
 
 
 def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
-    file = shop.write({"price": shop.code_processor(CODE, "total")})
-    shop.cluster.flowctl("apply", str(file), "-y")
+    price = shop.code_processor(CODE, "total")
+    price["sockets"]["signed"] = {"task": "total", "webhook": "github"}
+    shop.cluster.flowctl("apply", str(shop.write({"price": price})), "-y")
+    shop.cluster.flowctl("secret", "new-key")
+    shop.cluster.flowctl("secret", "set", "shop/github-webhook", stdin="It's a Secret to Everybody")
     cluster = copy.copy(shop.cluster)
     cluster.env = shop.cluster.env_of("flowapi")
     for command in ("user add x", "user update agentd --role admin", "token add x", "db migrate"):
@@ -162,6 +167,12 @@ def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
         result = api("POST", socket, token, json=3, headers=later).headers["location"]
         until(lambda: api("GET", result, token).status_code == 200, "the call ends")
         assert api("GET", result, token).json() == 12
+        hook = "/hooks/" + shop.control.store.flows.socket("price.signed", "shop").id
+        signature = "sha256=" + hmac.digest(b"It's a Secret to Everybody", b"5", "sha256").hex()
+        accepted = api("POST", hook, data=b"5", headers={"X-Hub-Signature-256": signature})
+        assert shop.values([CallId(accepted.headers["flowctl-call"])]) == [20]
+        assert api("POST", hook, data=b"5").status_code == 401
+        assert "refused" in shop.command("events", "socket", "price.signed")
         shop.command("pause", "price", "--wait")
         call = api("POST", socket, token, json=4, headers=later).headers["location"].split("/")[3]
         waiting = api("GET", "/v1/queues/shop.price.total/messages", token).json()["items"]
@@ -177,6 +188,7 @@ def test_the_http_api_needs_no_administrator(shop: Stage) -> None:
 @pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated")
 def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
     cluster, price = shop.cluster, shop.code_processor(CODE, "total", "receipt")
+    cluster.invoke("-n", "shop", "resume", "price")  # another test pauses it
     shop.apply({"price": price})
     given = json.loads(shop.command("user", "add", "till", "--socket", "price.total", "-o", "json"))
     (urls,) = given["contexts"].values()
@@ -191,8 +203,9 @@ def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
         assert shop.values([other]) == ["1 EUR"]
         assert run("call", "price.total", "2", "--key", "a") == "8"
         assert run("result", run("send", "price.total", "3", "--delay", "1s"), "--wait") == "12"
-        for words in (("call", "price.receipt", "1"), ("result", other), ("stop", "price")):
-            assert run(*words).startswith((f"{DENIED}: ", f"{NOT_FOUND}: ")), words
+        for words in (("call", "price.receipt", "1"), ("result", other)):
+            assert run(*words).startswith(f"{NOT_FOUND}: "), words
+        assert run("stop", "price").startswith(f"{DENIED}: ")
         with closing(psycopg2.connect(urls["state"])) as database, database.cursor() as cursor:
             cursor.execute("SELECT DISTINCT socket FROM result LEFT JOIN call ON id = call_id")
             assert cursor.fetchall() == [("price.total",)]

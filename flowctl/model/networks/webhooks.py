@@ -36,7 +36,7 @@ class Webhook(Struct, frozen=True, kw_only=True):
         RecipeKey(
             "Secret that signs them, as for `flowctl secret set`.",
             "named",
-            "github-webhook, stripe-webhook, ...",
+            "the signature with -webhook, such as stripe-webhook",
         ),
     ] = ""
     previous_secret: Annotated[

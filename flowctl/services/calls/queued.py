@@ -17,6 +17,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.messages import Failure, Timer
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import CallStatus
@@ -65,6 +66,8 @@ def find(control: Control, name: str) -> QueuedCall:
     else:  # a call that a function sent is on record during its delay
         timer = _timer_of(control, call.id) if call.status is CallStatus.QUEUED else None
         return _find_delayed(control, timer) if timer else QueuedCall(call=call)
+    if (account := control.store.accounts.cached) and account.role is Role.CALLER:
+        raise NotFound("call", name, remedy=UNSEARCHED)
     # In the order in which a message moves: timer, outbox, queue, record. So none is missed on its way.
     if timer := _timer_of(control, name):
         return _find_delayed(control, timer)
