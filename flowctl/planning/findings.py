@@ -29,6 +29,12 @@ BRIEF_JOIN = timedelta(seconds=5)
 """Time for which a value may wait in a join without being shown, or reported if its run has failed."""
 LONG_JOIN = timedelta(minutes=5)
 """Time after which every incomplete join is reported."""
+JOIN_CAUSES = {
+    "failed": "a call of the same run failed",
+    "ended": "the run has ended without the missing value",
+    "": f"no value for {duration(LONG_JOIN.total_seconds())} or more",
+}
+"""Why joins are reported, by the state of their runs."""
 _SILENCE = timedelta(seconds=10)
 """Time without a heartbeat after which an agent counts as absent, while no scheduler monitors it."""
 _RENEWAL = timedelta(days=30)
@@ -232,17 +238,12 @@ def dead_letters(queue: str, processor: str, count: int) -> Finding:
     return replace(found, check=DEAD_LETTERS, severity=Severity.WARNING)
 
 
-def incomplete_joins(joins: IncompleteJoins, now: datetime, *, has_failed: bool) -> Finding:
-    """Return the finding about joins that have waited long, or in whose runs a call has failed."""
+def incomplete_joins(joins: IncompleteJoins, now: datetime, runs: str) -> Finding:
+    """Return the finding about incomplete joins; `runs` is a key of `JOIN_CAUSES`."""
     network, _, socket = joins.socket.partition(".")
-    cause = (
-        "a call of the same run failed"
-        if has_failed
-        else f"no value for {duration(LONG_JOIN.total_seconds())} or more"
-    )
     return Finding(
-        "joins", Severity.WARNING if has_failed else Severity.NOTICE,
-        f"{plural(joins.count, 'incomplete join')} at {network}/{socket}: {cause}",
+        "joins", Severity.WARNING if runs else Severity.NOTICE,
+        f"{plural(joins.count, 'incomplete join')} at {network}/{socket}: {JOIN_CAUSES[runs]}",
         "flowctl ls joins shows what is missing", f"; the oldest has waited {age(joins.oldest_at, now)}",
         kind="socket", name=socket, network=network, processor=socket.partition(".")[0],
     )  # fmt: skip

@@ -14,7 +14,7 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import StoredInput, keep
-from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.joining import JOIN_TIMEOUT, Arrival, ExpiredValue, Slot
 from flowctl.model.calls.messages import BROKER_REASONS, REMOVED, Failure, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import (
     ABSENT,
@@ -24,11 +24,15 @@ from flowctl.model.calls.plug_messages import (
     failure_document,
     find_scatter,
     gather_key,
+    over_plug,
     substitute,
 )
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Plug, Track
+from flowctl.model.networks.naming import dead_queue
+from flowctl.model.networks.waits import Join
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.text.formatting import duration
 
 
 class Destination(Struct, frozen=True, kw_only=True):
@@ -93,7 +97,8 @@ def outcome(unrun: UnrunCall, at: datetime, *, has_joined: bool) -> tuple[Finish
     failure = failure_document(
         SKIPPED if is_absence else unrun.failure, message, destination.socket, ""
     )
-    status = CallStatus.FAILED if failure.type in BROKER_REASONS else CallStatus.CANCELLED
+    has_failed = failure.type in (*BROKER_REASONS, JOIN_TIMEOUT)
+    status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
     arrival = _arrival(destination, message, scatter) if scatter and not has_joined else None
     sent: list[Outgoing] = []
     if status is CallStatus.FAILED and not message.canvas:
@@ -122,6 +127,32 @@ def outcome(unrun: UnrunCall, at: datetime, *, has_joined: bool) -> tuple[Finish
     ), arrival
 
 
+def timed_out(
+    value: ExpiredValue, destination: Destination, join: Join, needed: Sequence[str], at: datetime
+) -> Finished:
+    """Return what is committed for a value after the timeout of its join; `needed` are the arguments of the join.
+
+    It becomes a dead letter unless an error plug of its network takes it, within the failure.
+    """
+    argument, message = value.slot.argument, value.slot.message
+    missing = [name for name in needed if name not in value.present]
+    failure = Failure(
+        type=JOIN_TIMEOUT,
+        message=f"no value for {' and '.join(missing) or 'another argument'} within {duration(join.timeout)}",
+        details={"argument": argument, "missing": missing, "by": join.by, "value": value.field},
+    )
+    unrun = UnrunCall(message=message, destination=destination, failure=failure)
+    finished, _ = outcome(unrun, at, has_joined=False)
+    is_reported = finished.call.failure and finished.call.failure.input is not None
+    if not (is_reported and any(p.network == destination.network for p in destination.error_plugs)):
+        letter = structs.replace(
+            message, argument=argument, reason=f"{failure.type}: {failure.message}",
+            origin=destination.queue, again=False,
+        )  # fmt: skip
+        finished.outgoing += (Outgoing(queue=dead_queue(destination.queue), message=letter),)
+    return finished
+
+
 def _reports(
     destination: Destination,
     message: Message,
@@ -132,10 +163,7 @@ def _reports(
     # The dead letter can be sent again and fail again, and each report needs a separate ID.
     number, report = int(at.timestamp() * 1e6), Value(json.encode(failure))
     return [
-        Outgoing(
-            queue=plug.queue,
-            message=child_message(plug, message, number, report, gathers),
-        )
+        over_plug(plug, child_message(plug, message, number, report, gathers), at)
         for plug in destination.error_plugs
     ]
 

@@ -1,5 +1,7 @@
 """Finds messages that expired, lost their consumer, or were cancelled while nothing consumes them, and ends their calls.
 
+The same goes for values whose join has timed out.
+
 Neither broker reports an expiry, so the dead letters of sockets with a `ttl` are read when they have changed.
 While RabbitMQ lets a queue be read, users find it empty. So queues are read seldom, and not while one of them
 becomes shorter.
@@ -12,6 +14,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from flowctl.model.calls.messages import Message
+from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import ProcessorStatus
 from flowctl.services.control import Control
@@ -29,6 +32,10 @@ CANCELLED_AFTER = 2.0
 """Seconds within which workers end the cancelled calls that they have received."""
 REREAD_AFTER = 300.0
 """Seconds after which dead letters are read although no change was noticed."""
+JOINS_INTERVAL = 60.0
+"""Seconds after which the oldest values of a join are read again: a restore may have added older ones."""
+_TIMEOUTS_SHARE = 3.0
+"""Seconds for which one socket may delay the others while many of its values time out."""
 _REST_FACTOR = 10
 """A queue is read for at most about a tenth of the time."""
 
@@ -54,6 +61,9 @@ class UnrunCalls:
         self._undisturbed_at = -inf
         self._orphans: set[str] = set()
         self._revision, self._search_at = -1, -inf
+        self._joins_revision = -1
+        self._joins: list[tuple[float, Socket]] = []
+        """The sockets whose joins have a timeout, and when their values are read next."""
         self._cancellation, self._cancelled_at = 0, inf
         """The position of the last cancellation, and when the queues are searched for the cancelled calls."""
 
@@ -61,6 +71,7 @@ class UnrunCalls:
         """End the calls in queues that have changed; return the number of queues that were read."""
         control, model = self._control, self._flow_cache.fresh()
         self._end_cancelled(model)
+        self._end_overdue_values(model)
         expiring = {spec.dead_letter for spec in model.queues if spec.dead_letter}
         names = expiring | self._find_orphans(model)
         depths = queue_contents.depths(control, sorted(names)) if names else {}
@@ -112,6 +123,20 @@ class UnrunCalls:
         for queue in queues.count_waiting(control, unserved):
             unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
         self._cancelled_at = inf
+
+    def _end_overdue_values(self, model: CachedFlows) -> None:
+        """End the values whose joins have timed out; a socket is read only when its oldest value is due."""
+        monotonic = self._control.clock.monotonic
+        if model.revision != self._joins_revision:
+            self._joins_revision = model.revision
+            self._joins = [(-inf, socket) for socket in model.sockets if socket.spec.join.timeout]
+        for index, (due, socket) in enumerate(self._joins):
+            end, left = monotonic() + _TIMEOUTS_SHARE, 0.0
+            if due > monotonic():
+                continue
+            while not left and monotonic() < end:
+                left = unrun_calls.end_overdue_values(self._control, socket)
+            self._joins[index] = monotonic() + min(left, JOINS_INTERVAL), socket
 
     def _find_orphans(self, model: CachedFlows) -> set[str]:
         """Return the queues without a consumer that may contain messages."""

@@ -171,7 +171,23 @@ def test_incomplete_joins_are_counted_by_socket(store: Store) -> None:
     counts = {found.socket: found.count for found in incomplete("shop", later)}
     assert counts == {SOCKET: 2, "shop.parse.rows": 3}
     assert incomplete("shop", NOON - timedelta(days=1)) == incomplete("other", later) == []
-    assert incomplete("", later, in_failed_runs=True) == []
+    assert incomplete("", later, runs="failed") == []
+
+
+def test_a_join_is_reported_when_nothing_in_its_run_can_complete_it(store: Store) -> None:
+    incomplete, later = store.traffic.joins.incomplete, NOON + timedelta(days=3650)
+    first = finished_commit("r1")
+    first.call = structs.replace(first.call, run_id=RunId("r1"), outputs=2)
+    value = arrival("v1", "a", "a", "b", key="r1")
+    record = structs.replace(value.call, run_id=RunId("r1"), parent="r1", started_at=None)
+    store.traffic.recorder.commit([first])
+    store.traffic.joins.arrive([structs.replace(value, call=record)])
+    assert incomplete("shop", later, runs="ended") == []  # the other branch is queued
+    other = finished_commit("other")
+    other.call = structs.replace(other.call, run_id=RunId("r1"), parent="r1", outputs=0)
+    store.traffic.recorder.commit([other])
+    assert [found.count for found in incomplete("shop", later, runs="ended")] == [1]
+    assert incomplete("shop", later, without=[SOCKET]) == []
 
 
 def test_deleting_a_socket_deletes_its_join_values(store: Store) -> None:

@@ -19,9 +19,11 @@ import pytest
 from flowctl.broker.base import QueueSpec
 from flowctl.config.settings import load
 from flowctl.errors import Conflict
+from flowctl.model.calls.joining import Arrival, Slot
 from flowctl.model.cluster.fleet import Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat
-from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.flow import Join, NetworkSpec, ProcessorSpec, SocketSpec
+from flowctl.model.networks.naming import dead_queue
 from flowctl.model.networks.schedule import Catchup, Schedule
 from flowctl.model.states import AgentStatus
 from flowctl.planning.placement import plan
@@ -243,6 +245,23 @@ def test_a_timer_survives_a_crash_while_it_fires(
     # A worker runs a flagged copy only if the call has not run.
     flags = [message.again for message in _messages(control)]
     assert flags == ([True] if "fired" in point else [False, True])
+
+
+def test_the_timeout_of_a_join_survives_a_crash(control: Control, schedulers: Schedulers) -> None:
+    socket = SocketSpec(name="tick", join=Join(timeout=0.1))
+    declare(control, ProcessorSpec(name="parse", source=SOURCE, sockets=(socket,)))
+    (found,) = control.store.flows.sockets()
+    slot = Slot(socket=found.queue, key="", argument="a", message=stores.message("c1"))
+    call = stores.call("c1", received_at=control.clock.now())
+    control.store.traffic.joins.arrive(
+        [Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))]
+    )
+    name = schedulers.start(FLOWCTL_FAILPOINT="scheduler.timed_out:kill")
+    assert schedulers.running.pop(name).wait(TIMEOUT) == -signal.SIGKILL
+    schedulers.start(FLOWCTL_SWEEP_AFTER="1")
+    dead = dead_queue(found.queue)
+    until(lambda: not control.store.traffic.outbox.unsent_message("c1"), "the outbox is swept")
+    assert control.broker.depth([dead])[dead].ready == 1
 
 
 def test_silent_agent_is_marked_lost_and_its_deployments_move(

@@ -2,7 +2,8 @@
 
 A plug on an argument fills that argument; a plug with `gather` fills one position of a list; if a
 socket waits for all its plugs, each of them fills a separate position. Arguments that were sent
-together and are complete are joined with each other only. The values are stored in the state
+together and are complete are joined with each other only. In a join by a field, a value without
+an argument fills the one that no plug fills. The values are stored in the state
 database; the transaction that completes a join decides which call runs.
 """
 
@@ -15,7 +16,17 @@ import msgspec
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import waiting_record
 from flowctl.errors import Malformed
-from flowctl.model.calls.joining import Arrival, Slot, needs, takes
+from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.joining import (
+    Arrival,
+    Slot,
+    answered_argument,
+    field_key,
+    join_field,
+    needs,
+    takes,
+)
 from flowctl.model.calls.messages import Gather, Message
 from flowctl.model.calls.plug_messages import ABSENT, find_scatter, gather_key
 from flowctl.model.calls.values import JSON, Value
@@ -24,6 +35,9 @@ from flowctl.model.networks.flow import Argument, JoinMode
 
 def is_join(item: ActiveCall) -> bool:
     """Return whether the call only contributes a value to a join."""
+    if item.route.socket.spec.join.field:
+        # An absence has no field, and complete arguments need no join.
+        return item.message.content_type not in (ABSENT, ARGUMENTS, BOUND)
     if item.route.inbound is None:
         return bool(item.message.argument)
     return bool(_argument(item) or _gathers(item))
@@ -50,20 +64,28 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     """Return what the call contributes; `arguments` are those of the socket's task.
 
     Raises:
-        Malformed: the call does not belong to what the plug gathers, or there is no such argument.
+        Malformed: the call does not belong to what the plug gathers, there is no such argument, or
+            the value lacks the field by which it is joined.
     """
     if gathers := _gathers(item):
         return _gather_arrival(item, gathers)
     argument, message = _argument(item), item.message
-    needed = item.route.waits or needs(arguments) or (argument,)
+    rule, needed = item.route.socket.spec.join, item.route.waits or needs(arguments)
+    if rule.field and not argument:
+        argument = answered_argument(needed, item.route.plugged)
+    needed = needed or (argument,)
     together = tuple(message.together.split(",")) if message.together else ()
     _check_names(item, together or (argument,), arguments)
-    rule = item.route.socket.spec.join
     is_whole = set(needed) <= set(together)
-    if item.route.processor.spec.typed and item.route.inbound is None and not item.route.waits:
+    key, field = message.run_id if rule.by_run or is_whole else "", ""
+    if rule.field and not is_whole:
+        field = join_field(rule.field, message, argument)
+        key = field_key(field)
+    elif item.route.processor.spec.typed and item.route.inbound is None and not item.route.waits:
         _check_complete(needed, together or (argument,))
     return Arrival(
-        slot=_slot(item, message.run_id if rule.by_run or is_whole else "", argument),
+        slot=_slot(item, key, argument),
+        field=field,
         call=waiting_record(item.route, message, received_at=item.received_at),
         mode="latest" if rule.mode is JoinMode.LATEST and not is_whole else "zip",
         needs=tuple(dict.fromkeys(needed + together)) if is_whole else needed,
@@ -112,10 +134,11 @@ def complete(item: ActiveCall, slots: Sequence[Slot]) -> None:
 
 
 def _awaited_messages(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Message]:
-    """Yield the other messages whose senders wait; not those of other runs."""
-    mine = item.message
+    """Yield the other messages whose senders wait; of other runs only if a field has matched them."""
+    mine, is_matched = item.message, item.route.socket.spec.join.field
     for message in (slot.message for slot in slots):
-        if message.reply_to and message.id != mine.id and message.run_id == mine.run_id:
+        is_related = is_matched or message.run_id == mine.run_id
+        if message.reply_to and message.id != mine.id and is_related:
             yield message
 
 

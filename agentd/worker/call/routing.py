@@ -29,11 +29,12 @@ from flowctl.model.calls.plug_messages import (
     absences,
     child_message,
     failure_document,
+    over_plug,
     substitute,
 )
 from flowctl.model.calls.values import NULL, Value, check_size
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
-from flowctl.model.networks.naming import dead_queue, named_target
+from flowctl.model.networks.naming import dead_queue, named_target, target_place
 from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
 
@@ -98,6 +99,16 @@ class CallRoute:
     rank: int = 1
     """That of the priority of its calls; see `rank_of`."""
 
+    plugged: frozenset[str] = frozenset()
+    """The arguments of the socket that plugs fill."""
+
+    @cached_property
+    def delayed_targets(self) -> dict[str, str]:
+        """The sockets of this network that plugs with a delay lead to, by queue; none unless calls are recorded."""
+        plugs = self.outbound if self.processor.spec.track == "all" else ()
+        ends = {p.queue: target_place(p.network, p.spec) for p in plugs if p.spec.delay}
+        return {queue: name for queue, (network, name) in ends.items() if network == self.network}
+
     @cached_property
     def plug_names(self) -> list[str]:
         """The plugs that the function may name."""
@@ -135,7 +146,7 @@ def _add_sends(
         found = sent_calls(message, outcome.sends, route.network, route.queues, outcome.finished_at)
     except InvalidInput as error:
         return Failure(type="send", message=error.message)
-    finished.sent = tuple(call for call, _ in found)
+    finished.sent += tuple(call for call, _ in found)
     finished.outgoing += tuple(outgoing for _, outgoing in found)
     finished.call = msgspec.structs.replace(finished.call, outputs=len(finished.outgoing))
     return None
@@ -174,8 +185,21 @@ def _route_success(
         call=call,
         result=outcome.result,
         outgoing=tuple(sent),
+        sent=_delayed_calls(route, sent) if route.delayed_targets else (),
         record=route.processor.spec.track == "all",
     )
+
+
+def _delayed_calls(route: CallRoute, sent: Sequence[Outgoing]) -> tuple[Call, ...]:
+    """Return records for the messages that plugs delay, so that their run shows them and lasts until they end."""
+    return tuple(
+        call_of(
+            outgoing.message, network=route.network, socket=socket, status=CallStatus.QUEUED,
+            worker="", agent="", outputs=0,
+        )
+        for outgoing in sent
+        if outgoing.delay and (socket := route.delayed_targets.get(outgoing.queue))
+    )  # fmt: skip
 
 
 def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgoing]:
@@ -213,7 +237,7 @@ def _send(
                 place = Gather(source.name, message.id, index, len(mine), source.id)
                 gathers = (*gathers, place)
             child = child_message(plug, message, index, output, gathers)
-            sent.append(Outgoing(queue=plug.queue, message=child))
+            sent.append(over_plug(plug, child, outcome.finished_at))
     return sent
 
 
@@ -268,7 +292,9 @@ def _route_failure(
     number = int(outcome.finished_at.timestamp() * 1e6) if is_dead else 0
     document = Value(msgspec.json.encode(failure))
     sent = [
-        Outgoing(queue=plug.queue, message=child_message(plug, message, number, document, gathers))
+        over_plug(
+            plug, child_message(plug, message, number, document, gathers), outcome.finished_at
+        )
         for plug in plugs
     ]
     sent += _absent(route, message, gathers, set())
@@ -280,6 +306,7 @@ def _route_failure(
     return Finished(
         call=call,
         outgoing=tuple(sent),
+        sent=_delayed_calls(route, sent),
         events=(event,),
         record=route.processor.spec.track != "none",
     )

@@ -13,6 +13,7 @@ from flowctl.cli.frame.completion import complete_agent, complete_processor, com
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.options import (
+    ByRun,
     CodeFile,
     Cron,
     Interval,
@@ -22,6 +23,7 @@ from flowctl.cli.frame.options import (
     field_options,
     schedule_of,
     schemas_of,
+    with_by_run,
     with_given,
 )
 from flowctl.cli.frame.output import print_message, show_done
@@ -168,7 +170,10 @@ def _socket(text: str) -> SocketSpec:
         "flowctl add socket price.refresh --interval 5m"
     ),
 )
-@field_options(SocketSpec, "cron interval payload routes schema wait_all join_mode join_by_run")
+@field_options(
+    SocketSpec,
+    "cron interval payload routes schema wait_all join_mode by_run join_field join_timeout",
+)
 def socket(
     ctx: typer.Context,
     name: Annotated[
@@ -185,6 +190,7 @@ def socket(
         str, typer.Option("--payload", help="JSON that the schedule sends (default: null).")
     ] = "",
     schema: Schemas = None,
+    by_run: ByRun = None,
     **given: Any,
 ) -> None:
     """Add a socket to a processor."""
@@ -194,7 +200,7 @@ def socket(
         raise InvalidInput(f'invalid socket "{name}"', remedy="write PROCESSOR.SOCKET")
     schedule = schedule_of(cron, interval, payload)
     spec = SocketSpec(name=own, schedule=schedule, schemas=schemas_of(schema or []))
-    spec = with_given(spec, given, is_new=True)
+    spec = with_by_run(with_given(spec, given, is_new=True), by_run, given)
     with session.control() as control:
         found = processors.find(control, owner)
         change = network_edits.with_socket(found.name, spec)

@@ -13,6 +13,7 @@ from flowctl.cli.frame.completion import complete_processor, complete_socket
 from flowctl.cli.frame.kinds import KindGroup
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.options import (
+    ByRun,
     CodeFile,
     Cron,
     Interval,
@@ -22,6 +23,7 @@ from flowctl.cli.frame.options import (
     field_options,
     schedule_of,
     schemas_of,
+    with_by_run,
     with_given,
 )
 from flowctl.cli.frame.output import print_message, show_done
@@ -123,7 +125,10 @@ def _with_source(
         "flowctl update socket price.refresh --no-schedule"
     ),
 )
-@field_options(SocketSpec, "cron interval unscheduled routes schema wait_all join_mode join_by_run")
+@field_options(
+    SocketSpec,
+    "cron interval unscheduled routes schema wait_all join_mode by_run join_field join_timeout",
+)
 def socket(
     ctx: typer.Context,
     name: Annotated[
@@ -136,6 +141,7 @@ def socket(
         bool, typer.Option("--no-schedule", help="Remove the schedule.")
     ] = False,
     schema: Schemas = None,
+    by_run: ByRun = None,
     **given: Any,
 ) -> None:
     """Change a socket."""
@@ -148,7 +154,7 @@ def socket(
         if times := schedule_of(cron, interval):
             schedule = replace(schedule or times, cron=times.cron, every=times.every, at="")
         desired = replace(
-            with_given(found.spec, given),
+            with_by_run(with_given(found.spec, given), by_run, given),
             schedule=schedule,
             schemas=found.spec.schemas | schemas_of(schema or []),
         )

@@ -14,7 +14,7 @@ from flowctl.cli.frame.completion import complete_socket
 from flowctl.cli.frame.session import read_text
 from flowctl.errors import InvalidInput
 from flowctl.model.declarations import DeclaredField, declared_fields
-from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.flow import ProcessorSpec, SocketSpec
 from flowctl.model.networks.schedule import Schedule
 from flowctl.model.synonyms import option
 from flowctl.recipe.load.canvases import replace_keys
@@ -37,6 +37,10 @@ CodeFile = Annotated[
 ]
 Module = Annotated[
     str | None, typer.Option("-m", "--module", help="Module that contains the functions.")
+]
+ByRun = Annotated[
+    bool | None,
+    typer.Option("--by-run/--any-run", help="Combine only values of the same run, or of any run."),
 ]
 Schemas = Annotated[
     list[str] | None,
@@ -136,6 +140,19 @@ def with_given(spec: S, given: Mapping[str, Any], prefix: str = "", *, is_new: b
         else:
             changes[field.name] = value
     return replace(spec, **changes)
+
+
+def with_by_run(spec: SocketSpec, by_run: bool | None, given: Mapping[str, Any]) -> SocketSpec:
+    """Return a socket with the option `ByRun` applied, which replaces a join by a field.
+
+    Raises:
+        InvalidInput: a field is given, too.
+    """
+    if by_run and given.get("join_field"):
+        raise InvalidInput("give --by-run or --join-by, not both")
+    if by_run is None or given.get("join_field"):
+        return spec
+    return replace(spec, join=replace(spec.join, by_run=by_run, field=""))
 
 
 def _size(text: str, option: str) -> int:

@@ -2,15 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 
 from msgspec import Struct
 
+from flowctl.errors import Malformed
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.field_paths import text_at
 from flowctl.model.calls.messages import Message
-from flowctl.model.networks.flow import Argument
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import derived_id
+from flowctl.model.networks.flow import Argument, Plug, Socket
 
+JOINED_BY, JOINED_WITH = "joined by", "joined with"
+"""Events on a value that names the call of another run which used it, and on that call naming the value."""
+JOIN_TIMEOUT = "join_timeout"
+"""The type of the failure of a value that has waited too long."""
+FIELD_KEY = "="
+"""Begins the key of a join by a field."""
 _WAITED = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
 _NAMED = (*_WAITED, "KEYWORD_ONLY")
 
@@ -31,13 +41,56 @@ def takes(arguments: Sequence[Argument]) -> tuple[str, ...]:
     return tuple(argument.name for argument in arguments if argument.kind in _NAMED)
 
 
+def required_inputs(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
+    """Return the arguments that a join of the socket needs, or the plugs if it waits for all."""
+    if socket.spec.wait_all:
+        mine = [plug for plug in plugs if plug.network == socket.network]
+        return tuple(plug.name for plug in mine if plug.spec.target == socket.name)
+    arguments = socket.task.arguments if socket.task else ()
+    return needs(arguments) or fed_arguments(socket, plugs)
+
+
+def fed_arguments(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
+    """Return the arguments that plugs deliver."""
+    mine = (plug.spec for plug in plugs if plug.network == socket.network)
+    return tuple(sorted({spec.argument for spec in mine if spec.target == socket.name} - {""}))
+
+
+def field_key(field: str) -> str:
+    """Return the key of a join by a field: a digest, since accounts with hidden payloads read keys."""
+    return FIELD_KEY + derived_id("join", field)
+
+
+def answered_argument(needed: Sequence[str], plugged: Collection[str]) -> str:
+    """Return the argument that a value without one fills in a join by a field: the only one without a plug.
+
+    Raises:
+        Malformed: there is no such argument, or more than one.
+    """
+    free = [name for name in needed if name not in plugged]
+    if len(free) != 1:
+        raise Malformed(f"the value must be sent for an argument: {' or '.join(free or needed)}")
+    return free[0]
+
+
+def join_field(path: str, value: Value, argument: str) -> str:
+    """Return the text by which a value is joined.
+
+    Raises:
+        Malformed: the value has no text or number at the path.
+    """
+    if not (field := text_at(path, value, argument)):
+        raise Malformed(f"the value for {argument} has no {path}, by which the socket joins")
+    return field
+
+
 class Slot(Struct, frozen=True, kw_only=True):
     """A value that waits in a join, or was used by the call that completed it."""
 
     socket: str
     """`network.processor.socket`."""
     key: str
-    """Key that combined values have in common: empty, the ID of a run, or the ID of the call that scattered."""
+    """Key that combined values have in common: empty, a run, a `field_key`, or the call that scattered."""
     argument: str
     """A parameter's name, or the index in a gather."""
     message: Message
@@ -56,6 +109,8 @@ class Arrival(Struct, frozen=True, kw_only=True):
     """zip, latest: the arguments that the function accepts; empty for any. Values of others are not used."""
     total: int = 0
     """gather: the number of values."""
+    field: str = ""
+    """The text by which it is joined, if that is a field."""
 
 
 class WaitingValues(Struct, frozen=True, kw_only=True):
@@ -67,6 +122,8 @@ class WaitingValues(Struct, frozen=True, kw_only=True):
     argument: str
     count: int
     oldest_at: datetime
+    field: str = ""
+    """As in `Arrival`; also empty for accounts with hidden payloads."""
 
 
 class IncompleteJoins(Struct, frozen=True, kw_only=True):
@@ -88,3 +145,12 @@ class Gathering(Struct, frozen=True, kw_only=True):
     arrived: int
     total: int
     oldest_at: datetime
+
+
+class ExpiredValue(Struct, frozen=True, kw_only=True):
+    """A value that has left its join after the timeout."""
+
+    slot: Slot
+    field: str
+    present: frozenset[str]
+    """The arguments that had a value."""

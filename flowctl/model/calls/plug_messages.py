@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
+from datetime import datetime
 
 import msgspec
 
 from flowctl import decoding
+from flowctl.errors import Malformed
+from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.values import JSON, MAX_RECORDED_INPUT, Value
 from flowctl.model.ids import CallId, child_call_id
@@ -35,6 +39,18 @@ def child_message(
         argument=plug.spec.argument,
         gathers=() if is_link else gathers,
     )
+
+
+def over_plug(plug: Plug, message: Message, now: datetime) -> Outgoing:
+    """Return a message for the queue of a plug, with the delay of the plug.
+
+    One without a valid time is not delayed: the call of the target fails, not that of the sender.
+    """
+    if plug.spec.delay:
+        with suppress(Malformed):
+            delay = seconds_left(plug.spec.delay, message, now)
+            return Outgoing(queue=plug.queue, message=message, delay=delay)
+    return Outgoing(queue=plug.queue, message=message)
 
 
 def absences(

@@ -10,7 +10,6 @@ from msgspec import structs
 from flowctl.model.calls.canvas import COMPLETE
 from flowctl.model.networks.flow import (
     Join,
-    JoinMode,
     NetworkSpec,
     PlugKind,
     PlugSpec,
@@ -139,10 +138,12 @@ def add_plug(spec: NetworkSpec, plug: PlugSpec) -> NetworkSpec:
 
 
 def _with_join(processor: ProcessorSpec, name: str, join: Join | None) -> ProcessorSpec:
-    """Return a processor whose socket of this name has a join, unless the user chose its mode."""
+    """Return a processor whose socket of this name has a join, unless the user chose another."""
     sockets = tuple(
         structs.replace(socket, join=join)
-        if join and f"{processor.name}.{socket.name}" == name and socket.join.mode is JoinMode.ZIP
+        if join
+        and f"{processor.name}.{socket.name}" == name
+        and socket.join in (Join(), Join(by_run=True))
         else socket
         for socket in processor.sockets
     )

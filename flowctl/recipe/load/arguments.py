@@ -40,7 +40,7 @@ def unfed_arguments(spec: NetworkSpec, read: Read | None = None) -> dict[str, tu
     for processor in spec.processors:
         for socket in processor.sockets:
             name = f"{processor.name}.{socket.name}"
-            if name not in filled:
+            if name not in filled or socket.join.field:  # its other values come from outside
                 continue
             needed = join_arguments(socket, function_of(processor, socket, read))
             # A plug without an argument fills the first one.

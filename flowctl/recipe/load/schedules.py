@@ -30,8 +30,13 @@ def check_schedule(path: str, schedule: Schedule, notes: Notes) -> None:
         notes.add(path, f"{' and '.join(given)} cannot be combined", "keep one of them")
     if schedule.cron and (why := cron_problem(schedule.cron)):
         notes.add(f"{path}.cron", f'invalid cron expression "{schedule.cron}": {why}')
-    if not _is_zone(schedule.timezone):
-        message = f'there is no time zone "{schedule.timezone}"'
+    check_timezone(path, schedule.timezone, notes)
+
+
+def check_timezone(path: str, name: str, notes: Notes) -> None:
+    """Report an unknown time zone; `path` is that of the mapping with the key `timezone`."""
+    if not _is_zone(name):
+        message = f'there is no time zone "{name}"'
         notes.add(f"{path}.timezone", message, "such as UTC or Europe/Berlin")
 
 

@@ -1,4 +1,4 @@
-"""Validation of plugs: ends, duplicates, names, cycles and gathers."""
+"""Validation of plugs: ends, duplicates, names, cycles, gathers and delays."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from flowctl.model.networks.naming import (
     socket_queue,
     target_place,
 )
+from flowctl.recipe.load.schedules import check_timezone
 from flowctl.recipe.syntax.diagnostics import Notes
 
 LONGEST_QUEUE = 240
@@ -40,6 +41,27 @@ def check_wiring(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
     if not networks:
         _check_gathers(whole, sockets, notes)
     _check_cycles(whole, notes)
+    _check_waits(spec, whole, notes)
+
+
+def _check_waits(spec: NetworkSpec, placed: Placed, notes: Notes) -> None:
+    joins = {f"{p.name}.{s.name}": s.join for p in spec.processors for s in p.sockets}
+    for path, plug in placed:
+        _check_delay(f"{path}.delay", plug, notes)
+        if plug.gather and (join := joins.get(plug.target)) and (join.field or join.timeout):
+            message = f"{plug.target} has a join by a field or with a timeout, which gathers do not follow"
+            notes.add(f"{path}.gather", message, "gather at another socket, and plug that one in")
+
+
+def _check_delay(path: str, plug: PlugSpec, notes: Notes) -> None:
+    delay = plug.delay
+    check_timezone(path, delay.timezone, notes)
+    if delay.timezone != "UTC" and not delay.until:
+        notes.add(f"{path}.timezone", "timezone needs until", "add until, or remove timezone")
+    if delay.until and (plug.gather or leaves_network(plug)):
+        which = "that gathers" if plug.gather else "into another network"
+        message = f"a plug {which} cannot delay until a time in the value"
+        notes.add(f"{path}.until", message, "put the delay on the plug before or after it")
 
 
 def _has_ends(path: str, plug: PlugSpec, sockets: Mapping[str, None], notes: Notes) -> bool:

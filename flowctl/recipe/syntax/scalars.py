@@ -14,6 +14,7 @@ from datetime import datetime
 from typing import Any
 
 from flowctl.errors import InvalidInput
+from flowctl.model.calls import field_paths
 from flowctl.model.calls.canvas import Node
 from flowctl.recipe.syntax import expression, safe_arguments
 from flowctl.recipe.syntax.document import Scalar
@@ -307,6 +308,15 @@ def _webhook(word: Scalar) -> dict[str, str]:
     return {} if word.value is True else {"signature": _SIGNED.convert(word)}
 
 
+def _field(word: Scalar) -> str:
+    field_paths.parse(text := _text(word))
+    return text
+
+
+def _run_or_field(word: Scalar) -> str:
+    return "run" if word.text.lower() == "run" else _field(word)
+
+
 def _web(word: Scalar) -> str:
     if not re.fullmatch(r"https?://[^\s/]\S*", text := _text(word)):
         raise ValueError
@@ -342,6 +352,7 @@ MODULE = Plain("a module such as shop.parse or shop.parse:Parser", _module)
 TASK = Plain("the name of a function", _identifier)
 FUNCTION = Plain("the name of a function", _function)
 ARGUMENT = Plain("the name of an argument", _identifier)
+FIELD = Plain("a path into the input such as account or order.id", _field)
 EXCEPTION = Plain("the name of an exception", _dotted_name)
 DURATION = Plain(
     "a duration such as 30s or 1h30m", _plainly(parse_duration), _NUMERIC, duration_text
@@ -357,7 +368,8 @@ JSON = Anything()
 RETRIES = whole(0, 1000)
 RETRY = Plain("a number of retries", _attempts, RETRIES.json)
 JOIN_MODE = choice("zip", "latest")
-SAME_RUN = _flag("run")
+RUN_OR_FIELD = Plain("run, or a path into the values such as order_id", _run_or_field)
+DELAY = Plain(DURATION.expects, lambda word: {"duration": DURATION.convert(word)}, _NUMERIC)
 ALL_PLUGS = _flag("all")
 JOIN = Plain(JOIN_MODE.expects, _mode, JOIN_MODE.json)
 MOMENT = Plain("a moment such as 2027-01-31T06:00:00Z", _moment)

@@ -180,7 +180,8 @@ runs = partial(build, "runs", RUNS, name=lambda run: str(run.id))
 
 def summarize_run(values: Sequence[Call]) -> RunRow:
     """Return the row of the run that these calls make up."""
-    first = min(values, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
+    own = (call for call in values if call.run_id == values[0].run_id)  # a trace has others, too
+    first = min(own, key=lambda call: (bool(call.parent), began(call) or call_end(call) or LAST))
     begins = [moment for call in values if (moment := began(call))]
     ends = [moment for call in values if (moment := call_end(call))]
     return RunRow(

@@ -9,15 +9,18 @@ from typing import Any
 
 from flowctl.model.calls.joining import Slot
 from flowctl.model.summaries import JoinRow
+from flowctl.regex import lazy_compile
 from flowctl.render.basics.table import Field, Sheet, attributes, build, builtin
 from flowctl.render.calls.call_tables import body_text, body_value
 from flowctl.render.networks.flow_tables import properties
-from flowctl.text.formatting import age, plain
+from flowctl.text.formatting import age, one_line, plain
+
+_ID = lazy_compile(r"\b([0-9a-f]{12})[0-9a-f]{20}$")
 
 
 def _key(value: Any, _now: datetime) -> str:
-    plug, colon, call = str(value).rpartition(":")
-    return plain(f"{plug}{colon}{call[:12]}")
+    """Return a key with a short form of the ID or digest at its end."""
+    return plain(one_line(_ID.sub(r"\1", str(value)), 40))
 
 
 JOINS = (
@@ -25,6 +28,7 @@ JOINS = (
     Field("key", show=_key),
     *attributes("waiting missing"),
     Field("oldest_at", show=age, title="OLDEST"),
+    Field("times_out_at", show=age, title="TIMEOUT", wide=True),
     Field("network", wide=True),
 )
 joins = partial(build, "joins", JOINS)

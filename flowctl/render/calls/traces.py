@@ -33,11 +33,12 @@ def trace_text(
         repeats.setdefault(call.replays, []).append(call)
     style = ASCII if ascii_only else WIDE
     sent, is_linked = send_times(values), len({call.network for call in values}) > 1
-    lines = []
+    lines, row = [], summarize_run(values)
     for branch in branches(values):
         network = f"{branch.item.network}/" if is_linked else ""
-        lines.append(f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}")
-    row = summarize_run(values)
+        line = f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}"
+        is_other = not branch.depth and branch.item.run_id != row.id
+        lines.append(f"{line}  in run {branch.item.run_id[:12]}" if is_other else line)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
     failed = f", {row.failed:,} failed" if row.failed else ""
     return "\n".join([f"run {row.id}", *lines, f"{plural(row.calls, 'call')}{failed}{took}"]) + "\n"

@@ -56,6 +56,9 @@ def _problem(socket: Socket, payloads: Sequence[Payload]) -> str:
     named = {item.name: item for item in arguments if item.kind != "VAR_KEYWORD"}
     other = next((item for item in arguments if item.kind == "VAR_KEYWORD"), None)
     needed = [item.name for item in arguments if not item.has_default]
+    if socket.spec.join.field and any(item.content_type != ARGUMENTS for item in payloads):
+        # The others come from elsewhere, and only the worker knows what a value without a name fills.
+        needed, payloads = [], [item for item in payloads if item.argument]
     try:
         for values in _calls(arguments, payloads):
             check_names(values, values if other else named, needed, "argument")

@@ -3,11 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from flowctl.errors import NotFound
-from flowctl.model.calls.joining import Gathering, Slot, WaitingValues, needs
-from flowctl.model.networks.flow import Plug, Socket, join_text
+from flowctl.model.calls.field_paths import canonical
+from flowctl.model.calls.joining import (
+    Gathering,
+    Slot,
+    WaitingValues,
+    fed_arguments,
+    field_key,
+    required_inputs,
+)
+from flowctl.model.networks.flow import Socket, join_text
 from flowctl.model.networks.naming import nearest
 from flowctl.model.summaries import JoinRow
 from flowctl.services.control import Control
@@ -36,8 +44,8 @@ def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
     found += [_gather(socket, gathering) for gathering in traffic.joins.gatherings(socket=place)]
     if not found:
         plugs = control.store.flows.plugs(socket.network)
-        if socket.spec.wait_all or _fed_arguments(socket, plugs):
-            found = [_row(socket, "", {}, _required_inputs(socket, plugs), None)]
+        if socket.spec.wait_all or fed_arguments(socket, plugs):
+            found = [_row(socket, "", {}, required_inputs(socket, plugs), None)]
     return sorted(found, key=_oldest)
 
 
@@ -49,7 +57,13 @@ def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
     """
     address, _, key = name.partition("@")
     socket = sockets.find(control, address)
+    place, keys = _place(socket), [key, field_key(canonical(key))]
+    piles = control.store.traffic.joins.piles(socket=place, keys=keys) if key else []
+    if chosen := _join_rows(control, {place: socket}, piles):
+        return chosen[0], control.store.traffic.joins.waiting_values(place, piles[0].key)
     found = of_socket(control, socket)
+    if not key and found and found[0].key and found[0].rule != "gather":
+        return find(control, f"{address}@{found[0].key}")
     chosen = [row for row in found if row.key == key or (not key and row is found[0])]
     if not chosen:
         near = nearest(key, [row.key for row in found])
@@ -72,12 +86,12 @@ def _join_rows(
             grouped.setdefault((pile.socket, pile.key), []).append(pile)
     plugs = control.store.flows.plugs() if grouped else []
     required = {
-        place: _required_inputs(known[place], plugs) for place in {place for place, _ in grouped}
+        place: required_inputs(known[place], plugs) for place in {place for place, _ in grouped}
     }
     return [
         _row(
             known[place],
-            key,
+            some[0].field or key,
             {pile.argument: pile.count for pile in some},
             required[place],
             min(pile.oldest_at for pile in some),
@@ -93,6 +107,7 @@ def _row(
     required: Iterable[str],
     oldest_at: datetime | None,
 ) -> JoinRow:
+    timeout = timedelta(seconds=socket.spec.join.timeout)
     return JoinRow(
         network=socket.network,
         socket=socket.name,
@@ -101,22 +116,8 @@ def _row(
         waiting=waiting,
         missing=tuple(name for name in required if name not in waiting),
         oldest_at=oldest_at,
+        times_out_at=oldest_at + timeout if oldest_at and timeout else None,
     )
-
-
-def _required_inputs(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
-    """Return the arguments that a join of the socket needs, or the plugs if it waits for all."""
-    if socket.spec.wait_all:
-        mine = [plug for plug in plugs if plug.network == socket.network]
-        return tuple(plug.name for plug in mine if plug.spec.target == socket.name)
-    arguments = socket.task.arguments if socket.task else ()
-    return needs(arguments) or _fed_arguments(socket, plugs)
-
-
-def _fed_arguments(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
-    """Return the arguments that plugs deliver."""
-    mine = (plug.spec for plug in plugs if plug.network == socket.network)
-    return tuple(sorted({spec.argument for spec in mine if spec.target == socket.name} - {""}))
 
 
 def _gather(socket: Socket, found: Gathering) -> JoinRow:

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from flowctl.errors import Refused
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.networks.naming import plug_name
+from flowctl.model.states import ALIVE
 from flowctl.planning.shortage import why_forbidden
 from flowctl.services.control import Control
+
+_DELAYS = 2
+"""The level from which agents delay the messages of plugs."""
 
 
 def check_engines(control: Control, spec: NetworkSpec) -> None:
@@ -16,6 +21,7 @@ def check_engines(control: Control, spec: NetworkSpec) -> None:
     Raises:
         Refused: one of them has none, or is too old for its processor.
     """
+    _check_delays(control, spec)
     images = {item.name for item in spec.processors if item.container.image}
     levels = {item.name: item.required_level for item in spec.processors if item.required_level}
     pinned = [item for item in spec.deployments if item.processor in images | set(levels)]
@@ -38,4 +44,15 @@ def check_engines(control: Control, spec: NetworkSpec) -> None:
             raise Refused(
                 f"{deployment.processor} runs in a container, and agent {agent.name} has no container engine",
                 remedy="install podman or docker there, upgrade the agent, or pin it to another one",
+            )
+
+
+def _check_delays(control: Control, spec: NetworkSpec) -> None:
+    """Refuse a delay while an agent runs that would ignore it; placement knows only processors."""
+    plug = next((plug for plug in spec.plugs if plug.delay), None)
+    for agent in control.store.fleet.agents() if plug else ():
+        if plug and agent.status in ALIVE and agent.resources.known_level < _DELAYS:
+            raise Refused(
+                f"{plug_name(plug)} has a delay, which agent {agent.name} is too old for",
+                remedy="upgrade the agent",
             )

@@ -8,17 +8,25 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
 
 from flowctl.broker.replies import reply_message
 from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
+from flowctl.failpoints import reach
 from flowctl.model.calls.call_events import BY_USER
+from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
-from flowctl.model.networks.flow import PlugKind, Track
+from flowctl.model.networks.flow import PlugKind, Socket, Track
 from flowctl.model.networks.gather_paths import gathering_plugs
 from flowctl.model.networks.naming import DEAD, TRASH, parked_queue, with_queue
-from flowctl.planning.unrun_calls import Destination, UnrunCall
+from flowctl.planning.unrun_calls import Destination, UnrunCall, timed_out
 from flowctl.services.control import Control
 from flowctl.services.queues.cancelled_runs import cancelled_ids
+
+if TYPE_CHECKING:
+    from flowctl.state.calls.unrun_calls import Consequences
 
 log = logging.getLogger(__name__)
 
@@ -62,6 +70,29 @@ def end_expired(control: Control, dead: str, pages: Iterable[Sequence[Message]])
     _end(control, dead, pages, None)
 
 
+def end_overdue_values(control: Control, socket: Socket) -> float:
+    """End a batch of the values whose join has timed out; return the seconds until the next ones are due."""
+    timeout, now = socket.spec.join.timeout, control.clock.now()
+    first = control.store.traffic.joins.first_values(f"{socket.network}.{socket.name}", BATCH)
+    left = {call: timeout - (now - since).total_seconds() for call, since in first}
+    if due := [call for call, seconds in left.items() if seconds <= 0]:
+        consequences = end_values(control, socket, due)
+        reach("scheduler.timed_out")
+        _publish(control, *consequences)
+    return max(0.0, min(left.values(), default=timeout))
+
+
+def end_values(control: Control, socket: Socket, calls: Sequence[str]) -> Consequences:
+    """Record the timeout of these values, unless they were used; return what is to be sent."""
+    destinations = _Destinations(control, socket.network)
+    socket = destinations.sockets.get(socket.name, socket)  # with the parameters of its task
+    end = partial(
+        timed_out, destination=destinations.of(socket.queue), join=socket.spec.join,
+        needed=required_inputs(socket, destinations.plugs), at=control.clock.now(),
+    )  # fmt: skip
+    return control.store.traffic.unrun_calls.end_values(calls, end)
+
+
 def _end(
     control: Control, queue: str, pages: Iterable[Sequence[Message]], failure: Failure | None
 ) -> None:
@@ -94,11 +125,7 @@ def _end(
                     "cannot record that the calls of messages in %s have ended: %s", queue, error
                 )
                 return
-            if replies := [
-                reply_message(request, answer) for request, answer in answers if request.reply_to
-            ]:
-                control.broker.send_replies(replies)
-            _publish(control, outgoing)
+            _publish(control, outgoing, answers)
 
 
 def _reason(
@@ -118,9 +145,13 @@ def _reason(
     return (message, (is_parked and message.origin) or queue, failure) if failure else None
 
 
-def _publish(control: Control, outgoing: Sequence[Outgoing]) -> None:
-    """Publish messages of the outbox; the scheduler sends those that are left."""
-    if not outgoing:
+def _publish(
+    control: Control, outgoing: Sequence[Outgoing], answers: Sequence[tuple[Message, Answer]]
+) -> None:
+    """Send replies, and publish messages of the outbox; the scheduler sends those that are left."""
+    if replies := [reply_message(sent, answer) for sent, answer in answers if sent.reply_to]:
+        control.broker.send_replies(replies)
+    if not (outgoing := [sent for sent in outgoing if not sent.delay]):
         return
     try:
         control.broker.publish(outgoing)
@@ -136,13 +167,13 @@ class _Destinations:
 
     def __init__(self, control: Control, network: str) -> None:
         flows, self._network = control.store.flows, network
-        self._sockets = {socket.name: socket for socket in flows.sockets(network)}
-        self._plugs = flows.plugs(network)
+        self.sockets = {socket.name: socket for socket in flows.sockets(network)}
+        self.plugs = flows.plugs(network)
         self._links = control.store.traffic.unrun_calls.plugs_from(network)
         self._tracks = {
             processor.name: processor.spec.track for processor in flows.processors(network)
         }
-        self._gathering = gathering_plugs([plug.spec for plug in self._plugs])
+        self._gathering = gathering_plugs([plug.spec for plug in self.plugs])
         self._known: dict[str, Destination] = {}
 
     def of(self, queue: str) -> Destination:
@@ -152,10 +183,10 @@ class _Destinations:
         return self._known[queue]
 
     def _find(self, queue: str) -> Destination:
-        inbound = next((plug for plug in with_queue(self._plugs) if plug.queue == queue), None)
+        inbound = next((plug for plug in with_queue(self.plugs) if plug.queue == queue), None)
         name = inbound.spec.target if inbound else self._named_socket(queue)
         gather = inbound.spec.gather if inbound else ""
-        outbound = [plug for plug in self._plugs if plug.spec.source == name]
+        outbound = [plug for plug in self.plugs if plug.spec.source == name]
         outbound_links = [plug for plug in self._links if plug.spec.source == name]
         return Destination(
             queue=queue,
@@ -167,11 +198,11 @@ class _Destinations:
             ],
             gathering_plugs=[plug for plug in outbound if plug.name in self._gathering],
             gather=gather,
-            generator=self._sockets[gather].id if gather in self._sockets else "",
+            generator=self.sockets[gather].id if gather in self.sockets else "",
         )
 
     def _named_socket(self, queue: str) -> str:
         """Return the socket in the name of a queue: its own, or the target of a removed plug."""
         name = queue.removeprefix(f"{self._network}.")
-        targets = [socket for socket in self._sockets if f"-{socket}." in f"{name}."]
+        targets = [socket for socket in self.sockets if f"-{socket}." in f"{name}."]
         return name if name.count(".") < 2 else max(targets, key=len, default=name)

@@ -89,7 +89,7 @@ def write(
     used = {call for values in fired.values() for call, _ in values} | spent
     stored = [arrival for call, arrival in fresh.items() if call not in spent]
     take(database, sorted(spent - fresh.keys()))
-    rows = [_row(arrival.slot) | {"call_id": arrival.call.id} for arrival in stored]
+    rows = [_row(new.slot) | {"call_id": new.call.id, "field": new.field} for new in stored]
     insert_many(database, SlotRow, rows)
     rows = [
         _row(slot) | {"call_id": call, "position": position}

@@ -12,7 +12,7 @@ read for all joins of the batch in a few statements, and no more of an argument 
 from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import pairwise
 from operator import itemgetter
@@ -20,11 +20,23 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
-from flowctl.model.calls.joining import Arrival, Gathering, IncompleteJoins, Slot, WaitingValues
+from flowctl.errors import StateDenied
+from flowctl.model.calls.joining import (
+    FIELD_KEY,
+    Arrival,
+    ExpiredValue,
+    Gathering,
+    IncompleteJoins,
+    Slot,
+    WaitingValues,
+)
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
-from flowctl.model.states import CallStatus
+from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import gathers
-from flowctl.state.calls.join_values import Held, find_answered, slot_of, write
+from flowctl.state.calls.join_runs import write_across_runs
+from flowctl.state.calls.join_values import Held, find_answered, slot_of, take
+from flowctl.state.calls.outbox import load_unsent
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.fields import moment
@@ -41,6 +53,9 @@ _BETWEEN = (
     "SELECT socket, key FROM slot"
     " WHERE socket = {0} AND key = {1} AND argument > {2} AND argument < {3} LIMIT 1"
 )
+_LINKS = "SELECT id, object, note FROM event WHERE object = {0} AND action = {1} LIMIT 20"
+_PLACE = "SELECT socket, key, call_id, field FROM slot WHERE call_id = {0}"
+_WAITING = f"SELECT id FROM call WHERE id = {{0}} AND status = '{CallStatus.WAITING}'"
 _OLDEST = (
     "SELECT seq, call_id, socket, key, argument, message FROM slot"
     " WHERE socket = {0} AND key = {1} AND argument = {2} ORDER BY seq LIMIT {3}"
@@ -72,52 +87,78 @@ class Joins(Repository):
         )
         return known | {id_: [slot for _, slot in used] or None for id_, used in fired.items()}
 
+    def continuations(self, arrivals: Iterable[Arrival]) -> list[Outgoing]:
+        """Return the messages in the outbox by which these values, which have arrived, continue other runs."""
+        owners = [arrival.call.id for arrival in arrivals if arrival.field]
+        return self._unsent(owners) if owners else []
+
     @reading
-    def piles(self, network: str = "", socket: str = "", limit: int = 1000) -> list[WaitingValues]:
-        """Return the number of waiting values for each argument of each join, oldest join first.
+    def _unsent(self, owners: Sequence[str]) -> list[Outgoing]:
+        found = load_unsent(self.database, owners).items()
+        # As repeats: a value that is delivered again may find a message that was published.
+        return [sent.as_repeat() for id_, some in found for sent in some if sent.message.id != id_]
+
+    @reading
+    def links(self, calls: Sequence[str], action: str) -> list[tuple[str, str]]:
+        """Return the pairs of one of these calls and a call of another run, by `JOINED_BY` or `JOINED_WITH`."""
+        looks = [(call, action) for call in calls]
+        return [(call, other) for _, call, other in sorted(look_up(self.database, _LINKS, looks))]
+
+    @reading
+    def first_values(self, socket: str, limit: int) -> list[tuple[CallId, datetime]]:
+        """Return the calls of the oldest values of a socket, and when they arrived."""
+        # As a subquery, the call is found by its ID: the planner cannot start with all calls.
+        since = CallRow.select(fn.COALESCE(CallRow.received_at, CallRow.at))
+        query = SlotRow.select(SlotRow.call_id, since.where(CallRow.id == SlotRow.call_id))
+        query = query.where(SlotRow.socket == socket, _no_gather()).order_by(SlotRow.seq)
+        return [(call, moment(int(at or 0))) for call, at in self.database.rows(query.limit(limit))]
+
+    def piles(
+        self, network: str = "", socket: str = "", limit: int = 1000, *, keys: Sequence[str] = ()
+    ) -> list[WaitingValues]:
+        """Return the number of waiting values for each argument of each join, or of some, oldest join first.
 
         `socket` is `network.processor.socket`. Values of gathers are omitted: see `gatherings`.
         """
-        since = fn.MIN(CallRow.at)
+        where = [*_inside(SlotRow, network, socket), *([SlotRow.key.in_(keys)] if keys else [])]
+        try:
+            return self._piles(where, limit, fn.MIN(SlotRow.field))
+        except StateDenied:  # payloads are hidden
+            return self._piles(where, limit, SQL("''"))
+
+    @reading
+    def _piles(self, where: Sequence[Any], limit: int, field: Any) -> list[WaitingValues]:
+        since, join = fn.MIN(CallRow.at), (SlotRow.socket, SlotRow.key, SlotRow.argument)
         query = (
-            SlotRow.select(SlotRow.socket, SlotRow.key, SlotRow.argument, fn.COUNT("*"), since)
+            SlotRow.select(*join, fn.COUNT("*"), since, field)
             .join(CallRow, on=(CallRow.id == SlotRow.call_id))
-            .where(*_inside(SlotRow, network, socket), _no_gather())
-            .group_by(SlotRow.socket, SlotRow.key, SlotRow.argument)
+            .where(*where, _no_gather())
+            .group_by(*join)
             .order_by(since)
         )
-        return [
-            WaitingValues(socket=place, key=key, argument=argument, count=count, oldest_at=oldest)
-            for place, key, argument, count, oldest in self.database.rows(query.limit(limit))
-        ]
+        rows, names = self.database.rows(query.limit(limit)), WaitingValues.__struct_fields__
+        return [WaitingValues(**dict(zip(names, row, strict=True))) for row in rows]
 
     @reading
     def incomplete(
-        self, network: str, before: datetime, *, in_failed_runs: bool = False
+        self, network: str, before: datetime, *, runs: str = "", without: Collection[str] = ()
     ) -> list[IncompleteJoins]:
         """Count by socket the joins and gathers with a value that has waited since `before`, in a network or in all.
 
-        Without a key, each waiting value is the beginning of a join.
+        Without a key, each waiting value is the beginning of a join. `runs` selects the joins by run in whose run
+        a call has `failed`, or all calls have `ended`. The sockets `without` are omitted.
         """
         join = Case(None, [(SlotRow.key == "", SlotRow.call_id)], SlotRow.key)
         # As a subquery, the call is found by its ID: the planner cannot start with all waiting calls.
         call = CallRow.select(CallRow.at).where(
             CallRow.id == SlotRow.call_id, CallRow.status == CallStatus.WAITING
         )
-        if in_failed_runs:
-            other = CallRow.alias("other")
-            # The concatenation keeps the planner from using the index of all failed calls.
-            has_failed = (
-                other.run_id == CallRow.run_id,
-                other.status.concat("") == CallStatus.FAILED.value,
-            )
-            call = call.where(
-                SlotRow.key == CallRow.run_id, fn.EXISTS(other.select(SQL("1")).where(*has_failed))
-            )
+        where = [*_inside(SlotRow, network, ""), SlotRow.socket.not_in(sorted(without))]
+        if runs:
+            where.append(fn.SUBSTR(SlotRow.key, 1, 1) != FIELD_KEY)  # saves reading their calls
+            call = call.where(SlotRow.key == CallRow.run_id, _is_in_run(runs))
         query = SlotRow.select(SlotRow.socket, fn.COUNT(fn.DISTINCT(join)), fn.MIN(call))
-        query = query.where(
-            *_inside(SlotRow, network, ""), fn.EXISTS(call.where(CallRow.at <= before))
-        )
+        query = query.where(*where, fn.EXISTS(call.where(CallRow.at <= before)))
         return [
             IncompleteJoins(socket=socket, count=count, oldest_at=moment(oldest))
             for socket, count, oldest in self.database.rows(query.group_by(SlotRow.socket))
@@ -159,6 +200,25 @@ def _inside(table: Any, network: str, socket: str) -> list[Any]:
     return [SQL("1 = 1")]
 
 
+def _is_in_run(state: str) -> Any:
+    """Return the condition that a call of the run has `failed`, or that nothing in it can still send a value."""
+    other = CallRow.alias("other")
+    # The concatenation keeps the planner from using the index of all calls with a status.
+    status, run = other.status.concat(""), other.select().where(other.run_id == CallRow.run_id)
+    if state == "failed":
+        return fn.EXISTS(run.columns(SQL("1")).where(status == CallStatus.FAILED.value))
+    is_value = (status == CallStatus.WAITING.value) & other.started_at.is_null()
+    is_open = ~(status.in_([ended.value for ended in TERMINAL]) | is_value)
+    # A queued call has no record, but its parent counts it. Without a first call, some are not recorded.
+    has_parent = Case(None, [((other.parent != "") & (other.replays == ""), 1)], 0)
+    has_ended = (
+        (fn.SUM(Case(None, [(is_open, 1)], 0)) == 0)
+        & (fn.SUM(other.outputs) == fn.SUM(has_parent))
+        & (fn.MIN(other.parent) == "")
+    )
+    return fn.EXISTS(run.columns(other.run_id).group_by(other.run_id).having(has_ended))
+
+
 def _no_gather() -> Any:
     same = (GatheringRow.socket == SlotRow.socket) & (GatheringRow.key == SlotRow.key)
     return ~fn.EXISTS(GatheringRow.select(SQL("1")).where(same))
@@ -175,13 +235,35 @@ def lock_places(database: Database, places: Iterable[tuple[str, str]]) -> None:
         )
 
 
+def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]:
+    """Remove these values, each with the first values of the other arguments of its join; return the unused ones."""
+    looks = [(call,) for call in calls]
+    lock_places(database, {(socket, key) for socket, key, *_ in look_up(database, _PLACE, looks)})
+    rows = look_up(database, _PLACE, looks)  # again: a worker may have used some before the lock
+    due, fields = set(calls), {(socket, key): field for socket, key, _, field in rows}
+    most = Counter((socket, key) for socket, key, *_ in rows)
+    waiting: Queues = {place: defaultdict(deque) for place in most}
+    limits = [(*place, name, most[place]) for place in most for name in _arguments(database, place)]
+    for call, slot in _first(database, limits):
+        waiting[slot.socket, slot.key][slot.argument].append((call, slot))
+    taken: dict[str, ExpiredValue] = {}
+    for place, queues in waiting.items():
+        while any(queue and queue[0][0] in due for queue in queues.values()):
+            present = frozenset(name for name, queue in queues.items() if queue)
+            for call, slot in (queues[name].popleft() for name in sorted(present)):
+                taken[call] = ExpiredValue(slot=slot, field=fields[place], present=present)
+    take(database, sorted(taken))
+    unused = set(look_up(database, _WAITING, [(call,) for call in taken]))
+    return [value for call, value in taken.items() if (call,) in unused]
+
+
 def _join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Held]]:
     """Store new values and run the calls that they complete; return the input of each, if any."""
     waiting = _waiting_values(database, fresh.values())
     spent: set[str] = set()
     fired = {call: _complete(arrival, waiting, spent) for call, arrival in fresh.items()}
-    write(database, fresh, fired, spent)
-    return fired
+    write_across_runs(database, fresh, fired, spent)
+    return {call: fired[call] for call in fresh}
 
 
 def _complete(arrival: Arrival, waiting: Queues, spent: set[str]) -> list[Held]:

@@ -6,20 +6,21 @@ worker from running the call, and its outcome replaces them.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from msgspec import structs
 
 from flowctl.model.calls.calls import Answer, Call
-from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.commits import Committed, Finished
+from flowctl.model.calls.joining import ExpiredValue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Plug
 from flowctl.planning.unrun_calls import UnrunCall, outcome
 from flowctl.state.calls.call_owners import leased_ids
 from flowctl.state.calls.commit import write_commit
-from flowctl.state.calls.joins import Joins
+from flowctl.state.calls.joins import Joins, take_expired
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading, writing
@@ -35,7 +36,7 @@ class Consequences(NamedTuple):
     """What is to be sent after the commit."""
 
     outgoing: list[Outgoing]
-    """These are in the outbox."""
+    """These are in the outbox; those with a delay are timers."""
     answers: list[tuple[Message, Answer]]
 
 
@@ -59,11 +60,7 @@ class UnrunCalls(Repository):
         # Only the reason changes: what follows from the end was sent with the earlier one.
         renewed = [_alone(outcome(by_id[id_], now, has_joined=False)[0]) for id_ in earlier]
         committed = write_commit(self.database, [*batch, *renewed])
-        outgoing = [
-            sent
-            for finished in batch
-            for sent in (*finished.outgoing, *committed.next_steps.get(finished.call.id, ()))
-        ]
+        outgoing = _outgoing(batch, committed)
         arrivals = [arrival for _, arrival in outcomes if arrival]
         inputs = Joins(self.database).arrive(arrivals) if arrivals else {}
         # A worker runs a complete gather when it receives the last value.
@@ -78,6 +75,17 @@ class UnrunCalls(Repository):
         put(self.database, [(sent.message.parent, sent) for sent in last])
         answers = [(by_id[finished.call.id].message, _answer(finished)) for finished in batch]
         return Consequences([*outgoing, *last], [*answers, *committed.answers])
+
+    @writing
+    def end_values(
+        self, calls: Sequence[str], end: Callable[[ExpiredValue], Finished]
+    ) -> Consequences:
+        """Take these values out of their joins, and record the outcomes that `end` returns for them."""
+        values = take_expired(self.database, calls)
+        batch = [end(value) for value in values]
+        committed = write_commit(self.database, batch)
+        answers = [(v.slot.message, _answer(ended)) for v, ended in zip(values, batch, strict=True)]
+        return Consequences(_outgoing(batch, committed), [*answers, *committed.answers])
 
     def _sort(self, calls: dict[CallId, UnrunCall]) -> tuple[list[CallId], list[CallId]]:
         """Return the calls that end now, and those that were cancelled without a worker for another reason."""
@@ -94,6 +102,14 @@ class UnrunCalls(Repository):
             if record.id not in running and calls[record.id].ends(record)
         ]
         return ended, [record.id for record in records if calls[record.id].corrects(record)]
+
+
+def _outgoing(batch: Sequence[Finished], committed: Committed) -> list[Outgoing]:
+    return [
+        sent
+        for finished in batch
+        for sent in (*finished.outgoing, *committed.next_steps.get(finished.call.id, ()))
+    ]
 
 
 def _alone(finished: Finished) -> Finished:

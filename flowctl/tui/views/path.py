@@ -66,7 +66,7 @@ class Path(GraphView):
 
         def read(control: Control) -> RunSnapshot:
             nonlocal last
-            found = calls.run(control, about.name if about else "")
+            found = calls.trace(control, about.name if about else "")
             topology = networks.topology(control, found[0].network)
             last = sketch_graph(topology, request, last)
             reading = Reading(Overlay(), None, True, {})

@@ -93,7 +93,7 @@ class Trace(ListView):
         self._selected = selected = self.grid.key.rpartition("/")[2]
 
         def read(control: Control) -> _Run:
-            found = calls.run(control, about.name)
+            found = calls.trace(control, about.name)
             table = waterfall(found, width - 4, control.clock.now())
             # At first, the call that the user came from is selected, or else the first failure.
             candidates = [call for call in found if call.id == (selected or about.name)]

@@ -1,0 +1,106 @@
+"""The steps at which a run waits without a process: the delay of a plug, and the join of a socket."""
+
+from __future__ import annotations
+
+from enum import StrEnum
+from typing import Annotated
+
+from msgspec import Struct, structs
+
+from flowctl.model.declarations import CommandOption, RecipeKey
+from flowctl.text.formatting import duration
+
+RUN = "run"
+"""The value of `by` that means the run instead of a field."""
+
+
+class JoinMode(StrEnum):
+    """How values for several arguments are combined."""
+
+    ZIP = "zip"  # each value is used once, in order of arrival
+    LATEST = "latest"  # the latest of each, as soon as one arrives
+
+
+class Join(Struct, frozen=True, kw_only=True):
+    """The join rule of a socket."""
+
+    mode: Annotated[
+        JoinMode,
+        RecipeKey("Use each value once, in order (zip), or the latest of each (latest)."),
+        CommandOption(
+            "Combine values for several arguments in order (zip), or use the latest of each.",
+            "--join",
+        ),
+    ] = JoinMode.ZIP
+    by_run: bool = False
+    """`by: run` in a recipe."""
+    field: Annotated[
+        str,
+        RecipeKey(
+            "Combine only values of the same run (run), or values of any run that are equal at this path,"
+            " such as order_id; a field named run is .run.",
+            "run_or_field",
+            name="by",
+        ),
+        CommandOption("Combine only values that are equal in this field.", "--join-by", "PATH"),
+    ] = ""
+    timeout: Annotated[
+        float,
+        RecipeKey(
+            "Time after which waiting values fail, and go over the error plugs or to the dead letters.",
+            default="no limit",
+        ),
+        CommandOption(
+            "Let values fail that have waited this long, such as 3d; 0 for no limit.",
+            "--join-timeout",
+        ),
+    ] = 0.0
+
+    def __post_init__(self) -> None:
+        if self.field:
+            structs.force_setattr(self, "by_run", self.field == RUN)
+            structs.force_setattr(self, "field", "" if self.by_run else self.field)
+
+    @property
+    def by(self) -> str:
+        """What combined values have in common, as in a recipe; empty for nothing."""
+        return RUN if self.by_run else self.field
+
+    @property
+    def text(self) -> str:
+        """The rule in words: `zip`, `latest by run`, `zip by order_id, timeout 3d`."""
+        rule = f"{self.mode} by {self.by}" if self.by else str(self.mode)
+        return f"{rule}, timeout {duration(self.timeout)}" if self.timeout else rule
+
+
+class Delay(Struct, frozen=True, kw_only=True):
+    """How long the messages of a plug wait; false if they do not."""
+
+    duration: Annotated[
+        float,
+        RecipeKey("Time that each message waits; with until, after that time."),
+        CommandOption("Let each message wait this long, such as 10m; 0 for no delay.", "--delay"),
+    ] = 0.0
+    until: Annotated[
+        str,
+        RecipeKey(
+            "Field of the value with the time until which it waits: ISO 8601, the format of e-mail"
+            " and HTTP, or Unix time. Without a valid time the call of the target fails.",
+            "field",
+        ),
+        CommandOption(
+            "Let each message wait until the time in this field.", "--delay-until", "PATH"
+        ),
+    ] = ""
+    timezone: Annotated[str, RecipeKey("Time zone of times without an offset.", "some_text")] = (
+        "UTC"
+    )
+
+    def __bool__(self) -> bool:
+        return bool(self.duration or self.until)
+
+    @property
+    def text(self) -> str:
+        """The delay in words: `10m`, `until send_at`, `until send_at + 1h`; empty without one."""
+        parts = self.until and f"until {self.until}", self.duration and duration(self.duration)
+        return " + ".join(str(part) for part in parts if part)
