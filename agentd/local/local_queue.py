@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import heapq
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import count
 from math import inf
+from typing import NamedTuple
 
 from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
@@ -24,14 +25,23 @@ from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
+from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
 from flowctl.services.control import Control
+from flowctl.services.queues import unrun_calls
 from flowctl.text.formatting import plural
 
 BATCH = 64
 """Maximum calls in one commit."""
 _MIN_SKIP = 1e-6
 """Seconds that a wait takes at least, so that rounding cannot stop the simulated time."""
+
+
+class _Timeout(NamedTuple):
+    """The end of the time for which a value may wait in a join."""
+
+    socket: Socket
+    call: str
 
 
 class LocalQueue:
@@ -49,7 +59,7 @@ class LocalQueue:
         """By the queue of their socket; they start when they are full, or no other message is due."""
         self._dead: set[str] = set()
         self._waiting: deque[Outgoing] = deque()
-        self._later: list[tuple[float, int, Outgoing]] = []
+        self._later: list[tuple[float, int, Outgoing | _Timeout]] = []
         self.cancellations = Cancellations()
         self._keyed: set[Key] = set()
         self._numbers = count(1)
@@ -83,10 +93,17 @@ class LocalQueue:
             if self.sent is not None and message.attempt == 1:
                 self.sent.append(outgoing)
             if outgoing.delay > 0:
-                due = self.now + outgoing.delay
-                heapq.heappush(self._later, (due, next(self._numbers), outgoing))
+                self._add_later(outgoing.delay, outgoing)
             else:
                 self._waiting.append(outgoing)
+
+    def _add_later(self, seconds: float, item: Outgoing | _Timeout) -> None:
+        heapq.heappush(self._later, (self.now + seconds, next(self._numbers), item))
+
+    def _add_committed(self, outgoing: Sequence[Outgoing]) -> None:
+        if outgoing:
+            self._control.store.traffic.outbox.mark_sent(outgoing)
+            self.add(outgoing)
 
     @property
     def next_due(self) -> float:
@@ -105,6 +122,9 @@ class LocalQueue:
         while (self._waiting or self._later) and self.next_due <= until and not self._limit():
             if not self._waiting:
                 due, _, outgoing = heapq.heappop(self._later)
+                if isinstance(outgoing, _Timeout):
+                    self._time_out(due, outgoing)
+                    continue
                 self.now = max(self.now, due)
                 self._waiting.append(outgoing)
             while self._waiting and len(self._ended) < most:
@@ -149,11 +169,23 @@ class LocalQueue:
         if decisions.holds:
             self._control.store.traffic.held.hold([held for _, held in decisions.holds])
         for call, arrival in decisions.arrivals:
-            slots = self._control.store.traffic.joins.arrive([arrival])[arrival.call.id]
-            if slots is not None:
+            joins, socket = self._control.store.traffic.joins, call.route.socket
+            slots = joins.arrive([arrival])[arrival.call.id]
+            if timeout := socket.spec.join.timeout:
+                self._add_later(timeout, _Timeout(socket, arrival.call.id))
+            if slots is None:
+                self._add_committed(joins.continuations([arrival]))
+            else:
                 complete(call, slots)
                 calls.append(call)
         return calls
+
+    def _time_out(self, due: float, timeout: _Timeout) -> None:
+        """End a value that still waits; otherwise no time passes."""
+        outgoing, answers = unrun_calls.end_values(self._control, timeout.socket, [timeout.call])
+        if answers:
+            self.now = max(self.now, due)
+            self._add_committed(outgoing)
 
     def has_loaded(self) -> bool:
         """Return True: all code is loaded before the run."""
@@ -204,5 +236,4 @@ class LocalQueue:
         committed = self._control.store.traffic.recorder.commit(batch)
         outgoing = [message for finished in batch for message in finished.outgoing]
         outgoing += [step for steps in committed.next_steps.values() for step in steps]
-        self._control.store.traffic.outbox.mark_sent(outgoing)
-        self.add(outgoing)
+        self._add_committed(outgoing)

@@ -139,6 +139,7 @@ class PlugOptions(TypedDict, total=False):
     route: str
     argument: str
     gather: str
+    delay: str | float | timedelta | Mapping[str, Json]
     allow_cycle: bool
     name: str
     queue: Mapping[str, Json]

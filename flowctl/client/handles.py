@@ -228,7 +228,7 @@ class Handle(Generic[T_co]):
         Raises:
             NotFound: no call of the run is recorded yet.
         """
-        return Trace(tuple(calls.run(self._session.control, self.id)))
+        return Trace(tuple(calls.trace(self._session.control, self.id)))
 
     def cancel(self, *, run: bool = False) -> bool:
         """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`.

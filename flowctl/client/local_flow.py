@@ -105,9 +105,10 @@ class LocalFlow:
                         socket = self._socket(f"{spec.name}/{processor.name}.{own.name}")
                         self._schedules[socket.id] = socket, self._now
 
-    def send(self, socket: str, value: object = None) -> Handle[Any]:
-        """Send a JSON value or bytes to a socket of a loaded network, such as `price.total`."""
-        return self._send(self._socket(socket), payload(value), SendOptions(is_checked=True))
+    def send(self, socket: str, value: object = None, *, argument: str = "") -> Handle[Any]:
+        """Send a JSON value or bytes to a socket of a loaded network, such as `price.total`, or to one argument."""
+        given = payload(value, argument)
+        return self._send(self._socket(socket), given, SendOptions(is_checked=True))
 
     def deliver(
         self,

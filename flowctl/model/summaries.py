@@ -175,12 +175,16 @@ class JoinRow(Struct, frozen=True):
     rule: str
     """`zip`, `latest` or `gather`, and whether by run."""
     key: str
-    """What values must share to be joined: nothing, a run, or a plug and the scattering call."""
+    """What values must share to be joined: nothing, a run, a plug and the scattering call, or a field.
+
+    Accounts with hidden payloads get the digest of a field.
+    """
     waiting: dict[str, int]
     """The number of waiting values by argument, or in total for a gather."""
     missing: tuple[str, ...]
     """The arguments without a value; for a gather the missing and the total number."""
     oldest_at: datetime | None
+    times_out_at: datetime | None = None
 
     @property
     def name(self) -> str:

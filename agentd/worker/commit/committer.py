@@ -235,7 +235,9 @@ class Committer:
         self._acknowledge(batch)
 
     def _arrive(self, arrivals: list[tuple[ActiveCall, Arrival]]) -> None:
-        arrived = self._control.store.traffic.joins.arrive([arrival for _, arrival in arrivals])
+        joins = self._control.store.traffic.joins
+        arrived = joins.arrive([arrival for _, arrival in arrivals])
+        continuations = joins.continuations(new for _, new in arrivals if not arrived[new.call.id])
         stored, ready = [], []
         for item, arrival in arrivals:
             slots = arrived[arrival.call.id]
@@ -246,6 +248,8 @@ class Committer:
         reach("worker.joined")
         if stored:
             self._acknowledge(OutputBatch(stored, []))
+        if continuations:  # after the acknowledgement: they may have to wait for room in its queue
+            self._outputs.publish(OutputBatch([], continuations))
         for item, slots in ready:
             complete(item, slots)
         self._run_unless_fatal([item for item, _ in ready if not item.may_be_duplicate])

@@ -25,6 +25,7 @@ from agentd.worker.intake.rate import TokenBucket
 from flowctl.clock import Clock
 from flowctl.errors import Malformed
 from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Failure
@@ -66,6 +67,18 @@ def end_cancelled(call: ActiveCall, admission: Admission) -> Decision | None:
     cancellations = admission.cancellations
     is_cancelled = cancellations.ids and cancellations.covers(call.message)
     return admission.fail(CANCELLED) if is_cancelled else None
+
+
+def refuse_without_time(call: ActiveCall, _admission: Admission) -> Decision | None:
+    """Refuse a value that its plug could not delay, because it has no valid time."""
+    plug = call.route.inbound
+    if plug is None or not plug.spec.delay.until or call.message.content_type == ABSENT:
+        return None
+    try:
+        seconds_left(plug.spec.delay, call.message, call.received_at)
+    except Malformed as error:
+        return Failure(type="malformed", message=str(error))
+    return None
 
 
 def join_value(call: ActiveCall, admission: Admission) -> Decision | None:
@@ -141,6 +154,7 @@ def count_start(call: ActiveCall, admission: Admission) -> Decision | None:
 ARRIVAL_RULES: list[Rule] = [
     refuse_cycle,
     end_cancelled,
+    refuse_without_time,
     join_value,
     skip_absent,
     look_up_duplicate,

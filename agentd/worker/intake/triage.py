@@ -142,6 +142,9 @@ class Triage:
             gathering=assignment.gathering,
             inbound=inbound,
             waits=_waits(assignment, socket),
+            plugged=frozenset(
+                plug.spec.argument for plug in assignment.inbound if plug.spec.target == socket.name
+            ),
             generator=assignment.generators.get(inbound.spec.gather, "") if inbound else "",
             extras=call_extras(assignment.processor.spec, socket, outbound),
             queues=assignment.queues,

@@ -25,6 +25,9 @@ from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import EnvFile, SecretReference
 from flowctl.model.networks.source import Source as Source
 from flowctl.model.networks.source import SourceKind as SourceKind
+from flowctl.model.networks.waits import Delay
+from flowctl.model.networks.waits import Join as Join
+from flowctl.model.networks.waits import JoinMode as JoinMode
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.text.formatting import duration
@@ -47,31 +50,6 @@ class Track(StrEnum):
     ALL = "all"  # every call, its result and its events
     ERRORS = "errors"  # failures only: a repeated delivery of a successful call is not recognised
     NONE = "none"  # nothing but counters; calls may run more than once
-
-
-class JoinMode(StrEnum):
-    """How values for several arguments are combined."""
-
-    ZIP = "zip"  # each value is used once, in order of arrival
-    LATEST = "latest"  # the latest of each, as soon as one arrives
-
-
-class Join(Struct, frozen=True, kw_only=True):
-    """The join rule of a socket."""
-
-    mode: Annotated[
-        JoinMode,
-        RecipeKey("Use each value once, in order (zip), or the latest of each (latest)."),
-        CommandOption(
-            "Combine values for several arguments in order (zip), or use the latest of each.",
-            "--join",
-        ),
-    ] = JoinMode.ZIP
-    by_run: Annotated[
-        bool,
-        RecipeKey("Combine only values of the same run.", "same_run", name="by"),
-        CommandOption("Combine only values of the same run, or of any run.", "--by-run/--any-run"),
-    ] = False
 
 
 class SocketSpec(Struct, frozen=True, kw_only=True):
@@ -144,7 +122,7 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
-        if self.batch:
+        if self.batch or self.join.field:
             return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
 
@@ -189,6 +167,9 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
         ),
     ] = ""
     """A generator; the list is in the order of its values."""
+    delay: Annotated[
+        Delay, RecipeKey("Time that messages wait before their delivery.", default="none")
+    ] = Delay()
     allow_cycle: Annotated[bool, RecipeKey("Allow the plug to close a cycle."), CommandOption()] = (
         False
     )
@@ -493,5 +474,4 @@ def schedule_text(schedule: Schedule | None) -> str:
 
 def join_text(spec: SocketSpec) -> str:
     """Return the join rule of a socket: `zip`, `latest by run`, `zip, wait all`."""
-    rule = f"{spec.join.mode} by run" if spec.join.by_run else str(spec.join.mode)
-    return f"{rule}, wait all" if spec.wait_all else rule
+    return f"{spec.join.text}, wait all" if spec.wait_all else spec.join.text

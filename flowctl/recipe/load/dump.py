@@ -31,6 +31,7 @@ from flowctl.model.networks.limits import Rate, RateScope, Retry, Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import Inline, InlineKind
 from flowctl.model.networks.source import AUTO
+from flowctl.model.networks.waits import Delay
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.build import default_concurrency, default_module
@@ -201,7 +202,8 @@ def _webhook(webhook: Webhook) -> Any:
 _SHORT: dict[type[Struct], Callable[[Any], Any]] = {
     Scale: lambda scale: _short(scale, min=scale.min, max=scale.max),
     Retry: lambda retry: _short(retry, max=retry.max),
-    Join: lambda join: _short(join, mode=join.mode.value),
+    Join: lambda join: _short(join, mode=join.mode.value, **_unless_empty("by", join.by)),
+    Delay: lambda delay: _record(delay) if delay.until else _short(delay),
     Rate: _rate,
     Webhook: _webhook,
     Container: lambda container: _short(container, image=container.image),

@@ -12,10 +12,10 @@ from msgspec import NODEFAULT, Struct
 
 from flowctl.model.declarations import DeclaredField, declared_fields
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.flow import Join
 from flowctl.model.networks.limits import Batch, QueueLimits, Rate, Retry, Scale
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.secret import SecretReference
+from flowctl.model.networks.waits import Delay, Join
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.kinds import Anything, Forms, Key, Kind, ListOf, MapOf, Plain, RecordKind
@@ -27,6 +27,7 @@ _RECORDS: dict[Any, tuple[str, Plain | None]] = {
     Rate: ("a rate limit", scalars.RATE),
     Join: ("how values for several arguments are combined", scalars.JOIN),
     Batch: ("batches", None),
+    Delay: ("the delay of a plug", scalars.DELAY),
     QueueLimits: ("limits of a queue", None),
     Container: ("a container", scalars.CONTAINER),
     Reservation: ("what each executor reserves", None),

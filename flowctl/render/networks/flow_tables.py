@@ -163,6 +163,7 @@ PLUGS = (
     Field("route", lambda plug: plug.spec.route, wide=True),
     Field("argument", lambda plug: plug.spec.argument),
     Field("gather", lambda plug: plug.spec.gather, wide=True),
+    Field("delay", lambda plug: plug.spec.delay.text, wide=True),
     Field("queue", wide=True),
 )
 plugs = partial(build, "plugs", PLUGS)

@@ -19,8 +19,10 @@ from flowctl.errors import (
 )
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
+from flowctl.model.calls.field_paths import text_at
+from flowctl.model.calls.joining import JOINED_BY, JOINED_WITH, needs
 from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Payload, SendOptions
-from flowctl.model.calls.values import BYTES
+from flowctl.model.calls.values import BYTES, JSON
 from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
@@ -39,6 +41,8 @@ _SENTENCES = {
 }
 WAITS_AGAIN = (_SENTENCES[CallStatus.QUEUED], _SENTENCES[CallStatus.RETRYING])
 """The sentences about a recorded call whose message waits for a worker."""
+_MOST_LINKS = 20
+"""Other runs, and values of other runs, that a trace shows."""
 _KEY_CHECK = 2.0
 """Seconds that a send with a key waits for the database."""
 
@@ -177,6 +181,8 @@ def messages(
         from flowctl.services.calls import argument_checks  # its imports take time
 
         argument_checks.check(control, socket, payloads)
+    if socket.spec.join.field:
+        _check_join_field(socket, payloads)
     ids = ids or call_ids(socket.queue, options.key, range(len(payloads)))
     together = ",".join(part.argument for part in payloads) if _are_arguments(payloads) else ""
     if together and not options.run_id:
@@ -196,6 +202,20 @@ def messages(
     ]
 
 
+def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
+    """Refuse values that a join by a field could never match; complete arguments need no field."""
+    path, parameters = socket.spec.join.field, socket.task.arguments if socket.task else ()
+    if _are_arguments(payloads) and set(needs(parameters)) <= {part.argument for part in payloads}:
+        return
+    for part in payloads:
+        names = [part.argument] if part.argument else needs(parameters) or [""]
+        if part.content_type == JSON and not any(text_at(path, part, name) for name in names):
+            raise InvalidInput(
+                f"nothing was sent: {socket.name} joins by {path}, and the value has no such field",
+                remedy=f"send a value with a text or number at {path}",
+            )
+
+
 def _are_arguments(payloads: Sequence[Payload]) -> bool:
     return len(payloads) > 1 and all(part.argument for part in payloads)
 
@@ -209,7 +229,9 @@ def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]
 
 
 def _receiving_calls(control: Control, joined: Call) -> list[Call]:
-    """Return the calls of the run that may have received the value of a joined one."""
+    """Return the calls that may have received the value of a joined one: by a field, or in its run."""
+    if links := control.store.traffic.joins.links([joined.id], JOINED_BY):
+        return list(filter(None, [_status(control, CallId(links[0][1]))]))
     same = CallFilter(network=joined.network, socket=joined.socket, run_id=joined.run_id)
     found, _ = control.store.traffic.calls.page(same)
     return [call for call in found if call.status is not CallStatus.JOINED]
@@ -337,3 +359,26 @@ def run(control: Control, name: str) -> list[Call]:
     """
     calls = control.store.traffic.calls.run(RunId(name))
     return calls or control.store.traffic.calls.run(find(control, name).run_id)
+
+
+def trace(control: Control, name: str) -> list[Call]:
+    """Return the calls of `run`, with what joins by a field have connected to it.
+
+    These are the runs in which its values continue, and the values of other runs with their senders.
+    """
+    traffic, found = control.store.traffic, run(control, name)
+    runs, unread = {found[0].run_id}, list(found)
+    while values := [call.id for call in unread if call.status is CallStatus.JOINED]:
+        unread = []
+        for _, other in traffic.joins.links(values, JOINED_BY)[:_MOST_LINKS]:
+            call = _status(control, CallId(other))
+            if call and call.run_id not in runs and len(runs) <= _MOST_LINKS:
+                runs.add(call.run_id)
+                unread += traffic.calls.run(call.run_id)
+        found = unread + found  # the run that continues comes first
+    known = {call.id: call for call in found}
+    joining = [call.id for call in found if call.argument or call.plug or not call.parent]
+    for _, other in traffic.joins.links(joining, JOINED_WITH)[:_MOST_LINKS]:
+        while other and other not in known and (call := _status(control, CallId(other))):
+            known[call.id], other = structs.replace(call, output=""), call.parent
+    return list(known.values())

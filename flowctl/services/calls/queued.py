@@ -154,13 +154,13 @@ def payloads(control: Control, call: Call) -> tuple[Value | None, Result | None]
 
 
 def run(control: Control, name: str) -> list[Call]:
-    """Return all calls on record of a run, or the call that it begins with while that is queued.
+    """Return the `calls.trace` of a run, or the call that it begins with while that is queued.
 
     Raises:
         NotFound: there is neither such a run nor such a call.
     """
     try:
-        return calls.run(control, name)
+        return calls.trace(control, name)
     except NotFound:
         return [find(control, name).call]
 

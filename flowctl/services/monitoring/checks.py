@@ -15,6 +15,7 @@ from flowctl.clock import host_offset
 from flowctl.errors import BrokerUnavailable, Denied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.joining import IncompleteJoins
 from flowctl.model.cluster.alerts import subject
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease, Worker
@@ -133,15 +134,22 @@ def _queues(seen: Observation) -> Iterator[Finding]:
 
 
 def _joins(seen: Observation) -> Iterator[Finding]:
-    """Yield the joins that a failure left incomplete, and those that have waited long for another reason."""
+    """Yield the joins that their runs cannot complete, and those that have waited long without being meant to."""
     now, incomplete = seen.control.clock.now(), seen.control.store.traffic.joins.incomplete
-    failed = incomplete(seen.network, now - findings.BRIEF_JOIN, in_failed_runs=True)
-    yield from (findings.incomplete_joins(joins, now, has_failed=True) for joins in failed)
-    explained = {joins.socket: joins for joins in failed}
-    for joins in incomplete(seen.network, now - findings.LONG_JOIN):
-        known = explained.get(joins.socket)
-        if known is None or joins.count > known.count or joins.oldest_at < known.oldest_at:
-            yield findings.incomplete_joins(joins, now, has_failed=False)
+    expected = [
+        f"{processor.network}.{processor.name}.{socket.name}"
+        for processor in seen.processors
+        for socket in processor.spec.sockets
+        if socket.join.field or socket.join.timeout
+    ]
+    explained: dict[str, IncompleteJoins] = {}
+    for runs in findings.JOIN_CAUSES:
+        before = now - (findings.BRIEF_JOIN if runs else findings.LONG_JOIN)
+        for joins in incomplete(seen.network, before, runs=runs, without=() if runs else expected):
+            known = explained.get(joins.socket)
+            if known is None or joins.count > known.count or joins.oldest_at < known.oldest_at:
+                explained[joins.socket] = joins
+                yield findings.incomplete_joins(joins, now, runs)
 
 
 def _webhooks(seen: Observation) -> Iterator[Finding]:

@@ -329,7 +329,7 @@ RULES: dict[str, Rule] = {
             "scheduler": "INSERT, DELETE",
             "administer everywhere": "INSERT",
         },
-        payloads=("message",),
+        payloads=("message", "field"),
     ),
     "gathering": Rule(
         _begins("socket"),

@@ -152,6 +152,7 @@ class SlotRow(Table):
     call_id = TextField()
     message = JsonColumn(Message)
     content_type = TextField()
+    field = TextField()
 
     class Meta:
         primary_key = False
