@@ -13,6 +13,7 @@ from itertools import count
 from math import inf
 from typing import NamedTuple
 
+from agentd.local.local_partitions import LocalPartitions
 from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
@@ -22,7 +23,9 @@ from agentd.worker.executors.batch_outcomes import divide
 from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.batching import OpenBatch, batch_of
 from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.intake.partition_demand import taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
+from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.flow import Socket
@@ -57,6 +60,7 @@ class LocalQueue:
         self._ended: list[Commit] = []
         self._batches: dict[str, OpenBatch] = {}
         """By the queue of their socket; they start when they are full, or no other message is due."""
+        self._partitions = LocalPartitions(control)
         self._dead: set[str] = set()
         self._waiting: deque[Outgoing] = deque()
         self._later: list[tuple[float, int, Outgoing | _Timeout]] = []
@@ -108,7 +112,8 @@ class LocalQueue:
     @property
     def next_due(self) -> float:
         """The simulated time of the next message; infinity if there is none."""
-        return self.now if self._waiting else self._later[0][0] if self._later else inf
+        delayed = self._later[0][0] if self._later else inf
+        return self.now if self._waiting else min(delayed, max(self.now, self._partitions.due))
 
     def _make_admission(self, runner: ProcessorRunner) -> Admission:
         admission = Admission(self, self._control.clock)
@@ -119,14 +124,16 @@ class LocalQueue:
     def run(self, until: float = inf) -> None:
         """Run what is due up to a simulated time, and everything that follows from it, within the limits."""
         most = 1 if self._order.capture else BATCH
-        while (self._waiting or self._later) and self.next_due <= until and not self._limit():
-            if not self._waiting:
-                due, _, outgoing = heapq.heappop(self._later)
+        while (due := self.next_due) < inf and due <= until and not self._limit():
+            if not self._waiting and self._later and self._later[0][0] <= due:
+                outgoing = heapq.heappop(self._later)[2]
                 if isinstance(outgoing, _Timeout):
                     self._time_out(due, outgoing)
                     continue
-                self.now = max(self.now, due)
                 self._waiting.append(outgoing)
+            self.now = max(self.now, due)
+            if not self._waiting:  # all calls that are due are held, so they can take turns
+                self._take_held()
             while self._waiting and len(self._ended) < most:
                 self._deliver(self._waiting.popleft())
             for batch in () if self._waiting else self._batches.values():
@@ -136,7 +143,7 @@ class LocalQueue:
 
     def ending(self) -> Ending:
         """Return the result of the run."""
-        stopped = self._limit() if self._waiting or self._later else ""
+        stopped = self._limit() if self.next_due < inf else ""
         is_late = stopped == self._late
         return Ending(dead=self._dead_letters, waited=self.now, stopped=stopped, is_late=is_late)
 
@@ -153,8 +160,15 @@ class LocalQueue:
         if runner is None:
             self._dead_letters += outgoing.queue in self._dead
             return
-        admission = self._admissions[outgoing.queue]
         calls = list(runner.triage.sort([local_delivery(outgoing)], {}).calls.values())
+        self._admit(self._admissions[outgoing.queue], calls)
+
+    def _take_held(self) -> None:
+        for held in self._partitions.take(self.now):
+            calls, _ = taken_calls(self._runners[held.queue].triage, [held], inf)
+            self._admit(self._admissions[held.queue], calls)
+
+    def _admit(self, admission: Admission, calls: list[ActiveCall]) -> None:
         while calls or admission.waiting or admission.held:
             self._admission_time += admission.next_start(self._admission_time) + _MIN_SKIP
             calls = self._carry_out(admission.admit(calls, self._admission_time))
@@ -166,8 +180,11 @@ class LocalQueue:
         self._ended += (commit_of(call, outcome) for call, outcome in decisions.ended)
         self._calls += len(decisions.ended)
         calls = [*decisions.lookups, *decisions.starts]  # no message is delivered twice here
-        if decisions.holds:
-            self._control.store.traffic.held.hold([held for _, held in decisions.holds])
+        for call, held in decisions.holds:
+            if held.reason is HoldReason.APPROVAL:
+                self._control.store.traffic.held.hold([held])
+            else:
+                self._partitions.hold([(call, held)], self.now)
         for call, arrival in decisions.arrivals:
             joins, socket = self._control.store.traffic.joins, call.route.socket
             slots = joins.arrive([arrival])[arrival.call.id]
@@ -233,6 +250,7 @@ class LocalQueue:
         batch, self._ended = [commit.finished for commit in self._ended], []
         if not batch:
             return
+        self._partitions.prepare(batch, self.now)
         committed = self._control.store.traffic.recorder.commit(batch)
         outgoing = [message for finished in batch for message in finished.outgoing]
         outgoing += [step for steps in committed.next_steps.values() for step in steps]

@@ -29,12 +29,20 @@ from agentd.worker.inbox import Inbox
 from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.consumer import CALLS, GATHERS, MAX_GATHERED, Consumer
 from agentd.worker.intake.handover import Handover
+from agentd.worker.intake.partition_demand import (
+    MAX_LINGER,
+    Demand,
+    PartitionIntake,
+    taken_calls,
+    taken_window,
+)
 from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
 from agentd.worker.wakeup import Wakeup
 from flowctl.broker.base import Broken, Delivery
 from flowctl.errors import Misconfigured
+from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.cluster.placement import Assignment
 from flowctl.services.control import Control
@@ -73,7 +81,7 @@ class Worker:
         self._next_tick, self._supervise_at, self._timeout_at, self._prefetch = 0.0, inf, inf, 0
         self._window = 0
         """The window of the executors from which the prefetch was last derived."""
-        self._has_timeouts = False
+        self._has_timeouts, self._partitions = False, PartitionIntake()
         callbacks = ExecutorCallbacks(
             self._on_ended, self._on_returned, self._on_ready, self._on_broken
         )
@@ -115,6 +123,8 @@ class Worker:
         callbacks = CommitterCallbacks(
             run=inbox.callback_for(self._admit),
             run_step=lambda *step: inbox.attempt(partial(self._run_step, *step)),
+            run_taken=lambda calls: inbox.run(partial(self._run_taken, calls)),
+            set_intake=inbox.callback_for(self._set_intake),
             release=lambda calls: inbox.run(partial(self._release, calls)),
             on_error=inbox.callback_for(partial(self._set_error, "committer")),
             full=inbox.callback_for(self._reporter.wait_for),
@@ -190,9 +200,14 @@ class Worker:
         self._triage.assign(assignment)
         if self._admission.assign(assignment):
             self._give_back()  # there may be more calls than the new limits let start soon
-        self._consumer.consume(self._triage.lanes())
+        self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
         self._executors.set_batches(sockets=assignment.sockets)
         self._set_up_executors(assignment)
+
+    def _set_intake(self, queues: frozenset[str]) -> None:
+        self._partitions.queues = queues
+        self._set_prefetch()
+        self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
 
     def _set_up_executors(self, assignment: Assignment) -> None:
         """Start the executors of an assignment; those that run are replaced only if their setup changed."""
@@ -267,6 +282,14 @@ class Worker:
         self._in_flight |= found.calls
         self._admit(found.calls.values())
 
+    def _run_taken(self, taken: Sequence[TakenCall]) -> None:
+        """Receive held calls whose turn has come."""
+        self._idle.restart()
+        calls, unbound = taken_calls(self._triage, taken, self._clock.monotonic())
+        self._committer.give_back(unbound)
+        self._in_flight |= {key_of(call.message): call for call in calls}
+        self._admit(calls)
+
     def _run_step(self, previous: ActiveCall, step: Outgoing) -> bool:
         """Receive the next step of a canvas without the broker; return False if it is better published.
 
@@ -308,6 +331,8 @@ class Worker:
             self._committer.hold(decisions.holds)
         if decisions.starts:
             self._committer.count_starts(decisions.starts)
+        if decisions.stale:
+            self._return(decisions.stale)
         if decisions.skipped or decisions.refused:
             self._commit_unrun(decisions.skipped, decisions.refused)
         if decisions.ended:
@@ -339,7 +364,10 @@ class Worker:
         failures = [outcome for _, outcome in ended if outcome.failure]
         self._reporter.count(len(ended), failed=len(failures))
         commits = [commit_of(item, outcome) for item, outcome in ended]
-        self._committer.commit(commits, self._executors.linger(commits, self._admission.waiting))
+        linger = self._executors.linger(commits, self._admission.waiting)
+        self._committer.commit(
+            commits, min(linger, MAX_LINGER) if self._admission.has_partitions else linger
+        )
         # Calls turned out to be shorter than assumed
         if 1.5 * self._window < self._executors.window():
             self._set_prefetch()
@@ -350,6 +378,7 @@ class Worker:
     def _on_ready(self, head: dict[str, Any]) -> None:
         self._reporter.set_start_error("")
         self._code.ready()
+        self._partitions.has_loaded = True
         self._executors.set_batches(tasks=head.get("tasks") or [])
         if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
             self._admission.tasks = tasks
@@ -393,7 +422,10 @@ class Worker:
     def _end_if_idle(self, now: float) -> None:
         # The next worker could run a call at once, so this one must be allowed to do so.
         is_busy = (
-            self._in_flight or not self._executors.pool.is_idle or self._admission.is_limited(now)
+            self._in_flight
+            or not self._executors.pool.is_idle
+            or self._admission.is_limited(now)
+            or self._committer.has_held_calls
         )
         if self._idle.is_over(self._assignment, is_free=not (is_busy or self._reporter.outage)):
             self._reporter.is_idle = True
@@ -418,7 +450,7 @@ class Worker:
         for socket in mine.sockets if mine else ():
             if socket.spec.rate or socket.spec.batch:
                 windows[socket.name] = self._socket_window(socket.name, running, most)
-        self._consumer.window(windows)
+        self._set_windows(windows, accepts=not idle)
         if idle or stuck:
             self._give_back(keeps_batches=not idle)
 
@@ -430,13 +462,24 @@ class Worker:
             most = min(most, rate.window(own, TICK))
         return min(window, most + batched)
 
+    def _set_windows(self, windows: dict[str, int], *, accepts: bool) -> None:
+        """Set how many deliveries each lane holds, and how many held calls are taken."""
+        self._consumer.window(windows | self._partitions.windows(accepts=accepts))
+        capacity = sum(executor.capacity for executor in self._executors.pool.within_size())
+        window = min(self._prefetch, taken_window(self._executors.pace, capacity))
+        if demand := self._partitions.change(Demand(self._assignment, accepts, window, windows)):
+            self._committer.demand(demand)
+
     def _give_back(self, *, keeps_batches: bool = False) -> None:
         """Return calls that have not started, so that other workers may run them."""
         batched = self._executors.withdraw_batches(only_overdue=keeps_batches)
         if items := batched + self._admission.withdraw():
-            self._committer.give_up(items)
-            self._consumer.nack([tag for item in items for tag in item.take_tags()])
-            self._release(items)
+            self._return(items)
+
+    def _return(self, items: Sequence[ActiveCall]) -> None:
+        self._committer.give_up(items)
+        self._consumer.nack([tag for item in items for tag in item.take_tags()])
+        self._release(items)
 
     def _report(self) -> None:
         now, pool = self._clock.monotonic(), self._executors.pool
@@ -449,9 +492,9 @@ class Worker:
 
     def _set_broker_state(self, up: bool, why: str) -> None:
         self._set_error("broker", "" if up else why or "the broker is unavailable")
-        if up:
-            self._set_prefetch()
-        else:  # the broker redelivers everything, perhaps to other workers
+        self._partitions.is_connected = up
+        self._set_prefetch()
+        if not up:  # the broker redelivers everything, perhaps to other workers
             self._give_back()
             self._committer.lease(self._executors.calls())
 

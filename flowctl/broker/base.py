@@ -38,11 +38,13 @@ class Depth(Struct, frozen=True, kw_only=True):
     consumers: int = 0
     delayed: int = 0
     """Messages that wait in timers; only `services.queue_contents` counts them."""
+    held: int = 0
+    """Calls that wait in the database for their partition or a decision; counted like `delayed`."""
 
     @property
     def total(self) -> int:
         """The number of all messages."""
-        return self.ready + self.unacked + self.delayed
+        return self.ready + self.unacked + self.delayed + self.held
 
 
 class QueuePosition(Struct, frozen=True, kw_only=True):

@@ -81,10 +81,12 @@ class CallStatus(StrEnum):
     FAILED = "failed"
     CANCELLED = "cancelled"
     JOINED = "joined"  # its value was used by the call that completed the join
+    SUPERSEDED = "superseded"  # debounced: a later call of its partition runs instead
 
 
 TERMINAL = frozenset(
     {CallStatus.FINISHED, CallStatus.FAILED, CallStatus.CANCELLED, CallStatus.JOINED}
+    | {CallStatus.SUPERSEDED}
 )
 """Final states of calls; the first write wins. Failed calls may be sent again."""
 ACTIVE = (CallStatus.QUEUED, CallStatus.RECEIVED, CallStatus.RUNNING, CallStatus.RETRYING)

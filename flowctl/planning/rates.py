@@ -18,7 +18,9 @@ WINDOW = 60.0
 """Seconds over which a `DepthHistory` measures growth."""
 _STEADY = 0.02
 """A queue is steady if it changes by less than this part of its throughput."""
-_DONE = frozenset({CallStatus.FINISHED, CallStatus.FAILED, CallStatus.JOINED})
+_DONE = frozenset(
+    {CallStatus.FINISHED, CallStatus.FAILED, CallStatus.JOINED, CallStatus.SUPERSEDED}
+)
 
 
 def departure_rate(counts: Iterable[InputRate], seconds: float) -> float:

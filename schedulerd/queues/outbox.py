@@ -49,6 +49,7 @@ def sweep(control: Control, flow_cache: FlowCache, now: datetime, age: float) ->
     Raises:
         PublishFailed: the broker refused some messages, which stay in the outbox.
     """
+    control.store.traffic.held.release_orphans()
     total = 0
     kept: dict[str, str] = {}
     stuck: set[str] = set()

@@ -15,9 +15,16 @@ from tests.chaos.canvases import CANVASES
 from tests.chaos.joins import JOINED
 from tests.chaos.messages import MESSAGES
 from tests.chaos.pairs import PAIRS, pair
+from tests.chaos.partitions import PARTITIONS
 from tests.chaos.runner import wreak
 
-MODES = {"messages": MESSAGES, "calls": CALLS, "canvases": CANVASES, "joins": JOINED}
+MODES = {
+    "messages": MESSAGES,
+    "calls": CALLS,
+    "canvases": CANVASES,
+    "joins": JOINED,
+    "partitions": PARTITIONS,
+}
 """What flows while things are killed."""
 
 

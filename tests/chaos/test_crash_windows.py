@@ -50,6 +50,8 @@ def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path
         text = with_long_call(text)
     if point == "worker.joined":
         text = with_join(text)
+    if point in ("worker.held", "worker.taken"):
+        text = text.replace("{step: step}", "{step: {limit: {concurrency: 1}}}")
     (tmp_path / "recipe.yaml").write_text(text)
     try:
         cluster.start()

@@ -13,6 +13,7 @@ from agentd.worker.call.masking import NO_SECRETS, Mask
 from agentd.worker.call.routing import CallOutput, CallRoute
 from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
+from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import NULL, Value
@@ -43,7 +44,7 @@ class CallState(StrEnum):
 _S = CallState
 TRANSITIONS: dict[CallState, set[CallState]] = {
     _S.RECEIVED: {_S.WAITING, _S.JOINING, _S.LOOKING_UP, _S.STORING, _S.ENDED},
-    _S.JOINING: {_S.WAITING, _S.RELEASED},
+    _S.JOINING: {_S.WAITING, _S.STORING, _S.RELEASED},
     _S.LOOKING_UP: {_S.WAITING, _S.RELEASED},
     _S.STORING: {_S.RELEASED},
     _S.WAITING: {_S.READY, _S.SUSPECT, _S.STORING, _S.ENDED, _S.RELEASED},
@@ -105,6 +106,10 @@ class ActiveCall(Struct):
     """The start of this attempt is on record, by this worker or by one that died."""
     outbox_entry: Outgoing | None = None
     """For an eager step, its message, which stays in the outbox instead of being published."""
+    place: Place | None = None
+    """For a held call that this worker has taken, its row; it has no delivery."""
+    has_expired: bool = False
+    """It expired while it was held."""
 
     def move(self, state: CallState) -> None:
         """Change its state.
@@ -129,7 +134,13 @@ class ActiveCall(Struct):
     @property
     def may_be_duplicate(self) -> bool:
         """Whether its call may be running elsewhere, or have ended."""
-        return self.redelivered or self.message.again or self.message.keyed
+        is_repeat = self.message.again or self.message.keyed
+        return self.redelivered or (is_repeat and self.place is None)
+
+    @property
+    def is_to_be_held(self) -> bool:
+        """Whether it has to wait for its partition in the database."""
+        return self.place is None and self.route.socket.spec.has_partitions
 
     @property
     def is_awaited(self) -> bool:

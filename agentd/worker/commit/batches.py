@@ -11,8 +11,10 @@ from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import finish_call, reject
+from agentd.worker.call.partitions import add_place
 from agentd.worker.call.routing import CallEnd, skip
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.states import CallStatus
 
@@ -34,7 +36,7 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
         finished.given = item.stored_input()
     finished.events = (*item.emitted.give(), *finished.events)
-    return Commit(item, finished)
+    return _commit(item, finished)
 
 
 def unrun_commits(
@@ -42,9 +44,13 @@ def unrun_commits(
 ) -> list[Commit]:
     """Return what to record and send for deliveries that are skipped or refused."""
     return [
-        *(Commit(item, skip(item.route, item.message, at)) for item in absent),
-        *(Commit(item, reject(item.route, item.message, why, at)) for item, why in refused),
+        *(_commit(item, skip(item.route, item.message, at)) for item in absent),
+        *(_commit(item, reject(item.route, item.message, why, at)) for item, why in refused),
     ]
+
+
+def _commit(item: ActiveCall, finished: Finished) -> Commit:
+    return Commit(item, add_place(item, finished) if item.place else finished)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +61,10 @@ class CommitterCallbacks:
     """Run these calls, which were looked up, joined or counted."""
     run_step: Callable[[ActiveCall, Outgoing], bool]
     """Run the step that follows this call as an eager step; return False if it must be published."""
+    run_taken: Callable[[list[TakenCall]], None]
+    """Run these held calls, whose turn has come."""
+    set_intake: Callable[[frozenset[str]], None]
+    """Consume these queues of sockets with partitions, and no others."""
     release: Callable[[list[ActiveCall]], None]
     """These calls are acknowledged and can be dropped."""
     on_error: Callable[[str], None]

@@ -13,24 +13,27 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from math import inf
 from typing import TypeVar
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.commit.batches import Commit, CommitterCallbacks, unrun_commits
 from agentd.worker.commit.duplicates import Duplicates
+from agentd.worker.commit.held_calls import HeldCallFeed
 from agentd.worker.commit.outputs import OutputBatch, Outputs
 from agentd.worker.commit.recording import record
-from agentd.worker.commit.replies import replies_from_record, replies_of
+from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
 from agentd.worker.commit.timers import TimerThread
 from agentd.worker.commit.work_queue import WorkQueue
 from agentd.worker.intake.consumer import Consumer
-from flowctl.errors import Unavailable
+from agentd.worker.intake.partition_demand import Demand
+from flowctl.errors import FlowError, Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Claim
-from flowctl.model.calls.held_calls import HeldCall
+from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.services.calls import replies
@@ -42,6 +45,7 @@ T = TypeVar("T")
 
 _RETRY_DELAYS = Backoff(0.05, 5.0)
 """First and longest delay, in seconds, between attempts while state or broker are unavailable."""
+_FEED_PAUSE = 0.5
 TIMERS_STOP = 1.0
 """Seconds that a stop waits for timers that are being published; the scheduler sends the rest."""
 
@@ -58,7 +62,10 @@ class Committer:
         self._duplicates = Duplicates(control, worker)
         self._outputs = Outputs(control, self._acknowledge, callbacks.on_error, callbacks.full)
         self._timers = TimerThread(control, consumer.queues)
+        self._held = HeldCallFeed(control, worker, callbacks.run_taken, callbacks.set_intake)
         handlers = (
+            self._held.set_demand,
+            self._held.give_back,
             self._duplicates.release,
             self._duplicates.lease,
             self._look_up,
@@ -94,6 +101,15 @@ class Committer:
         """Whether events emitted earlier are still waiting to be written."""
         return self._queue.has_jobs(self._add_events)
 
+    @property
+    def has_held_calls(self) -> bool:
+        """Whether this worker is needed for held calls, even if it has no call."""
+        return self._held.is_needed
+
+    def demand(self, demand: Demand) -> None:
+        """Store and take the calls of sockets with partitions as far as the worker accepts them."""
+        self._queue.add(self._held.set_demand, [demand])
+
     def commit(self, commits: Sequence[Commit], linger: float = 0.0) -> None:
         """Record these outcomes, send what follows from them, then acknowledge them.
 
@@ -117,8 +133,13 @@ class Committer:
     def give_up(self, items: Sequence[ActiveCall]) -> None:
         """Let other workers run these calls, which were not started."""
         self._queue.add(self._duplicates.release, [item.message.id for item in items])
+        self.give_back([item.place for item in items if item.place])
         if steps := [step.as_repeat() for step in _outbox_entries(items)]:
             self._outputs.publish(OutputBatch([], steps))
+
+    def give_back(self, places: Sequence[Place]) -> None:
+        """Let any worker take these held calls again, which were not started."""
+        self._queue.add(self._held.give_back, places)
 
     def arrive(self, arrivals: Sequence[tuple[ActiveCall, Arrival]]) -> None:
         """Store these values of joins, and run the calls that they complete."""
@@ -144,7 +165,7 @@ class Committer:
         self._queue.add(self._add_events, emitted)
 
     def _run(self) -> None:
-        while (work := self._queue.take()) is not None:
+        while (work := self._queue.take(self._held.due)) is not None:
             for handler, items in work.jobs:
                 self._retry(partial(handler, items))
             if work.outcomes:
@@ -152,7 +173,23 @@ class Committer:
             elif work.sent:
                 self._retry(partial(self._mark_sent, work.sent))
             self._tick()
+            if self._held.due < inf:
+                self._feed()
         self._retry(self._duplicates.close)
+        self._retry(self._held.close)
+
+    def _feed(self) -> None:
+        now = self._control.clock.monotonic()
+        if now < self._held.due:
+            return
+        try:
+            superseded = self._held.feed(is_storing=self._queue.has_jobs(self._hold))
+        except FlowError as error:
+            self._held.due = now + _FEED_PAUSE
+            self._set_error(str(error))
+        else:
+            self._set_error("")
+            self._reply(superseded_replies(superseded))
 
     def _tick(self) -> None:
         """Run the periodic work; under load a round takes much less than a tick."""
@@ -182,8 +219,7 @@ class Committer:
             return
         took = began, self._control.clock.monotonic()
         reach("worker.committed")
-        if self._duplicates.has_leases:
-            self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
+        self._end_leases(commits)
         # Only a recorded call does not run again if its message is redelivered.
         won, lost, outcomes = OutputBatch([], [], acks_later=True), [], []
         next_steps: list[Outgoing] = []
@@ -209,6 +245,12 @@ class Committer:
             self._reply(replies_from_record(lost))
             self._outputs.publish(OutputBatch(lost, []))
 
+    def _end_leases(self, commits: list[Commit]) -> None:
+        if self._held.has_taken:
+            self._held.forget(commit.item.place for commit in commits)
+        if self._duplicates.has_leases:
+            self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
+
     def _without_timers(self, committed: list[Outgoing]) -> list[Outgoing]:
         """Return the messages to publish now; the commit has stored those with a delay as timers."""
         if delays := [message.delay for message in committed if message.delay]:
@@ -218,6 +260,7 @@ class Committer:
 
     def _look_up(self, items: list[ActiveCall]) -> None:
         verdict = self._duplicates.judge(items)
+        self._held.end(verdict.ended)
         self._run_unless_fatal(verdict.run)
         self._reply(replies_from_record(verdict.ended))
         if verdict.ended:
@@ -247,17 +290,22 @@ class Committer:
                 ready.append((item, slots))
         reach("worker.joined")
         if stored:
+            self._held.end(stored)
             self._acknowledge(OutputBatch(stored, []))
         if continuations:  # after the acknowledgement: they may have to wait for room in its queue
             self._outputs.publish(OutputBatch([], continuations))
         for item, slots in ready:
             complete(item, slots)
-        self._run_unless_fatal([item for item, _ in ready if not item.may_be_duplicate])
-        self._look_up([item for item, _ in ready if item.may_be_duplicate])
+        self._run_unless_fatal([item for item, _ in ready if not _is_doubted(item)])
+        self._look_up([item for item, _ in ready if _is_doubted(item)])
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
         items = [item for item, _ in holds]
-        self._control.store.traffic.held.hold([call for _, call in holds])
+        if approvals := [call for _, call in holds if call.reason is HoldReason.APPROVAL]:
+            self._control.store.traffic.held.hold(approvals)
+        if limited := [hold for hold in holds if hold[1].reason is not HoldReason.APPROVAL]:
+            self._reply(replies_from_record(self._held.hold(limited)))
+        reach("worker.held")
         self._mark_sent(_outbox_entries(items))
         self._duplicates.release(item.message.id for item in items)
         self._acknowledge(OutputBatch(items, []))
@@ -338,6 +386,11 @@ class Committer:
         if bool(why) != self._has_error:
             self._has_error = bool(why)
             self._callbacks.on_error(why)
+
+
+def _is_doubted(item: ActiveCall) -> bool:
+    """Return whether to look a call up; one that is to be held keeps its order, and is checked when it is stored."""
+    return item.may_be_duplicate and not item.is_to_be_held
 
 
 def _outbox_entries(items: Iterable[ActiveCall]) -> list[Outgoing]:

@@ -55,7 +55,8 @@ class Duplicates:
         """Decide what to do with deliveries, and lease the calls that run here."""
         verdict = Verdict()
         left = self._filter_unfinished(items, verdict)
-        mine = self.lease(item.message.id for item in left)
+        mine = self.lease(item.message.id for item in left if item.place is None)
+        mine |= {item.message.id for item in left if item.place}
         verdict.elsewhere = [item for item in left if item.message.id not in mine]
         # Their outcome may have been committed just before the lease was acquired.
         verdict.run = self._filter_unfinished([i for i in left if i.message.id in mine], verdict)

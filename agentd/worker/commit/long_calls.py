@@ -36,7 +36,8 @@ class LongCalls:
         new = [i for i in items if i.state is CallState.RUNNING]
         begun = [self._begin(i) for i in new if now - i.started > SHOWN_AFTER]
         long = [i for i in items if i.state is CallState.SHOWN and now - i.started > CLAIMED_AFTER]
-        return begun, [(item, self._claim(item)) for item in long]
+        # The database has the message of a held call anyway.
+        return begun, [(item, self._claim(item)) for item in long if item.place is None]
 
     def _begin(self, item: ActiveCall) -> Call:
         item.move(CallState.SHOWN)

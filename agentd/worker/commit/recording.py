@@ -42,4 +42,6 @@ def _unrecordable(finished: Finished, error: FlowError) -> Finished:
     call = msgspec.structs.replace(
         finished.call, status=CallStatus.FAILED, failure=failure, output="", outputs=0, size=0
     )
-    return Finished(call=call, pointer=finished.pointer, traceparent=finished.traceparent)
+    return Finished(
+        call=call, pointer=finished.pointer, traceparent=finished.traceparent, place=finished.place
+    )

@@ -45,6 +45,11 @@ def replies_from_record(items: Iterable[ActiveCall]) -> list[tuple[Message, Answ
     ]
 
 
+def superseded_replies(messages: Iterable[Message]) -> list[tuple[Message, Answer]]:
+    """Return replies that refer to the records, which name the calls that run instead."""
+    return [(sent, Answer(id=sent.id, socket="", status=CallStatus.FINISHED)) for sent in messages]
+
+
 def _times(item: ActiveCall, call: Call, committing: float, committed: float) -> WorkerTimes | None:
     """Return the times of a call; None if no executor ran it."""
     if not item.started or not (call.received_at and call.started_at and call.finished_at):

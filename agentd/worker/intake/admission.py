@@ -15,10 +15,12 @@ from typing import Protocol
 
 from msgspec import Struct
 
+from agentd.execution.worker_timeouts import current
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.builtin_processors import BuiltinProcessors
 from agentd.worker.call.canvas_steps import bind
 from agentd.worker.call.joins import arrival, is_join
+from agentd.worker.call.partitions import held_call_of
 from agentd.worker.call.routing import MAX_HOPS, CallEnd
 from agentd.worker.intake.cancellations import CANCELLED, Cancellations
 from agentd.worker.intake.rate import TokenBucket
@@ -35,6 +37,8 @@ from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
+EXPIRED = Failure(type="expired", message="it expired before it started")
+_TAKEN_FOR = current().claim_lease / 2
 _SOON = 1e-6
 # To look up a member takes as long as a call of a function.
 _RECEIVED, _WAITING, _READY = CallState.RECEIVED, CallState.WAITING, CallState.READY
@@ -46,6 +50,8 @@ class Action(Enum):
     SKIP = auto()
     LOOK_UP = auto()
     COUNT_START = auto()
+    GIVE_BACK = auto()
+    """Only for `START_RULES`: another worker may run the call."""
     WAIT = auto()
     """Only for `START_RULES`: the call keeps its place, and those behind it wait, too."""
     HOLD = auto()
@@ -96,6 +102,14 @@ def skip_absent(call: ActiveCall, _admission: Admission) -> Decision | None:
     return Action.SKIP if call.message.content_type == ABSENT else None
 
 
+def hold_for_partition(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Store a call of a socket with partitions, unless its turn has come."""
+    if not (admission.has_partitions and call.is_to_be_held):
+        return None
+    bind(call, arguments := admission.arguments(call))
+    return held_call_of(call, arguments)
+
+
 def look_up_duplicate(call: ActiveCall, _admission: Admission) -> Decision | None:
     """Read the record of a call that may have ended, or may run in another worker."""
     return Action.LOOK_UP if call.may_be_duplicate else None
@@ -109,6 +123,14 @@ def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
             return Action.HOLD
     rate = admission.rate
     return Action.WAIT if rate.per_second and rate.wait(admission.now) else None
+
+
+def give_back_stale(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Give back a held call that was taken so long ago that its lease may have ended, as in a frozen worker."""
+    if call.has_expired:
+        return EXPIRED
+    is_stale = call.place and admission.now - call.delivered > _TAKEN_FOR
+    return Action.GIVE_BACK if is_stale else None
 
 
 def end_unscheduled(call: ActiveCall, admission: Admission) -> Decision | None:
@@ -157,10 +179,18 @@ ARRIVAL_RULES: list[Rule] = [
     refuse_without_time,
     join_value,
     skip_absent,
+    hold_for_partition,
     look_up_duplicate,
 ]
 """Applied once, when a call arrives."""
-START_RULES: list[Rule] = [limit_rate, end_cancelled, end_unscheduled, check_input, count_start]
+START_RULES: list[Rule] = [
+    limit_rate,
+    give_back_stale,
+    end_cancelled,
+    end_unscheduled,
+    check_input,
+    count_start,
+]
 """Applied to the first waiting call, at each attempt to start it."""
 
 
@@ -174,6 +204,7 @@ class Decisions(Struct):
     holds: list[tuple[ActiveCall, HeldCall]] = []
     lookups: list[ActiveCall] = []
     starts: list[ActiveCall] = []
+    stale: list[ActiveCall] = []
 
     def add(self, call: ActiveCall, decision: Decision) -> None:
         """Add a call, and move it to the state that follows from the decision."""
@@ -184,22 +215,30 @@ class Decisions(Struct):
             case Failure():
                 call.move(CallState.ENDED)
                 self.refused.append((call, decision))
-            case Action.SKIP:
-                call.move(CallState.ENDED)
-                self.skipped.append(call)
             case Arrival():
                 call.move(CallState.JOINING)
                 self.arrivals.append((call, decision))
             case HeldCall():
                 call.move(CallState.STORING)
                 self.holds.append((call, decision))
+            case Action():
+                self._add_action(call, decision)
+
+    def _add_action(self, call: ActiveCall, action: Action) -> None:
+        match action:
+            case Action.SKIP:
+                call.move(CallState.ENDED)
+                self.skipped.append(call)
             case Action.LOOK_UP:
                 call.move(CallState.LOOKING_UP)
                 self.lookups.append(call)
             case Action.COUNT_START:
                 call.move(CallState.COUNTING)
                 self.starts.append(call)
-        assert call.state is not _RECEIVED, "only a start rule can let a call wait"
+            case Action.GIVE_BACK:
+                self.stale.append(call)
+            case Action.WAIT | Action.HOLD:
+                assert call.state is not _RECEIVED, "only a start rule can let a call wait"
 
 
 class Executors(Protocol):
@@ -233,6 +272,7 @@ class Admission:
         self.held: dict[str, list[ActiveCall]] = {}
         """The calls that wait for the rate of their socket, by its name."""
         self.assignment: Assignment | None = None
+        self.has_partitions = False
         self.tasks: tuple[Task, ...] = ()
         self.cancellations = Cancellations()
         self.builtin = BuiltinProcessors(clock)
@@ -243,7 +283,8 @@ class Admission:
 
     def assign(self, assignment: Assignment) -> bool:
         """Set the processor and its sockets; return whether its limits changed."""
-        self.assignment = assignment
+        had_partitions, self.assignment = self.has_partitions, assignment
+        self.has_partitions = any(socket.spec.has_partitions for socket in assignment.sockets)
         self.builtin.assign(assignment.processor.spec, assignment.sockets)
         before, workers = (self.rate, self.socket_rates), assignment.workers
         self.rate = _bucket(self.rate, assignment.processor.spec.rate, workers)
@@ -252,14 +293,14 @@ class Admission:
             for socket in assignment.sockets
             if socket.spec.rate
         }
-        return before != (self.rate, self.socket_rates)
+        return before != (self.rate, self.socket_rates) or had_partitions != self.has_partitions
 
     def admit(self, calls: Iterable[ActiveCall], now: float) -> Decisions:
         """Add calls that are new or return from the database, and start as many waiting ones as possible."""
         self.now, decisions = now, Decisions()
         for call in calls:
             if call.state is not _RECEIVED:
-                self._resume(call)
+                self._resume(call, decisions)
                 continue
             for rule in ARRIVAL_RULES:
                 if (decision := rule(call, self)) is not None:
@@ -274,10 +315,12 @@ class Admission:
         self._start_waiting(decisions)
         return decisions
 
-    def _resume(self, call: ActiveCall) -> None:
+    def _resume(self, call: ActiveCall, decisions: Decisions) -> None:
         # In any other state it was cancelled or returned meanwhile.
         if call.state is CallState.COUNTING:
             call.move(_READY)
+        elif call.state is CallState.JOINING and (held := hold_for_partition(call, self)):
+            decisions.add(call, held)
         elif call.state in (CallState.JOINING, CallState.LOOKING_UP):
             call.move(_WAITING)
             self.waiting.append(call)

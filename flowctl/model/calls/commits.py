@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.canvas import Launch
+from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import StoredInput
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
@@ -38,6 +39,10 @@ class Finished(Struct, kw_only=True):
     """The canvas that starts with this call."""
     record: bool = True
     """False if `track` excludes this call: only its outbox is stored."""
+    place: Place | None = None
+    """The place in a partition that the call has, and that the commit frees."""
+    retry: Outgoing | None = None
+    """The next attempt, if it keeps that place instead of being sent."""
 
 
 class Committed(Struct):

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from datetime import datetime
 from enum import StrEnum
 
 from msgspec import Struct
 
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import Failure, Message
 
 
 class HoldReason(StrEnum):
@@ -39,6 +39,35 @@ class HeldCall(Struct, frozen=True, kw_only=True):
     """`network.name` for a limit with a name, else the socket; empty without a limit."""
     limit_partition: str = ""
     fair_partition: str = ""
+
+
+class Place(Struct, frozen=True):
+    """The row of a held call that a worker has taken."""
+
+    socket: str
+    seq: int
+    lease: str
+
+
+class TakenCall(Struct, frozen=True):
+    """A held call whose turn has come."""
+
+    place: Place
+    queue: str
+    message: Message
+    starts: int
+    """How often it was taken, and not returned: more than once if workers died."""
+    has_expired: bool
+    """It has no place in its partition, and must not run."""
+
+
+Room = tuple[Sequence[str], int]
+"""Sockets, and how many of their calls a worker takes now."""
+
+
+def superseded_by(call_id: str) -> Failure:
+    """Return why a debounced call did not run; `call_id` is the call that runs instead."""
+    return Failure(type="superseded", message=f"call {call_id} has a later value", call_id=call_id)
 
 
 class HeldQuery(Struct, frozen=True):

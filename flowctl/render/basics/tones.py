@@ -46,7 +46,7 @@ STATUS_TONES: dict[str, Tone] = {
     ),
     **dict.fromkeys(("paused", "suspect", "waiting", "received", "cancelled", "warn"), Tone.WARN),
     **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable"), Tone.BAD),
-    **dict.fromkeys(("stopped", "ready", "joined", "removed"), Tone.DIM),
+    **dict.fromkeys(("stopped", "ready", "joined", "superseded", "removed"), Tone.DIM),
 }
 _TROUBLE = frozenset({"error", "reason", "failure"})
 _LOADS = frozenset({"cpu_percent", "memory_percent", "disk_percent"})

@@ -19,6 +19,7 @@ from flowctl.text.formatting import clock_time, duration, one_line, plural, prin
 _SIGNS = {
     CallStatus.FINISHED: ("✓", Tone.GOOD),
     CallStatus.FAILED: ("✗", Tone.BAD),
+    CallStatus.SUPERSEDED: ("◌", Tone.DIM),
     CallStatus.JOINED: ("◌", Tone.DIM),
     CallStatus.WAITING: ("◌", Tone.WAITING),
 }

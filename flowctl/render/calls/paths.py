@@ -22,6 +22,7 @@ _OUTCOMES = {
     CallStatus.WAITING: ("◌ incomplete join", Tone.WAITING),
     CallStatus.CANCELLED: ("■ cancelled", Tone.WARN),
     CallStatus.FINISHED: ("✓ done", Tone.GOOD),
+    CallStatus.SUPERSEDED: ("■ superseded", Tone.DIM),
     CallStatus.JOINED: ("✓ joined", Tone.GOOD),
 }
 """By the attention that they need."""

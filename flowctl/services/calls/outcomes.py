@@ -20,6 +20,7 @@ def on_record(control: Control, ended: Call) -> Answer:
     Raises:
         NotFound: it has no result, because it has not ended or results are not recorded.
     """
+    ended = calls.successor_of(control, ended)
     answer = Answer(id=ended.id, socket=ended.socket, status=ended.status, failure=ended.failure)
     if ended.status in (CallStatus.FAILED, CallStatus.CANCELLED):
         return answer
@@ -47,8 +48,9 @@ def _explain_missing(control: Control, call: Call, missing: NotFound) -> NotFoun
 
 
 def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
-    """Return the outcomes of the calls that ended, except joined ones, with one query."""
-    return {
+    """Return the outcomes of the calls that ended, except joined ones; superseded ones have those of later calls."""
+    rows = control.store.traffic.calls.outcomes(ids)
+    answers = {
         call.id: Answer(
             id=call.id,
             socket=call.socket,
@@ -56,6 +58,13 @@ def outcomes(control: Control, ids: Sequence[CallId]) -> dict[CallId, Answer]:
             failure=call.failure,
             result=found,
         )
-        for call, found in control.store.traffic.calls.outcomes(ids)
+        for call, found in rows
         if calls.is_outcome(call) and (found or call.status is not CallStatus.FINISHED)
     }
+    successors = {
+        call.id: CallId(call.failure.call_id)
+        for call, _ in rows
+        if call.status is CallStatus.SUPERSEDED and call.failure
+    }
+    later = outcomes(control, sorted(set(successors.values()))) if successors else {}
+    return answers | {id_: later[other] for id_, other in successors.items() if other in later}

@@ -23,13 +23,16 @@ PAGE = 500
 
 
 def depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
-    """Return the depths of these queues, with `delayed`; missing queues without timers are omitted."""
+    """Return the depths of these queues, with `delayed` and `held`; missing queues without either are omitted."""
     names = list(queues)
     # In the order in which a message moves, so that it is seldom missed on its way.
     delayed = control.store.timers.counts(names)
     found = control.broker.depth(names)
     for name, count in delayed.items():
         found[name] = structs.replace(found.get(name, Depth()), delayed=count)
+    for name, (held, running) in control.store.traffic.held.depths(names).items():
+        depth = found.get(name, Depth())
+        found[name] = structs.replace(depth, held=held, unacked=depth.unacked + running)
     return found
 
 

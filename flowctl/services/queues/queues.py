@@ -123,8 +123,11 @@ def count_waiting(
     control: Control, names: Iterable[str], *, with_delayed: bool = True
 ) -> dict[str, int]:
     """Return the number of messages of each queue that is not empty."""
-    depths = queue_contents.depths(control, names) if with_delayed else control.broker.depth(names)
-    return {name: depth.total for name, depth in sorted(depths.items()) if depth.total}
+    totals = (
+        (name, depth.total - (0 if with_delayed else depth.delayed))
+        for name, depth in sorted(queue_contents.depths(control, names).items())
+    )
+    return {name: total for name, total in totals if total}
 
 
 def find(control: Control, word: str, *, dead: bool = False) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 
 from peewee import SQL
 
@@ -31,6 +31,7 @@ from flowctl.state.calls.call_rows import (
     write_calls,
 )
 from flowctl.state.calls.canvas import Canvases
+from flowctl.state.calls.held_calls import commit_places
 from flowctl.state.calls.outbox import forget, load_unsent, put
 from flowctl.state.calls.sent_calls import record_sent_calls
 from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
@@ -50,6 +51,7 @@ MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""
 
 _origin = itemgetter(*map(COLUMNS.index, ("network", "processor", "worker", "agent")))
+_place = attrgetter("place")
 _STATUS = COLUMNS.index("status")
 _KNOWN = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
 
@@ -99,20 +101,30 @@ class Recorder(Repository):
     @reading
     def known_calls(self, ids: Sequence[str]) -> dict[CallId, Known]:
         """Return the records of those calls that run, have ended or will be retried."""
-        where = [CallRow.id.in_(list(ids)), CallRow.status.in_(_KNOWN), SQL(f"NOT {IS_UNRUN}")]
-        rows = select(self.database, (CallRow.id, CallRow.status, CallRow.attempt), *where)
-        unsent = load_unsent(self.database, [row[0] for row in rows])
-        return {
-            id_: Known(status=status, attempt=attempt, outgoing=tuple(unsent.get(id_, ())))
-            for id_, status, attempt in rows
-        }
+        return known_calls(self.database, ids)
+
+
+def known_calls(database: Database, ids: Sequence[str]) -> dict[CallId, Known]:
+    """Read records in the present transaction; see `Recorder.known_calls`."""
+    where = [CallRow.id.in_(list(ids)), CallRow.status.in_(_KNOWN), SQL(f"NOT {IS_UNRUN}")]
+    rows = select(database, (CallRow.id, CallRow.status, CallRow.attempt), *where)
+    unsent = load_unsent(database, [row[0] for row in rows])
+    return {
+        id_: Known(status=status, attempt=attempt, outgoing=tuple(unsent.get(id_, ())))
+        for id_, status, attempt in rows
+    }
 
 
 def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -> bool:
     """Return whether an attempt is worth its time; the result of the commit does not depend on it."""
     messages = len(sent)
     for outcome in batch:
-        if outcome.sent or not outcome.record or (outcome.pointer and len(batch) > 1):
+        if (
+            outcome.sent
+            or outcome.place
+            or not outcome.record
+            or (outcome.pointer and len(batch) > 1)
+        ):
             return False
         messages += len(outcome.outgoing)
     return messages <= MAX_ONE_STATEMENT
@@ -128,11 +140,15 @@ def write_commit(
     if sent:
         forget(database, sent)
     if not any(outcome.pointer or outcome.launch for outcome in batch):
-        return Committed(_write_outcomes(database, batch)[1])
-    canvases = Canvases(database, cache)
-    accepted, repeated = canvases.create(batch)
-    new, won = _write_outcomes(database, accepted)
-    return canvases.advance(batch, new, won | repeated)
+        committed = Committed(_write_outcomes(database, batch)[1])
+    else:
+        canvases = Canvases(database, cache)
+        accepted, repeated = canvases.create(batch)
+        new, won = _write_outcomes(database, accepted)
+        committed = canvases.advance(batch, new, won | repeated)
+    if any(map(_place, batch)):  # last, since all held calls of the network wait for it
+        commit_places(database, batch, committed.won)
+    return committed
 
 
 def _write_outcomes(

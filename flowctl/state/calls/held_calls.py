@@ -8,22 +8,25 @@ the held calls of the network first.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from datetime import timedelta
 from typing import Any
 
 from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.calls.canvas import read_pointer
-from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason, Place
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
 from flowctl.model.calls.values import Value
+from flowctl.state.calls.call_owners import leased_ids
 from flowctl.state.calls.joins import lock_places
 from flowctl.state.calls.outbox import put
-from flowctl.state.db.bulk_sql import Row, chunks, insert_new
+from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
-from flowctl.state.db.rows import delete, select, update, within
-from flowctl.state.db.tables import columns
+from flowctl.state.db.rows import count, delete, select, server_time, update, within
+from flowctl.state.db.tables import SocketRow, columns
 from flowctl.state.db.traffic_tables import HeldCallRow
 
 RUNNING, ENDED = "running", "ended"
@@ -34,6 +37,13 @@ _IS_HELD = SQL("reason <> 'ended' AND reason <> 'running'")
 _HAS_PLACE = HeldCallRow.reason.in_([HoldReason.FAIR, HoldReason.RETRY])
 _PLAIN = tuple(name for name in HeldCall.__struct_fields__ if name != "message")
 _COLUMNS = (*_PLAIN, "call_id", "attempt", "run_id", "canvas", "priority", "turn", "message")
+_DEPTH = (
+    "SELECT {0}, COUNT(*), COUNT(CASE reason WHEN 'running' THEN 1 END) FROM held_call"
+    " WHERE queue = {0} AND reason <> 'ended'"
+)
+_MOST_RELEASED = 2000
+_MOST_WRITTEN = 16 * 1024 * 1024
+"""Bytes of messages in one statement."""
 
 
 class HeldCalls(Repository):
@@ -70,12 +80,49 @@ class HeldCalls(Repository):
         return [
             HeldCount(
                 socket=place, reason=HoldReason(reason), partition="".join(partition),
-                count=count, oldest_at=moment(oldest),
+                count=calls, oldest_at=moment(oldest),
             )
-            for count, oldest, place, reason, *partition in self.database.rows(
+            for calls, oldest, place, reason, *partition in self.database.rows(
                 found.order_by(number.desc(), *keys).limit(limit)
             )
         ]  # fmt: skip
+
+    @reading
+    def depths(self, queues: Iterable[str]) -> dict[str, tuple[int, int]]:
+        """Return the numbers of held calls and of those that were taken, for each queue that has any."""
+        rows = look_up(self.database, _DEPTH, [(queue,) for queue in set(queues)])
+        return {queue: (total - taken, taken) for queue, total, taken in rows if total}
+
+    def release_orphans(self) -> int:
+        """Release some calls of sockets that were removed or renamed; return their number.
+
+        They are then treated like the messages in the queues of such sockets.
+        """
+        return sum(map(self._release_all, self._removed_sockets()))
+
+    @reading
+    def _removed_sockets(self) -> list[str]:
+        row, names = HeldCallRow, [""]
+        while found := select(
+            self.database, [row.socket], row.socket > names[-1], order=[row.socket], limit=1
+        ):
+            names.append(found[0][0])
+        return [
+            name
+            for name in names[1:]
+            if not count(self.database, SocketRow, SocketRow.queue == name)
+        ]
+
+    @writing
+    def _release_all(self, socket: str) -> int:
+        database, row = self.database, HeldCallRow
+        lock_held(database, [socket])
+        own, is_lost = row.socket == socket, row.lease.not_in(leased_ids(database))
+        update(database, row, [own, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
+        # Workers of other sockets delete those of a limit with a name.
+        delete(database, row, own, row.reason == ENDED, row.limit_name.in_(["", socket]))
+        ids = select(database, [row.call_id], own, _IS_HELD, order=[row.seq], limit=_MOST_RELEASED)
+        return len(release_held(database, [id_ for (id_,) in ids]))
 
     @writing
     def remove(self, ids: Collection[str], *, with_payload: bool = True) -> list[HeldCall]:
@@ -93,7 +140,7 @@ class HeldCalls(Repository):
 
 def _selection(query: HeldQuery) -> list[Any]:
     row, network = HeldCallRow, query.network
-    where = [_IS_HELD]
+    where: list[Any] = [_IS_HELD]
     where += within(row, socket=query.socket, queue=query.queue, reason=query.reason or "")
     where += [row.socket > f"{network}.", row.socket < f"{network}/"] if network else []
     where += [] if query.partition is None else [row.partition == query.partition]
@@ -129,7 +176,10 @@ def lock_held(database: Database, sockets: Iterable[str]) -> None:
 
 def insert_held(database: Database, calls: Sequence[tuple[HeldCall, int]]) -> None:
     """Write calls with their turns, in this order; those that have a row are skipped."""
-    insert_new(database, "held_call", _COLUMNS, [_row(call, turn) for call, turn in calls])
+    rows = [_row(call, turn) for call, turn in calls]
+    largest = max((len(row[-1]) for row in rows), default=1)
+    for some in chunks(rows, max(1, _MOST_WRITTEN // largest)):
+        insert_new(database, "held_call", _COLUMNS, some)
 
 
 def _row(call: HeldCall, turn: int) -> Row:
@@ -166,3 +216,45 @@ def release_held(database: Database, ids: Collection[str]) -> list[Outgoing]:
     back = [Outgoing(queue=call.queue, message=call.message) for call in remove_held(database, ids)]
     put(database, [(outgoing.message.id, outgoing) for outgoing in back])
     return back
+
+
+def commit_places(database: Database, outcomes: Sequence[Finished], won: Collection[str]) -> None:
+    """Free the places of calls in the transaction of their outcomes, except those that a retry keeps."""
+    places = [outcome.place for outcome in outcomes if outcome.place]
+    lock_held(database, {place.socket for place in places})
+    for outcome in outcomes:
+        if outcome.place and outcome.retry and outcome.call.id in won:
+            _keep_for_retry(database, outcome.place, outcome.retry)
+    end_places(database, places)
+
+
+def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
+    row, message = HeldCallRow, retry.message
+    own = [row.seq == place.seq, row.lease == place.lease, row.reason == RUNNING]
+    is_held = count(
+        database, row, row.call_id == message.id, row.attempt == message.attempt, IS_OPEN
+    )
+    if is_held or not (found := select(database, [row.next_start], *own)):
+        put(database, [(message.id, retry.as_repeat())])  # another worker has taken the place
+        return
+    due_at = max(micros(server_time(database) + timedelta(seconds=retry.delay)), found[0][0])
+    update(
+        database, row, own, reason=HoldReason.RETRY, partition=row.limit_partition, due_at=due_at,
+        attempt=message.attempt, message=message, lease="", starts=0,
+    )  # fmt: skip
+
+
+def end_places(database: Database, places: Sequence[Place]) -> None:
+    """Mark the rows of running calls as ended, unless their leases have passed to other workers."""
+    for lease in {place.lease for place in places}:
+        own = numbers(place.seq for place in places if place.lease == lease)
+        database.execute(
+            "UPDATE held_call SET reason = 'ended', due_at = 0, message = NULL WHERE"
+            f" seq IN ({own}) AND reason = 'running' AND lease = {database.driver.parameter}",
+            [lease],
+        )
+
+
+def numbers(values: Iterable[int]) -> str:
+    """Return whole numbers as a list in SQL."""
+    return ", ".join(map(int.__repr__, values))

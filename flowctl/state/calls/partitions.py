@@ -1,9 +1,358 @@
-"""Decides which held call of a socket with a limit, `fair` or `debounce` runs next."""
+"""Decides which held call of a socket with `limit`, `fair` or `debounce` runs next.
+
+    debounce ──► limit ──► fair ──► running ──► ended
+                   ▲         ▲         │
+                   │         └─────────┤ returned by its worker, or the lease has ended
+                   └────── retry ◄─────┘ only with a concurrency of 1
+
+Workers store every call of such a socket, and take those whose turn has come. A call has its place in its
+partition from `fair` to `ended`, which the commit of its outcome writes. Whatever may let a partition continue
+sets `due_at` of one of its rows, so the next `take` continues it, in whichever worker.
+"""
 
 from __future__ import annotations
 
-from flowctl.state.db.database import Repository
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from datetime import datetime
+from itertools import zip_longest
+from typing import Any, NamedTuple
+
+from msgspec import structs
+from peewee import SQL
+
+from flowctl.model.calls.commits import Known
+from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place, Room, TakenCall
+from flowctl.model.calls.messages import Message, rank_of
+from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.planning.partitions import SECOND, interval, next_start
+from flowctl.state.calls import debouncing
+from flowctl.state.calls.commit import known_calls
+from flowctl.state.calls.held_calls import (
+    ENDED,
+    RUNNING,
+    end_places,
+    insert_held,
+    lock_held,
+    numbers,
+)
+from flowctl.state.calls.places import (
+    Partition,
+    fill_places,
+    next_turns,
+    read_places,
+    set_numbers,
+)
+from flowctl.state.db.bulk_sql import Row, chunks, look_up
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import server_time
+from flowctl.state.db.traffic_tables import HeldCallRow
+
+Sockets = Mapping[str, SocketSpec]
+"""The sockets of one processor, by `network.processor.socket`."""
+
+MOST_DUE = 1000
+"""Due rows of a socket that one transaction handles."""
+_OWN_DUE = (
+    "FROM held_call WHERE socket = {0} AND due_at IS NOT NULL AND reason <> 'approval'"
+    " AND due_at <= {1} ORDER BY due_at"
+)
+_SHARED_DUE = (
+    "FROM held_call WHERE limit_name = {0} AND reason = 'ended' AND limit_name <> socket"
+    " AND due_at <= {1} ORDER BY due_at"
+)
+"""The worker of another socket with the same limit may have been stopped after an outcome."""
+_DUE = "SELECT seq, reason, socket, limit_name, limit_partition, next_start "
+_READY = (
+    "SELECT priority, turn, seq, socket, limit_name, limit_partition FROM held_call"
+    " WHERE socket = {0} AND reason = 'fair' ORDER BY priority, turn, seq LIMIT {1}"
+)
+_EXISTS = "EXISTS (SELECT 1 FROM held_call WHERE socket = {{0}} AND reason {})"
+_IS_USED = _EXISTS.format("IN ('debounce', 'limit', 'fair', 'running', 'retry')")
+_OUTLOOK = (
+    "SELECT {0}, "
+    + _EXISTS.format("= 'fair'")
+    + ", "
+    + _IS_USED
+    + f", (SELECT due_at {_OWN_DUE} LIMIT 1)"
+)
+_LEASES = (
+    "SELECT DISTINCT lease, expires_at FROM held_call LEFT JOIN call_owner ON call_owner.call_id = lease"
+    " WHERE socket = {0} AND reason = 'running'"
+)
+_WAITING = (
+    "SELECT {0}, (SELECT COUNT(*) FROM (SELECT 1 FROM held_call"
+    " WHERE socket = {0} AND reason = 'fair' LIMIT 100000) AS ready), "
+) + _IS_USED
+_NEVER = 2**62
+
+
+class Outlook(NamedTuple):
+    """What a `take` would find."""
+
+    ready: set[str]
+    """The sockets with calls that wait for an executor."""
+    used: set[str]
+    """The sockets with any calls."""
+    due_in: float | None
+    """Seconds until the next row is due."""
+
+
+class Taken(NamedTuple):
+    """What a `take` has found."""
+
+    calls: list[TakenCall]
+    superseded: list[Message]
+    """Their calls have ended."""
+
+
+class _Due(NamedTuple):
+    seq: int
+    reason: str
+    socket: str
+    limit_name: str
+    limit_partition: str
+    next_start: int
 
 
 class Partitions(Repository):
-    """The places and turns of held calls."""
+    """The held calls of sockets with partitions. `now` is the time of the server unless it is given."""
+
+    @idempotent_writing
+    def hold(
+        self,
+        sockets: Sockets,
+        calls: Sequence[HeldCall],
+        repeats: Sequence[CallId] = (),
+        now: datetime | None = None,
+    ) -> set[CallId]:
+        """Store calls in this order; return those `repeats` that have run, which are not stored."""
+        database = self.database
+        lock_held(database, {call.socket for call in calls})
+        known: dict[CallId, Known] = {}
+        for some in chunks(repeats):
+            known |= known_calls(database, some)
+        ended = {
+            message.id
+            for message in (call.message for call in calls)
+            if message.id in known and known[message.id].covers(message.attempt)
+        }
+        now = now or server_time(database)
+        calls = [_arrived(call, now) for call in calls if call.message.id not in ended]
+        ready = [call for call in calls if call.reason is HoldReason.FAIR]
+        lines = [(c.socket, rank_of(c.message.priority), c.fair_partition) for c in ready]
+        turns = iter(next_turns(database, lines))
+        insert_held(
+            database, [(c, next(turns) if c.reason is HoldReason.FAIR else 0) for c in calls]
+        )
+        limited = (call for call in calls if call.reason is HoldReason.LIMIT)
+        _fill(
+            database,
+            sockets,
+            {(c.socket, c.limit_name, c.limit_partition) for c in limited},
+            micros(now),
+        )
+        return ended
+
+    @reading
+    def outlook(self, sockets: Sockets, now: datetime | None = None) -> Outlook:
+        """Return whether there is something to take."""
+        rows = look_up(self.database, _OUTLOOK, [(socket, _NEVER) for socket in sockets])
+        times = [row[3] for row in rows if row[3] is not None]
+        shared = [(name, _NEVER) for name in _shared_limits(sockets)]
+        times += [
+            row[0] for row in look_up(self.database, f"SELECT due_at {_SHARED_DUE} LIMIT 1", shared)
+        ]
+        due_in = (
+            (min(times) - micros(now or server_time(self.database))) / SECOND if times else None
+        )
+        return Outlook(
+            {row[0] for row in rows if row[1]}, {row[0] for row in rows if row[2]}, due_in
+        )
+
+    @writing
+    def take(
+        self,
+        sockets: Sockets,
+        lease: str,
+        rooms: Sequence[Room],
+        now: datetime | None = None,
+    ) -> Taken:
+        """Continue the partitions that are due, and give calls to the holder of a lease.
+
+        Each room is filled by priority, and then from its sockets in turn. Calls that have expired need no room.
+        """
+        database = self.database
+        lock_held(database, sockets)
+        at = micros(now or server_time(database))
+        due = _due_rows(database, sockets, at)
+        debounced = [row.seq for row in due if row.reason == HoldReason.DEBOUNCE]
+        superseded, passed = debouncing.continue_due(database, sockets, debounced, at)
+        expired = _continue_due(database, sockets, due, passed, at)
+        chosen = [row for room in rooms for row in _choose(database, *room)]
+        _use_rates(database, sockets, chosen, at)
+        return Taken(_give(database, lease, [row[2] for row in chosen], expired), superseded)
+
+    @idempotent_writing
+    def give_back(self, sockets: Collection[str], lease: str, kept: Collection[int]) -> None:
+        """Let the calls under a lease wait for an executor again, in their turn, except the rows `kept`."""
+        lock_held(self.database, sockets)
+        others = SQL(f"seq NOT IN ({numbers([0, *kept])})")
+        _return(self.database, sockets, [lease], others, starts=HeldCallRow.starts - 1)
+
+    @idempotent_writing
+    def end(self, places: Sequence[Place]) -> None:
+        """Free the places of calls that were taken, and whose outcome was already on record."""
+        lock_held(self.database, {place.socket for place in places})
+        end_places(self.database, places)
+
+    @reading
+    def lapsed_leases(self, sockets: Collection[str]) -> dict[str, int | None]:
+        """Return the ended leases under which calls run, each with its expiry; None if it was released."""
+        rows = look_up(self.database, _LEASES, [(socket,) for socket in sockets])
+        now = micros(server_time(self.database)) if rows else 0
+        return {lease: until for lease, until in rows if until is None or until < now}
+
+    @idempotent_writing
+    def recover(self, sockets: Collection[str], leases: Collection[str]) -> None:
+        """Let the calls of workers that have died run again; they keep their places and turns."""
+        lock_held(self.database, sockets)
+        _return(self.database, sockets, self.lapsed_leases(sockets).keys() & leases)
+
+    @idempotent_writing
+    def apply_changes(self, sockets: Collection[str]) -> None:
+        """Check the partitions that wait for a running call or for their rate again: their limit has changed."""
+        lock_held(self.database, sockets)
+        row = HeldCallRow
+        where = row.socket.in_(list(sockets)), row.reason.in_([RUNNING, ENDED])
+        self.database.change(row.update(due_at=0).where(*where))
+
+    @reading
+    def backlog(self, sockets: Collection[str]) -> dict[str, int]:
+        """Return for each socket with calls how many wait only for an executor, up to 100,000."""
+        rows = look_up(self.database, _WAITING, [(socket,) for socket in sockets])
+        return {socket: ready for socket, ready, is_used in rows if is_used}
+
+
+def _arrived(call: HeldCall, now: datetime) -> HeldCall:
+    """Return a call with its times by the clock of the server."""
+    due_at = call.due_at
+    if call.reason is HoldReason.DEBOUNCE and due_at:
+        due_at = now + (due_at - call.since)
+    return structs.replace(call, since=now, due_at=due_at)
+
+
+def _shared_limits(sockets: Sockets) -> dict[str, str]:
+    """Return one socket for each limit with a name."""
+    return {
+        name: socket for socket, spec in sockets.items()
+        if (name := spec.limit_name(socket)) not in ("", socket)
+    }  # fmt: skip
+
+
+def _fill(
+    database: Database, sockets: Sockets, partitions: Collection[tuple[str, str, str]], now: int
+) -> None:
+    """Fill the places of partitions, each given with a socket that has its limit."""
+    limits = {
+        (name, partition): spec.limit if (spec := sockets.get(socket)) else None
+        for socket, name, partition in partitions
+    }
+    fill_places(database, limits, now)
+
+
+def _due_rows(database: Database, sockets: Sockets, now: int) -> list[_Due]:
+    """Return the due rows; those of other sockets have the name of one of these with the same limit."""
+    shared = _shared_limits(sockets)
+    rows = look_up(
+        database, f"{_DUE}{_SHARED_DUE} LIMIT {MOST_DUE}", [(name, now) for name in shared]
+    )
+    found = {row[0]: _Due(*row)._replace(socket=shared[row[3]]) for row in rows}
+    rows = look_up(
+        database, f"{_DUE}{_OWN_DUE} LIMIT {MOST_DUE}", [(name, now) for name in sockets]
+    )
+    return list((found | {row[0]: _Due(*row) for row in rows}).values())
+
+
+def _continue_due(
+    database: Database,
+    sockets: Sockets,
+    due: Sequence[_Due],
+    passed: Collection[tuple[str, str, str]],
+    now: int,
+) -> list[int]:
+    """Fill the partitions of due rows and those `passed` by a debounce; return the calls that have expired."""
+
+    def change(statement: str, reasons: Collection[str], condition: str = "TRUE") -> None:
+        if found := numbers(row.seq for row in due if row.reason in reasons):
+            database.execute(f"{statement} WHERE seq IN ({found}) AND {condition}")
+
+    update = "UPDATE held_call SET"
+    change(f"{update} reason = 'running', due_at = NULL, limit_name = ''", [HoldReason.LIMIT])
+    change(f"{update} reason = 'limit', due_at = NULL, turn = 0", [HoldReason.RETRY])
+    change(
+        f"{update} due_at = CASE WHEN next_start > {now} THEN next_start END",
+        [HoldReason.FAIR, RUNNING],
+    )
+    limited = {row[2:5] for row in due if row.limit_name and row.reason != HoldReason.DEBOUNCE}
+    _fill(database, sockets, limited.union(passed), now)
+    # Last: an ended row has the last turn of its partition, and the time of its next start.
+    change("DELETE FROM held_call", [ENDED], f"next_start <= {now}")
+    if any(row.next_start > now for row in due):
+        change(f"{update} due_at = next_start", [ENDED])
+    return [row.seq for row in due if row.reason == HoldReason.LIMIT]
+
+
+def _choose(database: Database, sockets: Sequence[str], most: int) -> list[Row]:
+    """Return the rows of `_READY` whose turn has come."""
+    by_socket: dict[str, list[Row]] = {socket: [] for socket in sockets}
+    for row in sorted(look_up(database, _READY, [(socket, most) for socket in sockets])):
+        by_socket[row[3]].append(row)
+    in_turn = [row for rows in zip_longest(*by_socket.values()) for row in rows if row]
+    return sorted(in_turn, key=lambda row: row[0])[:most]
+
+
+def _use_rates(database: Database, sockets: Sockets, chosen: Sequence[Row], now: int) -> None:
+    """Count starts against the rates of their partitions; the last call of each is due at the next start."""
+    rated = [
+        (row[2], row[4:], limit)
+        for row in chosen
+        if row[4] and (limit := sockets[row[3]].limit) and limit.rate
+    ]
+    starts: Counter[Partition] = Counter(partition for _, partition, _ in rated)
+    places = read_places(database, {key: limit for _, key, limit in rated}, now)
+    last = {
+        partition: (seq, next_start(places[partition], now) + starts[partition] * interval(limit))
+        for seq, partition, limit in rated
+    }
+    set_numbers(database, "next_start = new.column2, due_at = new.column2", list(last.values()))
+
+
+def _give(database: Database, lease: str, chosen: list[int], expired: list[int]) -> list[TakenCall]:
+    """Mark calls as running under a lease, and return them in this order."""
+    if not (order := [*expired, *chosen]):
+        return []
+    named = f"seq IN ({numbers(order)})"
+    running = f"reason = 'running', starts = starts + 1, lease = {database.driver.parameter}"
+    database.execute(f"UPDATE held_call SET {running} WHERE {named}", [lease])
+    read = f"SELECT seq, socket, queue, starts, message FROM held_call WHERE {named}"
+    decode, late = HeldCallRow.message.python_value, set(expired)
+    calls = {
+        seq: TakenCall(Place(socket, seq, lease), queue, decode(message), starts, seq in late)
+        for seq, socket, queue, starts, message in database.execute(read).fetchall()
+    }
+    return [calls[seq] for seq in order]
+
+
+def _return(
+    database: Database,
+    sockets: Collection[str],
+    leases: Collection[str],
+    *where: Any,
+    **values: Any,
+) -> None:
+    row = HeldCallRow
+    where += row.socket.in_(list(sockets)), row.reason == RUNNING, row.lease.in_(list(leases))
+    database.change(row.update(reason=HoldReason.FAIR, lease="", **values).where(*where))

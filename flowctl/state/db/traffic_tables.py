@@ -118,6 +118,7 @@ class HeldCallRow(Table):
     next_start = BigIntegerField()
     lease = TextField()
     starts = BigIntegerField()
+    successor = TextField()
     message = JsonColumn(Message, null=True)
 
     class Meta:

@@ -35,6 +35,7 @@ from flowctl.state.db.traffic_tables import (
     FireRow,
     FiringRow,
     GatheringRow,
+    HeldCallRow,
     OutboxRow,
     ResultRow,
     SlotRow,
@@ -112,6 +113,7 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
     sockets = select(database, [SocketRow.name], SocketRow.network == name)
     forget_sockets(database, name, [socket for (socket,) in sockets])
     counts["outbox"] = delete(database, OutboxRow, _inside(OutboxRow.queue, name))
+    delete(database, HeldCallRow, _inside(HeldCallRow.socket, name))
     claims = [_inside(CallOwnerRow.queue, name)]
     counts["claim"] = update(database, CallOwnerRow, claims, queue="", message=None)
     if purge:

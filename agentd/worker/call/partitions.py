@@ -1,0 +1,57 @@
+"""The partitions of a call: what is stored for a socket with `limit`, `fair` or `debounce`. Pure.
+
+A call whose input lacks the field of a limit or of `fair` is in the partition without a name, with all others that
+lack it. It is not debounced: such values may have nothing in common.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+
+from agentd.worker.call.active_call import ActiveCall
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.field_paths import text_at
+from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.model.networks.flow import Argument
+from flowctl.model.states import CallStatus
+
+
+def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
+    """Return what is stored for a call; `arguments` are those of its task."""
+    route, message, spec = call.route, call.message, call.route.socket.spec
+    argument = arguments[0].name if arguments else ""
+    fields = {
+        path: text_at(path, call.input, argument, named=call.named) if path else ""
+        for path in {rule.by for rule in (spec.limit, spec.fair, spec.debounce) if rule}
+    }
+    limited = fields[spec.limit.by] if spec.limit else ""
+    fair = fields[spec.fair.by] if spec.fair else limited
+    reason, partition, due_at = HoldReason.FAIR, fair, None
+    if (debounce := spec.debounce) and _may_be_superseded(call, fields[debounce.by], debounce.by):
+        reason, partition = HoldReason.DEBOUNCE, fields[debounce.by]
+        due_at = call.received_at + timedelta(seconds=debounce.wait)
+    elif spec.limit:
+        reason, partition, due_at = HoldReason.LIMIT, limited, message.expires
+    return HeldCall(
+        message=message, socket=route.socket.queue, queue=route.queue, reason=reason,
+        since=call.received_at, partition=partition, due_at=due_at,
+        limit_name=spec.limit_name(route.socket.queue), limit_partition=limited, fair_partition=fair,
+    )  # fmt: skip
+
+
+def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:
+    """Return whether debounce applies. A retry would supersede later values; a canvas or a gather needs each call."""
+    message = call.message
+    is_needed = message.canvas or (message.gathers and call.route.gathering)
+    return bool(partition or not path) and message.attempt == 1 and not is_needed
+
+
+def add_place(call: ActiveCall, finished: Finished) -> Finished:
+    """Let the commit of a call free its place, or keep it for the retry if its partition has an order."""
+    finished.place, limit = call.place, call.route.socket.spec.limit
+    if finished.call.status is CallStatus.RETRYING and limit and limit.concurrency == 1:
+        sent = finished.outgoing
+        finished.retry = next(each for each in sent if each.message.id == call.message.id)
+        finished.outgoing = tuple(each for each in sent if each is not finished.retry)
+    return finished

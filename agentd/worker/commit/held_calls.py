@@ -1,0 +1,257 @@
+"""Takes held calls from the database while the worker has room for them; used in the committer's thread.
+
+One worker of a processor at a time consumes the queues of its sockets with partitions, and stores their calls: two
+would store neighbouring messages in any order. This is the *intake*, which has a lease of its own. All workers take
+calls, each under one lease, with which its places end if it dies.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from math import inf
+
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.duplicates import LEASE
+from agentd.worker.intake.partition_demand import Demand, intake_queues
+from flowctl.failpoints import reach
+from flowctl.model.calls.held_calls import HeldCall, Place, Room, TakenCall
+from flowctl.model.calls.messages import Message
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.ids import CallId, new_id
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.services.control import Control
+
+BUSY_POLL, IDLE_POLL = 0.04, 0.25
+"""Seconds between checks for calls that other workers have made ready: while any are held, and else."""
+CHECK_INTERVAL = 1.0
+"""Seconds between checks of leases."""
+SHORTEST_PAUSE = 0.005
+HANDOVER = 0.25
+"""Seconds for which a former intake may still store or return what it has received."""
+
+
+class HeldCallFeed:
+    """Only `is_needed` may be read by another thread."""
+
+    def __init__(
+        self,
+        control: Control,
+        worker: str,
+        run: Callable[[list[TakenCall]], None],
+        set_intake: Callable[[frozenset[str]], None],
+    ) -> None:
+        self._control, self._worker = control, worker
+        self._run, self._set_intake = run, set_intake
+        self._demand = Demand()
+        self.is_needed = False
+        """Whether the worker must not end as idle: no message would start another for the held calls."""
+        self.due = inf
+        """The monotonic time at which `feed` has something to do without an event."""
+        self._assignment: Assignment | None = None
+        self._sockets: dict[str, SocketSpec] = {}
+        """Those with partitions, and those that still have calls from a removed limit."""
+        self._lease = CallId(new_id())
+        self._taken: dict[int, Place] = {}
+        self._has_returns = False
+        """Whether calls that are not in `_taken` may run under the lease."""
+        self._checked = self._renewed = -inf
+        self._lapsed: dict[tuple[str, int | None], float] = {}
+        """Since when each lease of another worker is seen with this expiry."""
+        self._intake = _Intake(control, worker)
+
+    def set_demand(self, demands: Sequence[Demand]) -> None:
+        """Follow the last of these."""
+        self._demand, self.due = demands[-1], 0.0
+
+    def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> list[ActiveCall]:
+        """Store calls of sockets with partitions; return those that have run already."""
+        sockets = {held.socket: item.route.socket.spec for item, held in holds}
+        repeats = [item.message.id for item, _ in holds if item.may_be_duplicate]
+        ended = self._control.store.traffic.partitions.hold(
+            sockets, [held for _, held in holds], repeats
+        )
+        self._sockets = sockets | self._sockets
+        self.is_needed, self.due = True, 0.0
+        return [item for item, _ in holds if item.message.id in ended]
+
+    @property
+    def has_taken(self) -> bool:
+        """Whether this worker has calls that it took."""
+        return bool(self._taken)
+
+    def give_back(self, places: Sequence[Place]) -> None:
+        """Let any worker take these calls again, which were not started."""
+        self.forget(places)
+        self._has_returns = True
+
+    def forget(self, places: Iterable[Place | None]) -> None:
+        """Make room for further calls."""
+        for place in filter(None, places):
+            self._taken.pop(place.seq, None)
+            self.due = 0.0
+
+    def end(self, items: Sequence[ActiveCall]) -> None:
+        """Free the places of those calls that were taken, though they had an outcome."""
+        if places := [item.place for item in items if item.place]:
+            self._control.store.traffic.partitions.end(places)
+            self.forget(places)
+
+    def feed(self, *, is_storing: bool) -> list[Message]:
+        """Do what is due; return the messages of calls that were superseded."""
+        demand, now = self._demand, self._control.clock.monotonic()
+        if demand.assignment is not self._assignment and demand.assignment:
+            self._assign(demand.assignment)
+        if self._intake.update(demand, now, is_storing=is_storing):
+            self._set_intake(self._intake.queues if self._intake.is_open else frozenset())
+        self.due = self._intake.due
+        if not self._sockets:
+            return []
+        partitions = self._control.store.traffic.partitions
+        if self._has_returns:
+            partitions.give_back(self._sockets, self._lease, self._taken)
+            self._has_returns = False
+        if now - self._checked >= CHECK_INTERVAL:
+            self._check_leases(now)
+        self.due = min(self.due, self._checked + CHECK_INTERVAL)
+        return self._take(demand, now) if demand.accepts else []
+
+    def close(self) -> None:
+        """End the leases."""
+        self._intake.release()
+        if self._renewed > -inf:
+            self._control.store.traffic.owners.release(self._worker, [self._lease])
+
+    def _assign(self, assignment: Assignment) -> None:
+        partitions = self._control.store.traffic.partitions
+        specs = {socket.queue: socket.spec for socket in assignment.sockets}
+        used = partitions.backlog(specs)
+        sockets = {
+            name: spec for name, spec in specs.items() if spec.has_partitions or name in used
+        }
+        if used and sockets != self._sockets:
+            partitions.apply_changes(used)
+        self._assignment, self._sockets = assignment, sockets
+        self._has_returns = self._renewed > -inf  # under a new name, perhaps
+        self.is_needed = bool(sockets)
+
+    def _check_leases(self, now: float) -> None:
+        """Renew the own lease, and recover the calls of workers that have lost theirs."""
+        traffic = self._control.store.traffic
+        if now - self._renewed >= LEASE / 4:
+            traffic.owners.lease(self._worker, [self._lease], LEASE)
+            self._renewed = now
+        lapsed = traffic.partitions.lapsed_leases(self._sockets)
+        self._lapsed = {key: self._lapsed.get(key, now) for key in lapsed.items()}
+        # After an outage of the database, living workers get time to renew theirs.
+        if over := [
+            lease for (lease, until), since in self._lapsed.items()
+            if until is None or now - since >= LEASE / 3
+        ]:  # fmt: skip
+            traffic.partitions.recover(self._sockets, over)
+        self._checked = now
+
+    def _take(self, demand: Demand, now: float) -> list[Message]:
+        partitions, sockets = self._control.store.traffic.partitions, self._sockets
+        rooms, outlook = self._rooms(demand), partitions.outlook(sockets)
+        is_limited = any(spec.has_partitions for spec in sockets.values())
+        has_peers = demand.assignment is not None and demand.assignment.workers > 1
+        # The agent of an idle deployment takes messages out of their order.
+        self.is_needed = bool(outlook.used) or (
+            is_limited and (has_peers or not self._intake.is_open)
+        )
+        is_due = outlook.due_in is not None and outlook.due_in <= 0
+        if not is_due and all(outlook.ready.isdisjoint(names) for names, _ in rooms):
+            if rooms and (has_peers or any(s.limit and s.limit.name for s in sockets.values())):
+                self.due = min(self.due, now + (BUSY_POLL if outlook.used else IDLE_POLL))
+            if outlook.due_in is not None:
+                self.due = min(self.due, now + max(SHORTEST_PAUSE, outlook.due_in))
+            if not (is_limited or outlook.used):
+                self._sockets = {}
+            return []
+        self._has_returns = True  # if the answer is lost
+        taken = partitions.take(sockets, self._lease, rooms)
+        self._has_returns, self.due = False, now + SHORTEST_PAUSE
+        reach("worker.taken")
+        # It still has those that it lost with its lease, and took again.
+        if calls := [call for call in taken.calls if call.place.seq not in self._taken]:
+            self._taken |= {call.place.seq: call.place for call in calls}
+            self._run(calls)
+            last = calls[-1].place.socket
+            sockets[last] = sockets.pop(last)  # the others go first next time
+        return taken.superseded
+
+    def _rooms(self, demand: Demand) -> list[Room]:
+        """Return how many further calls the worker holds, of each socket with a separate lane and of the others."""
+        lanes: dict[str, list[str]] = {}
+        for socket in self._sockets:
+            name = socket.partition(".")[2]
+            lanes.setdefault(name if name in demand.windows else "", []).append(socket)
+        held = Counter(place.socket for place in self._taken.values())
+        rooms = [
+            (sockets, demand.windows.get(lane, demand.window) - sum(held[name] for name in sockets))
+            for lane, sockets in lanes.items()
+        ]
+        return [(sockets, free) for sockets, free in rooms if free > 0]
+
+
+class _Intake:
+    """The right to consume the queues of the sockets with partitions."""
+
+    def __init__(self, control: Control, worker: str) -> None:
+        self._control, self._worker = control, worker
+        self.is_open = False
+        self.due = inf
+        self._id = CallId("")
+        """That of the lease; empty while this worker does not have it."""
+        self.queues: frozenset[str] = frozenset()
+        self._since = 0.0
+        """When it got the lease, or stopped consuming."""
+        self._opens = inf
+
+    def update(self, demand: Demand, now: float, *, is_storing: bool) -> bool:
+        """Get, keep or release the lease; return whether `is_open` has changed."""
+        queues = intake_queues(demand.assignment if demand.accepts else None)
+        if queues != self.queues:
+            was_open, self.queues = self.is_open, queues
+            self.is_open, self._since, self._opens, self.due = False, now, inf, now
+            if was_open:
+                self.due = now + HANDOVER
+                return True
+        if now < self.due:
+            return False
+        if queues and demand.assignment:
+            return self._acquire(demand.assignment, now)
+        self.due = now + HANDOVER if is_storing else inf
+        if not is_storing:
+            self.release()
+        return False
+
+    def _acquire(self, assignment: Assignment, now: float) -> bool:
+        name, was_open = CallId(f"intake-{assignment.processor.id}"), self.is_open
+        if not self._control.store.traffic.owners.lease(self._worker, [name], LEASE):
+            self.is_open, self._id, self._opens, self.due = (
+                False,
+                CallId(""),
+                inf,
+                now + CHECK_INTERVAL,
+            )
+            return was_open
+        if not self._id:
+            self._id, self._since = name, now
+        if self._opens == inf and (self._is_alone() or now - self._since >= LEASE):
+            self._opens = now + (HANDOVER if assignment.workers > 1 else 0.0)
+        self.is_open = now >= self._opens
+        self.due = now + (LEASE / 4 if self.is_open else BUSY_POLL)
+        return self.is_open != was_open
+
+    def _is_alone(self) -> bool:
+        """Return whether the broker has taken back the messages of former consumers, which come first."""
+        depths = self._control.broker.depth(self.queues).values()
+        return not any(depth.consumers or depth.unacked for depth in depths)
+
+    def release(self) -> None:
+        """Let another worker be the intake."""
+        if self._id:
+            self._control.store.traffic.owners.release(self._worker, [self._id])
+            self._id = CallId("")

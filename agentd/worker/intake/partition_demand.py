@@ -1,0 +1,97 @@
+"""What a worker wants of the sockets with partitions: their messages, to store them, and calls to run. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from msgspec import Struct, structs
+
+from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
+from agentd.worker.intake.prefetch import MeanDuration
+from agentd.worker.intake.triage import Triage, local_delivery
+from flowctl.model.calls.held_calls import Place, TakenCall
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.placement import Assignment
+
+INTAKE_PREFETCH = 2000
+"""Messages of one queue that are being stored. It never changes: RabbitMQ would add a consumer."""
+TAKEN_SECONDS = 0.05
+"""Seconds of work per executor that are taken ahead; a call of another partition may wait for them."""
+MAX_LINGER = 0.02
+"""Seconds that an outcome waits for others: the next call of its partition waits for its commit."""
+
+
+class Demand(Struct, frozen=True):
+    """The state of the worker, as far as it concerns held calls."""
+
+    assignment: Assignment | None = None
+    accepts: bool = False
+    """Whether it accepts calls at all, even if its executors are busy."""
+    window: int = 0
+    """How many taken calls it holds at once."""
+    windows: Mapping[str, int] = {}
+    """The same for sockets with a separate lane, by their names; their calls do not count for `window`."""
+
+
+class PartitionIntake:
+    """The side of the main thread; the committer decides whether this worker is the intake."""
+
+    def __init__(self) -> None:
+        self.queues: frozenset[str] = frozenset()
+        """The queues that this worker consumes as the intake."""
+        self.has_loaded = False
+        """Whether the parameters of the tasks are known, which a path may name."""
+        self.is_connected = True
+        self._demand = Demand()
+
+    def lanes(self, assignment: Assignment | None, lanes: Mapping[str, str]) -> dict[str, str]:
+        """Return the lanes with a separate one for each queue of the intake, and without those of another."""
+        ordered = intake_queues(assignment)
+        others = {queue: lane for queue, lane in lanes.items() if queue not in ordered}
+        return others | {queue: queue for queue in ordered & self.queues}
+
+    def windows(self, *, accepts: bool) -> dict[str, int]:
+        """Return the prefetch of those lanes."""
+        return dict.fromkeys(self.queues, INTAKE_PREFETCH if accepts else 0)
+
+    def change(self, demand: Demand) -> Demand | None:
+        """Return the demand for the committer; None if it is unchanged."""
+        if not (self.has_loaded and self.is_connected):
+            demand = structs.replace(demand, accepts=False)
+        before, self._demand = self._demand, demand
+        return None if demand == before else demand
+
+
+def intake_queues(assignment: Assignment | None) -> frozenset[str]:
+    """Return the queues of the sockets with partitions; values for gathers have no order, and are omitted."""
+    if assignment is None:
+        return frozenset()
+    queues = {s.name: s.queue for s in assignment.sockets if s.spec.has_partitions}
+    plugs = (p.queue for p in assignment.inbound if p.spec.target in queues and not p.spec.gather)
+    return frozenset((*queues.values(), *plugs))
+
+
+def taken_window(pace: MeanDuration, capacity: int) -> int:
+    """Return how many taken calls to hold for executors that run `capacity` calls at once.
+
+    >>> taken_window(MeanDuration(mean=0.2, seen=50), 4), taken_window(MeanDuration(mean=0.01, seen=50), 4)
+    (4, 24)
+    """
+    return capacity * (1 + int(TAKEN_SECONDS / max(pace.mean, 1e-6)) if pace.known else 1)
+
+
+def taken_calls(
+    triage: Triage, taken: Sequence[TakenCall], now: float
+) -> tuple[list[ActiveCall], list[Place]]:
+    """Return the calls for the admission, and the places of those whose socket the worker no longer has."""
+    calls, unbound, queues = [], [], triage.queues()
+    for held in taken:
+        queue = held.queue if held.queue in queues else held.place.socket  # its plug was removed
+        found = triage.sort([local_delivery(Outgoing(queue=queue, message=held.message))], {}, now)
+        for call in found.calls.values():
+            call.tags, call.place, call.has_expired = [], held.place, held.has_expired
+            call.redelivered, call.suspect = held.starts > 1, held.starts > DOUBTED_AFTER
+            calls.append(call)
+        if not found.calls:
+            unbound.append(held.place)
+    return calls, unbound

@@ -1,0 +1,74 @@
+"""Which calls of a partition may start, and in which order partitions take turns. Times are microseconds."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from flowctl.model.networks.limits import Debounce, PartitionLimit
+
+SECOND = 1_000_000
+MOST_READY = 1000
+"""Calls of one partition that have a place and wait for an executor."""
+CATCH_UP = SECOND // 10
+"""How late starts may be without lowering the rate; so a burst has the calls of this time at most."""
+TURN = 2
+"""The distance between two turns of a partition; a new partition gets the number between."""
+
+
+class Places(NamedTuple):
+    """The calls of one partition that have passed its limit."""
+
+    ready: int = 0
+    """They wait for an executor."""
+    taken: int = 0
+    """They wait for an executor, run, or keep their place for a retry."""
+    next_start: int = 0
+    """When the rate allows the next start."""
+
+
+def free_places(limit: PartitionLimit | None, places: Places, now: int) -> int:
+    """Return how many further calls of a partition may wait for an executor.
+
+    >>> free_places(PartitionLimit(concurrency=3), Places(ready=1, taken=2), now=0)
+    1
+    """
+    free = MOST_READY - places.ready
+    if limit and limit.concurrency:
+        free = min(free, limit.concurrency - places.taken)
+    if limit and limit.rate:
+        starts = (now - next_start(places, now)) // interval(limit) + 1
+        free = min(free, starts - places.ready)
+    return max(0, free)
+
+
+def interval(limit: PartitionLimit) -> int:
+    """Return the time between two starts in a partition; 0 without a rate."""
+    return max(1, round(SECOND * limit.rate.per / limit.rate.calls)) if limit.rate else 0
+
+
+def next_start(places: Places, now: int) -> int:
+    """Return the time that the rate allots to the next start."""
+    return now if places.next_start < now - CATCH_UP else places.next_start
+
+
+def latest_start(limit: PartitionLimit | None, now: int) -> int:
+    """Return the bound of the next start; a later one is from a lower rate, or the clock was set back."""
+    return now + 2 * CATCH_UP + (interval(limit) if limit else 0)
+
+
+def entry_turn(served: int, first: int) -> int:
+    """Return the turn of a partition that has none, given the last turn that started and the first that waits.
+
+    It goes before partitions that have had their turn, but a stream of new partitions cannot keep those waiting.
+
+    >>> entry_turn(served=7, first=9), entry_turn(served=8, first=9), entry_turn(served=0, first=0)
+    (8, 9, 1)
+    """
+    return max(served + 1, first - 1) if served else first or 1
+
+
+def debounce_end(debounce: Debounce | None, first: int, last: int) -> int:
+    """Return when the last call of a partition runs, given the times at which the first and the last arrived."""
+    if debounce is None:
+        return 0
+    return min(last + round(debounce.wait * SECOND), first + round(debounce.longest * SECOND))

@@ -1,0 +1,46 @@
+"""Checks of `limit`, `fair` and `debounce`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from flowctl.model.networks.flow import ProcessorSpec, SocketSpec, Track
+from flowctl.model.networks.limits import PartitionLimit, QueueLimits, RateScope
+from flowctl.recipe.syntax.diagnostics import Notes
+
+_Problem = tuple[str, str, str]
+"""The key, the message and the remedy."""
+
+
+def check_partitions(processors: Sequence[ProcessorSpec], notes: Notes) -> None:
+    """Report limits that would have no effect, or contradict each other."""
+    named: dict[str, tuple[str, PartitionLimit]] = {}
+    for processor in processors:
+        for socket in (socket for socket in processor.sockets if socket.has_partitions):
+            problems = list(_problems(processor, socket))
+            if (limit := socket.limit) and limit.name:
+                own = f"{processor.name}.{socket.name}"
+                other, first = named.setdefault(limit.name, (own, limit))
+                if (limit.concurrency, limit.rate) != (first.concurrency, first.rate):
+                    message = f'the limit "{limit.name}" has another concurrency or rate in {other}'
+                    problems.append(("limit", message, "write the same in both, or rename one"))
+            for key, message, remedy in problems:
+                path = f"processors.{processor.name}.sockets.{socket.name}.{key}"
+                if not notes.has(path):
+                    notes.add(path, message, remedy)
+
+
+def _problems(owner: ProcessorSpec, socket: SocketSpec) -> Iterator[_Problem]:
+    limit, debounce = socket.limit, socket.debounce
+    if limit and not (limit.concurrency or limit.rate):
+        yield "limit", "a limit requires `concurrency` or `rate`", "add `concurrency: 1`"
+    if limit and limit.rate and limit.rate.scope is RateScope.WORKER:
+        yield "limit.rate.scope", "a limit applies to all workers together", "remove `scope`"
+    if debounce and debounce.longest < debounce.wait:
+        yield "debounce.max", "is shorter than `wait`", ""
+    if debounce and owner.track is not Track.ALL:
+        message = f"superseded calls refer to a result, but {owner.name} has track: {owner.track}"
+        yield "debounce", message, "write `track: all`"
+    if socket.queue != QueueLimits():
+        message = "has no effect with `limit`, `fair` or `debounce`: calls wait in the database"
+        yield "queue", message, "remove it; to let calls expire, send them with `expires`"

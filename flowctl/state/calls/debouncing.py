@@ -1,0 +1,83 @@
+"""Ends the waiting of debounced calls: the last one of a partition continues, and the others are superseded.
+
+Each call is a row with a due time of its own, so storing one reads nothing, and cancelling the last lets the one
+before it run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.held_calls import superseded_by
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Message
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.states import CallStatus
+from flowctl.planning.partitions import debounce_end
+from flowctl.state.calls.commit import write_commit
+from flowctl.state.calls.held_calls import numbers
+from flowctl.state.calls.places import make_ready, next_turns, set_numbers
+from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.database import Database
+from flowctl.state.db.fields import moment
+from flowctl.state.db.traffic_tables import HeldCallRow
+
+_WAITS = "reason = 'debounce' AND successor = '' AND socket = {0} AND partition = {1}"
+_LAST = (
+    "SELECT socket, partition, since,"
+    f" (SELECT since FROM held_call WHERE {_WAITS} ORDER BY seq LIMIT 1),"
+    " seq, call_id, limit_name, limit_partition, priority, fair_partition"
+    f" FROM held_call WHERE {_WAITS} ORDER BY seq DESC LIMIT 1"
+)
+
+
+def continue_due(
+    database: Database, sockets: Mapping[str, SocketSpec], due: Sequence[int], now: int
+) -> tuple[list[Message], set[tuple[str, str, str]]]:
+    """Handle due rows; return the superseded messages, and the socket, limit and partition of calls that continue."""
+    if not due:
+        return [], set()
+    read = f"SELECT seq, socket, partition, successor FROM held_call WHERE seq IN ({numbers(due)})"
+    waiting = [row[:3] for row in database.execute(read).fetchall() if not row[3]]
+    lasts = look_up(database, _LAST, list({row[1:] for row in waiting}))
+    ends = {row[:2]: debounce_end(sockets[row[0]].debounce, row[3], row[2]) for row in lasts}
+    later = [(row[0], ends[row[1:]]) for row in waiting if ends[row[1:]] > now]
+    set_numbers(database, "due_at = new.column2", later)
+    winners = sorted((row for row in lasts if ends[row[:2]] <= now), key=lambda row: row[4])
+    ready = [row for row in winners if not row[6]]
+    turns = next_turns(database, [(row[0], *row[8:]) for row in ready])
+    make_ready(database, [(row[4], turn, 0) for row, turn in zip(ready, turns, strict=True)])
+    if limited := numbers(row[4] for row in winners if row[6]):
+        passed = "reason = 'limit', partition = limit_partition, due_at = NULL"
+        database.execute(f"UPDATE held_call SET {passed} WHERE seq IN ({limited})")
+    one = database.driver.parameter
+    supersede = (
+        f"UPDATE held_call SET successor = {one}, due_at = 0 WHERE {_WAITS.format(one, one)}"
+    )
+    for row in winners:
+        database.execute(supersede, [row[5], *row[:2]])
+    return _record_superseded(database, due, now), {
+        (row[0], *row[6:8]) for row in winners if row[6]
+    }
+
+
+def _record_superseded(database: Database, due: Sequence[int], now: int) -> list[Message]:
+    """Replace those of the rows that have a successor by records; further ones are due at once."""
+    rows = f"FROM held_call WHERE seq IN ({numbers(due)}) AND successor <> ''"
+    found = database.execute(f"SELECT socket, since, successor, message {rows}").fetchall()
+    if not found:
+        return []
+    messages, outcomes = [], []
+    for place, since, successor, text in found:
+        messages.append(message := HeldCallRow.message.python_value(text))
+        network, _, socket = place.partition(".")
+        call = call_of(
+            message, network=network, socket=socket, status=CallStatus.SUPERSEDED, worker="", agent="",
+            received_at=moment(since), finished_at=moment(now), outputs=0, failure=superseded_by(successor),
+        )  # fmt: skip
+        outcomes.append(Finished(call=call, given=keep(message)))
+    write_commit(database, outcomes)
+    database.execute(f"DELETE {rows}")
+    return messages

@@ -1,0 +1,245 @@
+"""Which held call runs next, on both databases; the time is given."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from msgspec import structs
+
+from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason, TakenCall
+from flowctl.model.calls.messages import Message, Outgoing, SendOptions
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.limits import Debounce, Fairness, PartitionLimit, Rate
+from flowctl.model.states import CallStatus
+from flowctl.state.store import Store
+
+SOCKET = "shop.p.sync"
+ONE = PartitionLimit(by="key", concurrency=1)
+
+
+class Line:
+    """A socket as its workers use it. The partition of the call `a1` is `a`."""
+
+    def __init__(self, store: Store, socket: str = SOCKET, **keys: object) -> None:
+        self.store, self.socket, self.partitions = store, socket, store.traffic.partitions
+        self.spec = SocketSpec(name="sync", **keys)  # type: ignore[arg-type]
+        self.now = datetime.now(UTC)
+        self.taken: dict[str, TakenCall] = {}
+
+    def send(self, names: str, *, is_repeat: bool = False, **options: object) -> set[CallId]:
+        calls = [self._held(name, SendOptions(**options)) for name in names.split()]  # type: ignore[arg-type]
+        repeats = [call.message.id for call in calls] if is_repeat else []
+        return self.partitions.hold({self.socket: self.spec}, calls, repeats, self.now)
+
+    def _held(self, name: str, options: SendOptions) -> HeldCall:
+        spec, key = self.spec, name.rstrip("0123456789")
+        reason = HoldReason.LIMIT if spec.limit else HoldReason.FAIR
+        return HeldCall(
+            message=Message.first(CallId(name), Value(b"1"), options), socket=self.socket,
+            queue=self.socket, reason=HoldReason.DEBOUNCE if spec.debounce else reason, since=self.now,
+            due_at=self.now + timedelta(seconds=spec.debounce.wait) if spec.debounce else options.expires,
+            partition=key, limit_name=spec.limit_name(self.socket), limit_partition=key, fair_partition=key,
+        )  # fmt: skip
+
+    def take(self, most: int = 100, *, after: float = 0.0, lease: str = "w") -> str:
+        self.now += timedelta(seconds=after)
+        rooms = [([self.socket], most)]
+        calls = self.partitions.take({self.socket: self.spec}, lease, rooms, self.now).calls
+        self.taken |= {call.message.id: call for call in calls}
+        return " ".join(call.message.id for call in calls)
+
+    def end(self, names: str, status: CallStatus = CallStatus.FINISHED) -> None:
+        self.store.traffic.recorder.commit([self._outcome(name, status) for name in names.split()])
+
+    def _outcome(self, name: str, status: CallStatus) -> Finished:
+        message = self.taken[name].message
+        call = call_of(
+            message, network="shop", socket="p.sync", status=status, worker="w", agent="a", outputs=0
+        )  # fmt: skip
+        again = Outgoing(queue=self.socket, message=structs.replace(message, attempt=2), delay=60)
+        retry = again if status is CallStatus.RETRYING else None
+        return Finished(call=call, place=self.taken[name].place, retry=retry)
+
+    def run(self, count: int) -> str:
+        """Run calls on one executor."""
+        names = []
+        for _ in range(count):
+            names.append(self.take(1))
+            self.end(names[-1])
+        return " ".join(names)
+
+
+def many(key: str, numbers: Iterable[int]) -> str:
+    return " ".join(f"{key}{number}" for number in numbers)
+
+
+def test_a_busy_partition_keeps_its_order_and_blocks_no_other(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1 a2 a3 b1")
+    assert (line.take(), line.take()) == ("a1 b1", "")
+    line.end("a1", CallStatus.FAILED)
+    assert line.take() == "a2"
+    line.end("a2 b1")
+    assert (line.run(1), line.take()) == ("a3", "")
+    assert store.dump()["held_call"] == []
+
+
+def test_running_calls_are_counted_whatever_comes_before_them(store: Store) -> None:
+    line = Line(store, limit=PartitionLimit(by="key", concurrency=2))
+    line.send("a1 a2 a3")
+    assert line.take() == "a1 a2"
+    line.send("a4 a5", priority="high")
+    assert line.take(lease="other") == ""
+    line.end("a2")
+    assert line.take() == "a4"
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [{"fair": Fairness(by="key")}, {"limit": ONE}, {"limit": structs.replace(ONE, concurrency=9)}],
+)
+def test_a_new_partition_goes_next_and_then_takes_turns(
+    store: Store, keys: dict[str, object]
+) -> None:
+    line = Line(store, **keys)  # type: ignore[arg-type]
+    line.send(many("a", range(1, 30)))
+    assert (line.run(2), line.take(1)) == ("a1 a2", "a3")
+    line.send("b1 b2")
+    line.end("a3")
+    assert line.run(5) == "b1 a4 b2 a5 a6"
+
+
+def test_a_stream_of_new_partitions_starves_no_other(store: Store) -> None:
+    line = Line(store, fair=Fairness(by="key"))
+    line.send(many("a", range(1, 30)))
+    started = []
+    for key in "bcdefghijk":
+        started.append(line.take(1))
+        line.send(f"{key}1")
+        line.end(started[-1])
+    assert sum(name.startswith("a") for name in started) >= 3
+
+
+def test_the_calls_of_a_dead_worker_run_again_before_those_behind(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1 a2 b1")
+    store.traffic.owners.lease("living", [CallId("kept")], 60)
+    assert (line.take(1, lease="lost"), line.take(1, lease="kept")) == ("a1", "b1")
+    late = line.taken["a1"]
+    assert line.partitions.lapsed_leases([SOCKET]) == {"lost": None}
+    line.partitions.recover([SOCKET], ["lost", "kept"])
+    assert (line.take(), line.taken["a1"].starts) == ("a1", 2)
+    line.partitions.end([late.place])
+    assert line.take() == ""
+    line.partitions.give_back([SOCKET], "w", [])
+    assert (line.run(1), line.take()) == ("a1", "a2")
+
+
+def test_a_redelivered_message_runs_once(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1 a2 a3")
+    assert (line.run(1), line.take()) == ("a1", "a2")
+    assert line.send("a1 a2 a3 a4", is_repeat=True) == {"a1"}
+    line.end("a2")
+    assert (line.run(2), line.take()) == ("a3 a4", "")
+
+
+def test_a_retry_keeps_the_place_of_an_ordered_partition(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1 a2")
+    line.end(line.take(), CallStatus.RETRYING)
+    assert (line.take(after=1), store.timers.counts([SOCKET])) == ("", {})
+    assert (line.take(after=3600), line.taken["a1"].message.attempt) == ("a1", 2)
+    line.end("a1", CallStatus.FAILED)
+    assert line.take() == "a2"
+
+
+def test_a_rate_counts_starts_and_needs_no_living_worker(store: Store) -> None:
+    line = Line(store, limit=PartitionLimit(by="key", concurrency=5, rate=Rate(calls=2)))
+    line.send("a1 a2 a3 a4 b1")
+    assert line.take(after=100) == "a1 b1"  # no burst, though all executors were busy
+    line.end("a1 b1")
+    assert line.take(after=0.4) == ""
+    assert line.take(after=0.15, lease="restarted") == "a2"
+    assert line.take(after=0.45) == "a3"  # the lateness of the last start is made up for
+    line.end("a2 a3")
+    assert (line.take(after=10), line.take()) == ("a4", "")
+
+
+def test_a_changed_or_removed_limit_applies_to_held_calls(store: Store) -> None:
+    line = Line(store, limit=PartitionLimit(by="key", rate=Rate(calls=1, per=3600)))
+    line.send("a1 a2 a3 a4 a5")
+    assert (line.run(1), line.take()) == ("a1", "")
+    for limit, expected in (
+        (PartitionLimit(by="key", rate=Rate(calls=1)), "a2"),
+        (None, "a3 a4 a5"),
+    ):
+        line.spec = SocketSpec(name="sync", limit=limit)
+        line.partitions.apply_changes([SOCKET])
+        assert (line.take(), line.take()) == (expected, "")
+
+
+def test_sockets_share_a_limit_even_if_one_is_stopped_after_its_outcome(store: Store) -> None:
+    limit = structs.replace(ONE, name="crm")
+    one, other = Line(store, limit=limit), Line(store, "shop.q.push", limit=limit)
+    one.send("a1")
+    other.send("a2 b1")
+    assert (one.take(), other.take()) == ("a1", "b1")
+    one.end("a1")
+    assert other.take() == "a2"
+
+
+def test_removed_and_expired_calls_let_the_others_continue(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1 a2")
+    line.send("a3", expires=line.now + timedelta(seconds=5))
+    store.traffic.held.remove(["a1"])
+    assert (line.take(), line.take(after=6)) == ("a2", "a3")
+    assert [call.has_expired for call in line.taken.values()] == [False, True]
+    line.send("a4")
+    line.end("a3", CallStatus.FAILED)
+    assert line.take() == ""
+
+
+def test_the_calls_of_a_removed_socket_return_to_its_queue(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1 a2")
+    line.take(lease="lost")
+    assert store.traffic.held.depths([SOCKET]) == {SOCKET: (1, 1)}
+    assert store.traffic.held.release_orphans() == 2
+    assert store.traffic.outbox.unsent_owners([SOCKET]).keys() == {"a1", "a2"}
+    assert (store.traffic.held.release_orphans(), store.dump()["held_call"]) == (0, [])
+
+
+def test_the_last_value_runs_and_a_later_one_begins_a_new_wait(store: Store) -> None:
+    line = Line(store, debounce=Debounce(by="key", wait=5), limit=ONE)
+    line.send("a1 a2 b1")
+    assert line.take(after=4) == ""
+    line.send("a3 a4")
+    store.traffic.held.remove(["a4"])
+    assert (line.take(after=1), line.take(after=3.9), line.take(after=0.1)) == ("b1", "", "a3")
+    line.send("a5")
+    assert line.take(after=5) == ""
+    for name in ("a1", "a2"):
+        call = store.traffic.calls.get(name)
+        assert (call.status, call.failure and call.failure.call_id) == ("superseded", "a3")
+    assert line.send("a1", is_repeat=True) == {"a1"}
+    assert [call.reason for call in store.traffic.held.calls(HeldQuery())] == ["limit"]
+    line.end("a3")
+    assert line.take() == "a5"
+
+
+@pytest.mark.parametrize(("longest", "last"), [(6, 1), (0, 12)])
+def test_a_busy_partition_runs_after_the_maximum(store: Store, longest: float, last: int) -> None:
+    line = Line(store, debounce=Debounce(by="key", wait=5, max=longest))
+    for number in range(last + 1):
+        assert line.take() == ""
+        line.send(f"a{number}")
+        line.now += timedelta(seconds=4)
+    assert line.take() == f"a{last}"
