@@ -14,6 +14,14 @@ TASKIQ = "taskiq, results in Redis"
 HUEY = "Huey, Redis"
 DASK = "Dask, in memory"
 RAY = "Ray, in memory"
+OURS_IN_THREADS = f"{OURS}, threads"
+WAITING_PEERS = {
+    "taskiq": "taskiq, coroutines, results in Redis",
+    "celery": "Celery, threads, results in Redis",
+    "dramatiq": "Dramatiq, threads, results in Redis",
+    "dbos": "DBOS, coroutines, Postgres",
+}
+"""By program."""
 
 _FLOWCTL = "queue, result and outputs on disk before a message is acknowledged; one result per call"
 _CELERY = "quorum queue, confirms, late acknowledgement"

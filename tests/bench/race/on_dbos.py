@@ -15,7 +15,7 @@ import work
 from dbos import DBOS
 
 NAME = os.environ["RACE_QUEUE"]
-LIMIT = 100
+LIMIT = int(os.environ.get("RACE_AT_ONCE", "100"))
 """Workflows that a process runs at once."""
 POLL = 0.01
 """Seconds between two looks for calls or for a result in the database: DBOS's own default is one second."""
@@ -24,6 +24,12 @@ mark, first, second, through, total, more = (
     DBOS.step()(item)
     for item in (work.mark, work.first, work.second, work.through, work.total, work.more)
 )
+nap = DBOS.step()(work.async_nap)
+
+
+@DBOS.workflow()
+async def wait(seconds):
+    return await nap(seconds)
 
 
 @DBOS.workflow()
@@ -93,6 +99,11 @@ def flows(count):
         DBOS.enqueue_workflow(NAME, flow, number)
 
 
+def naps(text):
+    for seconds in json.loads(text):
+        DBOS.enqueue_workflow(NAME, wait, seconds)
+
+
 def trips(count):
     took = []
     for number in range(int(count) + 10):
@@ -123,5 +134,5 @@ if __name__ == "__main__":
         serve(*rest)
     else:
         launch("client", [])
-        {item.__name__: item for item in (send, flows, trips, wide, deep)}[verb](*rest)
+        {item.__name__: item for item in (send, flows, naps, trips, wide, deep)}[verb](*rest)
         DBOS.destroy()

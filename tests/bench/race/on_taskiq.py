@@ -17,15 +17,19 @@ from taskiq_redis import RedisAsyncResultBackend
 
 POLL = 0.002
 """Seconds between two looks for a result in Redis: taskiq's own default is 0.2."""
+PREFETCH = 2 * int(os.environ.get("RACE_AT_ONCE", "5"))
+"""Ten is its default."""
 
 broker = (
-    AioPikaBroker(os.environ["RACE_BROKER"], task_queues=[Queue(name=os.environ["RACE_QUEUE"])])
+    AioPikaBroker(
+        os.environ["RACE_BROKER"], task_queues=[Queue(name=os.environ["RACE_QUEUE"])], qos=PREFETCH
+    )
     .with_result_backend(RedisAsyncResultBackend(os.environ["RACE_RESULTS"]))
     .with_middlewares(PipelineMiddleware())
 )
 
-mark, first, second, more = (
-    broker.task()(item) for item in (work.mark, work.first, work.second, work.more)
+mark, first, second, more, nap = (
+    broker.task()(item) for item in (work.mark, work.first, work.second, work.more, work.async_nap)
 )
 
 
@@ -43,6 +47,10 @@ async def send(count):
 async def flows(count):
     for number in range(count):
         await Pipeline(broker, first).call_next(second).kiq(number)
+
+
+async def naps(seconds):
+    await asyncio.gather(*map(nap.kiq, seconds))
 
 
 async def trips(count):
@@ -64,9 +72,11 @@ async def deep(count):
     print(json.dumps(time.perf_counter() - began))
 
 
-async def main(verb, count):
+async def main(verb, argument):
     await broker.startup()
-    await {item.__name__: item for item in (send, flows, trips, deep)}[verb](int(count))
+    await {item.__name__: item for item in (send, flows, naps, trips, deep)}[verb](
+        json.loads(argument)
+    )
     await broker.shutdown()
 
 

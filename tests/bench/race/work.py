@@ -40,6 +40,19 @@ def nap(seconds):
     """Be busy without a cpu, and note when, and who was."""
     began = time.time_ns()
     time.sleep(seconds)
+    return _napped(began, seconds)
+
+
+async def async_nap(seconds):
+    """The same in an event loop."""
+    import asyncio  # it would delay the start of the others
+
+    began = time.time_ns()
+    await asyncio.sleep(seconds)
+    return _napped(began, seconds)
+
+
+def _napped(began, seconds):
     os.write(_MARKS, struct.pack("<QQQ", began, time.time_ns(), os.getpid()))
     return seconds
 
