@@ -7,7 +7,15 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from tests.bench.figures import Figures
-from tests.bench.names import CELERY, CELERY_REDIS, DRAMATIQ, EMBEDDED, GUARANTEES, OURS
+from tests.bench.names import (
+    CELERY,
+    CELERY_REDIS,
+    DRAMATIQ,
+    EMBEDDED,
+    GUARANTEES,
+    OURS,
+    WAITING_PEERS,
+)
 
 Value = Callable[[Figures], float | None]
 FLAT = 10.0
@@ -101,6 +109,12 @@ def _percent(value: Value) -> Value:
     return lambda figures: None if (found := value(figures)) is None else 100 * found
 
 
+def _against_waiting_peers(figures: Figures) -> float | None:
+    times = [figures.get(f"waiting/{peer}/time, s") for peer in WAITING_PEERS.values()]
+    ours, known = figures.get(f"waiting/{OURS}/time, s"), list(filter(None, times))
+    return min(known) / ours if ours and known else None
+
+
 def _against_fastest_peer(what: str) -> Value:
     """Divide the shortest time of the other systems by that of flowctl."""
 
@@ -174,6 +188,11 @@ GOALS = (
     Goal("4a", "messages per second sent from Python and confirmed by the broker", of(_race(OURS, "sends, Python")), 5000, False, unit="messages/s"),
     Goal("4b", "messages per second sent by `flowctl send --each`, with its start", of(_race(OURS, "sends, shell")), 3000, False, unit="messages/s"),
     Goal("5", "240 calls of 1 ms to 2 s on four workers: total time, compared with the ideal", of(_race(OURS, "makespan")), 1.15, unit="x"),
+    Goal("5b", "2,000 calls that wait for 0.5 s, 500 at once in one executor: time, compared with the ideal", of(f"waiting/{OURS}/times the ideal"), 1.2, unit="x"),
+    Goal("5c", "speed of these calls, compared with the fastest other system", _against_waiting_peers, 1, False, unit="x"),
+    Goal("5d", "memory of worker and executor for these calls", of(f"waiting/{OURS}/memory, MB"), 100, unit="MB"),
+    Goal("5e", "memory of worker and executor with 10,000 calls at once", of("waiting/10,000 at once/memory, MB"), 250, unit="MB"),
+    Goal("5f", "of these 10,000 calls, lost or recorded twice after `kill -9`", of("waiting/10,000 at once/lost or recorded twice"), 0),
     Goal("6a", "calls that compute for 5 ms: rate of two executors, compared with one", ratio(_race(OURS, "5 ms of cpu, 2"), _race(OURS, "5 ms of cpu, 1")), 1.85, False, unit="x"),
     Goal("6b", "calls that compute for 20 ms: rate of two executors, compared with one", ratio(_race(OURS, "20 ms of cpu, 2"), _race(OURS, "20 ms of cpu, 1")), 1.85, False, unit="x"),
     Goal("6c", "additional run time of `make demo` on one core, compared with `multiprocessing.Pool`", of("codestats/1/overhead, %"), 10, unit="%"),

@@ -25,6 +25,7 @@ from tests.bench import (
     trip,
     typed,
     unused,
+    waiting,
 )
 from tests.bench.figures import Notes
 from tests.bench.options import Options
@@ -49,6 +50,7 @@ PARTS = {
     "startup": Part(startup.measure, "commands; from `up` to the first result"),
     "idle": Part(idle.measure, "what it costs when nothing happens"),
     "race": Part(course.measure, "flowctl beside other systems", limit=3600.0),
+    "waiting": Part(waiting.measure, "many calls that wait, beside other systems"),
     "trip": Part(trip.measure, "the steps of a round trip to an idle worker"),
     "payloads": Part(payloads.measure, "round trips with large values"),
     "typed": Part(typed.measure, "a typed call beside a plain one"),

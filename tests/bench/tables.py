@@ -93,6 +93,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "fairness": racers(figures, FAIR),
         "guarantees": guarantees(figures),
         "alone": alone(figures),
+        "waiting": waiting(figures),
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
@@ -378,6 +379,14 @@ def batches(figures: Figures) -> str:
         for who in figures.below("batches/")
     ]
     return _table(rows, ["20 ms a call and 0.1 ms a value, batches of 32", "values a second"])
+
+
+def waiting(figures: Figures) -> str:
+    """Time, memory and processes of calls that only wait, by system."""
+    columns = ["time, s", "memory, MB", "processes"]
+    names = [name.rpartition("/")[0] for name in figures.below("waiting/") if "/time, s" in name]
+    rows = [[name, *(_cell(figures, f"waiting/{name}/{c}") for c in columns)] for name in names]
+    return _table(rows, ["2,000 calls of 0.5 s, 500 at once", *columns])
 
 
 def payloads(figures: Figures) -> str:
