@@ -19,6 +19,8 @@ POINTS = (
     "worker.published",  # published and confirmed, nothing acknowledged
     "worker.acked",  # acknowledged, the outbox is not cleared
     "worker.joined",  # a join took its values, nothing ran
+    "worker.held",  # calls are stored for their partitions, their deliveries are not acknowledged
+    "worker.taken",  # held calls have their lease, nothing ran
     "worker.claimed",  # a long call is held by a lease, its delivery is not acknowledged
     "scheduler.fired",  # a scheduled call is in the outbox, not published
     "scheduler.placed",  # a placement is stored, agents are not notified

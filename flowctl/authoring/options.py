@@ -105,6 +105,9 @@ class TaskOptions(TypedDict, total=False):
     retry: int | Mapping[str, Json]
     rate: str | Mapping[str, Json]
     webhook: Literal[True, "github", "stripe", "slack", "standard"] | Mapping[str, Json]
+    limit: Mapping[str, Json]
+    fair: Mapping[str, Json]
+    debounce: Mapping[str, Json]
     cron: str
     every: str | float | timedelta
     at: str | datetime

@@ -220,7 +220,7 @@ class Handle(Generic[T_co]):
     @property
     def done(self) -> bool:
         """Whether the call has ended, successfully or not."""
-        return self.status in TERMINAL - {CallStatus.JOINED}
+        return self.status in TERMINAL - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
     def trace(self) -> Trace:
         """Return all calls of its run so far; `print` shows them as a tree.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
+from itertools import chain
 
 import msgspec
 
@@ -52,12 +53,14 @@ class Autoscaler:
             for name in names
             if key in active or name not in quiet
         )
+        held = self._control.store.traffic.partitions.backlog([*chain(*queues.values())])
         now = self._control.clock.monotonic()
         changed = 0
         for processor in scaled:
             # A higher concurrency does not open a gate that the user closed.
             served = [] if processor.closed else queues[_key(processor)]
             demand = demand_of(served, depths, busy[_key(processor)])
+            demand = _with_held(demand, [held[name] for name in served if name in held])
             changed += self._rescale(processor, _without_rate_limited(processor, demand), now)
         return changed
 
@@ -98,6 +101,15 @@ def demand_of(queues: Iterable[str], depths: Mapping[str, Depth], busy: int) -> 
         ready=sum(depth.ready for depth in held),
         unacked=sum(depth.unacked for depth in held),
         busy=busy,
+    )
+
+
+def _with_held(demand: Demand, ready: list[int]) -> Demand:
+    """Add the held calls that wait only for an executor; those that wait for their partition keep one worker."""
+    return (
+        msgspec.structs.replace(demand, ready=max(demand.ready + sum(ready), 1))
+        if ready
+        else demand
     )
 
 

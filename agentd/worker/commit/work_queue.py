@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Sequence
+from math import inf
 from typing import Any, NamedTuple, TypeVar
 
 from agentd.worker.commit.batches import Commit
@@ -89,10 +90,10 @@ class WorkQueue:
             self._is_closed = True
             self._changed.notify()
 
-    def take(self) -> Round | None:
-        """Wait for work or for the tick; return None if the queue is closed and empty."""
+    def take(self, until: float = inf) -> Round | None:
+        """Wait for work, for the tick or `until` a time; return None if the queue is closed and empty."""
         with self._changed:
-            self._wait()
+            self._wait(until)
             if self._is_closed and not (self._jobs or self._outcomes or self._sent):
                 return None
             waiting, self._jobs = self._jobs, {}
@@ -104,9 +105,9 @@ class WorkQueue:
             sent, self._sent, self._sent_due = self._sent, [], now + MARK_SENT_INTERVAL
             return Round(jobs, outcomes, sent)
 
-    def _wait(self) -> None:
+    def _wait(self, until: float) -> None:
         if not (self._jobs or self._outcomes or self._is_closed):
-            self._changed.wait(max(0.0, self.tick_due - self._now()))
+            self._changed.wait(max(0.0, min(self.tick_due, until) - self._now()))
         while (
             0 < len(self._outcomes) < MAX_BATCH
             and not (self._jobs or self._is_closed)

@@ -16,7 +16,16 @@ from msgspec import Struct, structs
 from flowctl.model.declarations import CommandOption, RecipeKey
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.limits import Batch, QueueLimits, Rate, Retry, Scale
+from flowctl.model.networks.limits import (
+    Batch,
+    Debounce,
+    Fairness,
+    PartitionLimit,
+    QueueLimits,
+    Rate,
+    Retry,
+    Scale,
+)
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.pages import Page
@@ -114,6 +123,17 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             default="single values",
         ),
     ] = None
+    limit: Annotated[
+        PartitionLimit | None,
+        RecipeKey("Concurrency and rate for each value of a field.", default="no limit"),
+    ] = None
+    fair: Annotated[
+        Fairness | None,
+        RecipeKey("Values of a field take turns.", default="the partitions of `limit`"),
+    ] = None
+    debounce: Annotated[
+        Debounce | None, RecipeKey("Run only the last of calls that follow each other closely.")
+    ] = None
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -122,9 +142,20 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
-        if self.batch or self.join.field:
+        if self.batch or self.join.field or self.has_partitions:
             return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
+
+    @property
+    def has_partitions(self) -> bool:
+        """Whether its calls wait in the database for their turn."""
+        return bool(self.limit or self.fair or self.debounce)
+
+    def limit_name(self, queue: str) -> str:
+        """Return the name of its limit in all networks, given its queue; empty without a limit."""
+        if self.limit is None:
+            return ""
+        return f"{queue.partition('.')[0]}.{self.limit.name}" if self.limit.name else queue
 
     def functions(self) -> tuple[str, ...]:
         """Return the functions of the module that this socket needs."""

@@ -81,3 +81,57 @@ class QueueLimits(Struct, frozen=True, kw_only=True):
     max_length: Annotated[
         int, RecipeKey("Maximum number of messages; more are rejected.", default="no limit")
     ] = 0
+
+
+class PartitionLimit(Struct, frozen=True, kw_only=True):
+    """Limits for the calls with the same value of a field (a partition), over all hosts."""
+
+    by: Annotated[
+        str,
+        RecipeKey(
+            "Field of the input whose values are the partitions.", "field", "one partition for all"
+        ),
+    ] = ""
+    concurrency: Annotated[
+        int,
+        RecipeKey(
+            "Calls of a partition that run at once; 1 keeps their order.",
+            default="no limit",
+            least=1,
+        ),
+    ] = 0
+    rate: Annotated[
+        Rate | None, RecipeKey("Rate at which calls of a partition start.", default="no limit")
+    ] = None
+    name: Annotated[
+        str, RecipeKey("Sockets of the network with the same name share the limit.", "named")
+    ] = ""
+
+
+class Fairness(Struct, frozen=True, kw_only=True):
+    """The calls with different values of a field take turns."""
+
+    by: Annotated[str, RecipeKey("Field of the input whose values take turns.", "field")]
+
+
+class Debounce(Struct, frozen=True, kw_only=True):
+    """Of the calls with the same value of a field that follow each other closely, only the last runs."""
+
+    by: Annotated[
+        str,
+        RecipeKey(
+            "Field of the input whose values are the partitions.", "field", "one partition for all"
+        ),
+    ] = ""
+    wait: Annotated[
+        float, RecipeKey("Time without a further call after which the last one runs.", "span")
+    ]
+    max: Annotated[
+        float,
+        RecipeKey("Time after the first call at which the last one runs.", "span", "10 times wait"),
+    ] = 0.0
+
+    @property
+    def longest(self) -> float:
+        """Seconds for which a partition waits at most."""
+        return self.max or 10 * self.wait

@@ -13,6 +13,7 @@ from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind
 from flowctl.model.networks.limits import Retry
 from flowctl.recipe.load.nodes import check_nodes, needs_task
+from flowctl.recipe.load.partitions import check_partitions
 from flowctl.recipe.load.schedules import check_schedule
 from flowctl.recipe.load.tasks import Read, check_tasks
 from flowctl.recipe.load.wiring import check_wiring
@@ -34,6 +35,7 @@ def check(
         _check_processor(processor, notes)
     check_wiring(spec, placed, notes)
     check_nodes(spec.processors, placed, notes)
+    check_partitions(spec.processors, notes)
     check_tasks(spec, placed, notes, read)
     _check_deployments(spec, notes)
     _check_env_files(spec, notes)

@@ -109,6 +109,13 @@ _WORDS = {
         "size": "max max_size max_batch_size count length flush_every",
         "wait": "timeout wait_ms max_wait batch_wait_timeout_s flush_interval",
     },
+    "a limit by a field": {
+        "by": "key partition field expression",
+        "concurrency": "limit max max_runs parallelism",
+        "name": "scope group",
+    },
+    "fairness by a field": {"by": "key partition field fairness_key"},
+    "a debounce": {"by": "key partition field", "wait": "period delay", "max": "timeout max_delay"},
     "what each executor reserves": {
         "memory": "mem ram size",
         "gpu": "gpus num_gpus count devices",

@@ -12,7 +12,16 @@ from msgspec import NODEFAULT, Struct
 
 from flowctl.model.declarations import DeclaredField, declared_fields
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.limits import Batch, QueueLimits, Rate, Retry, Scale
+from flowctl.model.networks.limits import (
+    Batch,
+    Debounce,
+    Fairness,
+    PartitionLimit,
+    QueueLimits,
+    Rate,
+    Retry,
+    Scale,
+)
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.networks.secret import SecretReference
 from flowctl.model.networks.waits import Delay, Join
@@ -28,6 +37,9 @@ _RECORDS: dict[Any, tuple[str, Plain | None]] = {
     Join: ("how values for several arguments are combined", scalars.JOIN),
     Batch: ("batches", None),
     Delay: ("the delay of a plug", scalars.DELAY),
+    PartitionLimit: ("a limit by a field", None),
+    Fairness: ("fairness by a field", None),
+    Debounce: ("a debounce", None),
     QueueLimits: ("limits of a queue", None),
     Container: ("a container", scalars.CONTAINER),
     Reservation: ("what each executor reserves", None),

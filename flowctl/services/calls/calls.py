@@ -34,10 +34,12 @@ from flowctl.services.control import Control
 QUEUED = "the call waits in its queue"
 NO_RECORD = "nothing is on record: the call waits in its queue, or its record is gone"
 """The same for a call from elsewhere, which may have ended long ago or never existed."""
+SUPERSEDED = "a later call runs instead, and has not ended"
 _SENTENCES = {
     CallStatus.QUEUED: "the call was sent again, or by a function, and waits for a worker",
     CallStatus.RETRYING: "the call is retrying: it waits for its next attempt",
     CallStatus.JOINED: "its value was used by a call of another run",
+    CallStatus.SUPERSEDED: SUPERSEDED,
 }
 WAITS_AGAIN = (_SENTENCES[CallStatus.QUEUED], _SENTENCES[CallStatus.RETRYING])
 """The sentences about a recorded call whose message waits for a worker."""
@@ -225,7 +227,16 @@ def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]
     known = [call for call_id in ids if (call := _status(control, call_id))]
     if known and all(call.status is CallStatus.JOINED for call in known):
         known = _receiving_calls(control, known[-1]) or known
+    known = [successor_of(control, call) for call in known]
     return next((call for call in known if is_outcome(call)), None), _sentence(known)
+
+
+def successor_of(control: Control, call: Call) -> Call:
+    """Return the call that ran instead of a superseded one, once it has ended; else the call itself."""
+    if call.status is CallStatus.SUPERSEDED and call.failure:
+        later = _status(control, CallId(call.failure.call_id))
+        return later if later and is_outcome(later) else call
+    return call
 
 
 def _receiving_calls(control: Control, joined: Call) -> list[Call]:
@@ -244,8 +255,8 @@ def _status(control: Control, call_id: CallId) -> Call | None:
 
 
 def is_outcome(call: Call) -> bool:
-    """Return whether a call has a result or a failure, which a value that joined has not."""
-    return call.status in TERMINAL and call.status is not CallStatus.JOINED
+    """Return whether a call has a result or a failure, which one that joined or was superseded has not."""
+    return call.status in TERMINAL - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
 
 def _sentence(known: Sequence[Call]) -> str:

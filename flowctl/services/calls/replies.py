@@ -11,7 +11,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
-from itertools import count
+from itertools import count, takewhile
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
@@ -95,6 +95,8 @@ class PendingCall:
                 self.answer = on_record(control, ended)
             elif self.state == calls.QUEUED:
                 self.answer = self._missing.outcome(control)
+            elif self.state == calls.SUPERSEDED:
+                self.expects_reply = False
             elif self.state.startswith(calls.WAITS_AGAIN):
                 self.answer = self._missing.cancelled_outcome(control)
         return self.answer
@@ -175,10 +177,9 @@ class PendingCall:
             raise await asyncio.to_thread(self._late, control, timeout)
 
     def _pauses(self) -> Iterator[float]:
-        backoff = SLOW_POLL if self.expects_reply else waiting.PAUSES
-        if not self.expects_reply:
-            yield 0.0
-        yield from map(backoff.delay, count(1))
+        yield from takewhile(lambda _: self.expects_reply, map(SLOW_POLL.delay, count(1)))
+        yield 0.0
+        yield from map(waiting.PAUSES.delay, count(1))
 
     def _late(self, control: Control, timeout: float | None) -> TimedOut:
         self.state = self.describe(control)
