@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import heapq
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from itertools import count
 from math import inf
+from typing import NamedTuple
 
+from agentd.local.local_partitions import LocalPartitions
 from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
@@ -21,17 +23,28 @@ from agentd.worker.executors.batch_outcomes import divide
 from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.batching import OpenBatch, batch_of
 from agentd.worker.intake.cancellations import Cancellations
+from agentd.worker.intake.partition_demand import taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
+from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.local_run import Ending, LocalRunOrder
+from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
 from flowctl.services.control import Control
+from flowctl.services.queues import unrun_calls
 from flowctl.text.formatting import plural
 
 BATCH = 64
 """Maximum calls in one commit."""
 _MIN_SKIP = 1e-6
 """Seconds that a wait takes at least, so that rounding cannot stop the simulated time."""
+
+
+class _Timeout(NamedTuple):
+    """The end of the time for which a value may wait in a join."""
+
+    socket: Socket
+    call: str
 
 
 class LocalQueue:
@@ -47,9 +60,10 @@ class LocalQueue:
         self._ended: list[Commit] = []
         self._batches: dict[str, OpenBatch] = {}
         """By the queue of their socket; they start when they are full, or no other message is due."""
+        self._partitions = LocalPartitions(control)
         self._dead: set[str] = set()
         self._waiting: deque[Outgoing] = deque()
-        self._later: list[tuple[float, int, Outgoing]] = []
+        self._later: list[tuple[float, int, Outgoing | _Timeout]] = []
         self.cancellations = Cancellations()
         self._keyed: set[Key] = set()
         self._numbers = count(1)
@@ -83,15 +97,23 @@ class LocalQueue:
             if self.sent is not None and message.attempt == 1:
                 self.sent.append(outgoing)
             if outgoing.delay > 0:
-                due = self.now + outgoing.delay
-                heapq.heappush(self._later, (due, next(self._numbers), outgoing))
+                self._add_later(outgoing.delay, outgoing)
             else:
                 self._waiting.append(outgoing)
+
+    def _add_later(self, seconds: float, item: Outgoing | _Timeout) -> None:
+        heapq.heappush(self._later, (self.now + seconds, next(self._numbers), item))
+
+    def _add_committed(self, outgoing: Sequence[Outgoing]) -> None:
+        if outgoing:
+            self._control.store.traffic.outbox.mark_sent(outgoing)
+            self.add(outgoing)
 
     @property
     def next_due(self) -> float:
         """The simulated time of the next message; infinity if there is none."""
-        return self.now if self._waiting else self._later[0][0] if self._later else inf
+        delayed = self._later[0][0] if self._later else inf
+        return self.now if self._waiting else min(delayed, max(self.now, self._partitions.due))
 
     def _make_admission(self, runner: ProcessorRunner) -> Admission:
         admission = Admission(self, self._control.clock)
@@ -102,11 +124,16 @@ class LocalQueue:
     def run(self, until: float = inf) -> None:
         """Run what is due up to a simulated time, and everything that follows from it, within the limits."""
         most = 1 if self._order.capture else BATCH
-        while (self._waiting or self._later) and self.next_due <= until and not self._limit():
-            if not self._waiting:
-                due, _, outgoing = heapq.heappop(self._later)
-                self.now = max(self.now, due)
+        while (due := self.next_due) < inf and due <= until and not self._limit():
+            if not self._waiting and self._later and self._later[0][0] <= due:
+                outgoing = heapq.heappop(self._later)[2]
+                if isinstance(outgoing, _Timeout):
+                    self._time_out(due, outgoing)
+                    continue
                 self._waiting.append(outgoing)
+            self.now = max(self.now, due)
+            if not self._waiting:  # all calls that are due are held, so they can take turns
+                self._take_held()
             while self._waiting and len(self._ended) < most:
                 self._deliver(self._waiting.popleft())
             for batch in () if self._waiting else self._batches.values():
@@ -116,7 +143,7 @@ class LocalQueue:
 
     def ending(self) -> Ending:
         """Return the result of the run."""
-        stopped = self._limit() if self._waiting or self._later else ""
+        stopped = self._limit() if self.next_due < inf else ""
         is_late = stopped == self._late
         return Ending(dead=self._dead_letters, waited=self.now, stopped=stopped, is_late=is_late)
 
@@ -133,8 +160,15 @@ class LocalQueue:
         if runner is None:
             self._dead_letters += outgoing.queue in self._dead
             return
-        admission = self._admissions[outgoing.queue]
         calls = list(runner.triage.sort([local_delivery(outgoing)], {}).calls.values())
+        self._admit(self._admissions[outgoing.queue], calls)
+
+    def _take_held(self) -> None:
+        for held in self._partitions.take(self.now):
+            calls, _ = taken_calls(self._runners[held.queue].triage, [held], inf)
+            self._admit(self._admissions[held.queue], calls)
+
+    def _admit(self, admission: Admission, calls: list[ActiveCall]) -> None:
         while calls or admission.waiting or admission.held:
             self._admission_time += admission.next_start(self._admission_time) + _MIN_SKIP
             calls = self._carry_out(admission.admit(calls, self._admission_time))
@@ -146,14 +180,29 @@ class LocalQueue:
         self._ended += (commit_of(call, outcome) for call, outcome in decisions.ended)
         self._calls += len(decisions.ended)
         calls = [*decisions.lookups, *decisions.starts]  # no message is delivered twice here
-        if decisions.holds:
-            self._control.store.traffic.held.hold([held for _, held in decisions.holds])
+        for call, held in decisions.holds:
+            if held.reason is HoldReason.APPROVAL:
+                self._control.store.traffic.held.hold([held])
+            else:
+                self._partitions.hold([(call, held)], self.now)
         for call, arrival in decisions.arrivals:
-            slots = self._control.store.traffic.joins.arrive([arrival])[arrival.call.id]
-            if slots is not None:
+            joins, socket = self._control.store.traffic.joins, call.route.socket
+            slots = joins.arrive([arrival])[arrival.call.id]
+            if timeout := socket.spec.join.timeout:
+                self._add_later(timeout, _Timeout(socket, arrival.call.id))
+            if slots is None:
+                self._add_committed(joins.continuations([arrival]))
+            else:
                 complete(call, slots)
                 calls.append(call)
         return calls
+
+    def _time_out(self, due: float, timeout: _Timeout) -> None:
+        """End a value that still waits; otherwise no time passes."""
+        outgoing, answers = unrun_calls.end_values(self._control, timeout.socket, [timeout.call])
+        if answers:
+            self.now = max(self.now, due)
+            self._add_committed(outgoing)
 
     def has_loaded(self) -> bool:
         """Return True: all code is loaded before the run."""
@@ -201,8 +250,8 @@ class LocalQueue:
         batch, self._ended = [commit.finished for commit in self._ended], []
         if not batch:
             return
+        self._partitions.prepare(batch, self.now)
         committed = self._control.store.traffic.recorder.commit(batch)
         outgoing = [message for finished in batch for message in finished.outgoing]
         outgoing += [step for steps in committed.next_steps.values() for step in steps]
-        self._control.store.traffic.outbox.mark_sent(outgoing)
-        self.add(outgoing)
+        self._add_committed(outgoing)

@@ -220,7 +220,7 @@ class Handle(Generic[T_co]):
     @property
     def done(self) -> bool:
         """Whether the call has ended, successfully or not."""
-        return self.status in TERMINAL - {CallStatus.JOINED}
+        return self.status in TERMINAL - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
     def trace(self) -> Trace:
         """Return all calls of its run so far; `print` shows them as a tree.
@@ -228,7 +228,7 @@ class Handle(Generic[T_co]):
         Raises:
             NotFound: no call of the run is recorded yet.
         """
-        return Trace(tuple(calls.run(self._session.control, self.id)))
+        return Trace(tuple(calls.trace(self._session.control, self.id)))
 
     def cancel(self, *, run: bool = False) -> bool:
         """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`.

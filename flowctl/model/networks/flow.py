@@ -16,7 +16,16 @@ from msgspec import Struct, structs
 from flowctl.model.declarations import CommandOption, RecipeKey
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.limits import Batch, QueueLimits, Rate, Retry, Scale
+from flowctl.model.networks.limits import (
+    Batch,
+    Debounce,
+    Fairness,
+    PartitionLimit,
+    QueueLimits,
+    Rate,
+    Retry,
+    Scale,
+)
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.nodes import TYPE_HELP, Inline, ProcessorType
 from flowctl.model.networks.pages import Page
@@ -25,6 +34,9 @@ from flowctl.model.networks.schedule import Schedule
 from flowctl.model.networks.secret import EnvFile, SecretReference
 from flowctl.model.networks.source import Source as Source
 from flowctl.model.networks.source import SourceKind as SourceKind
+from flowctl.model.networks.waits import Delay
+from flowctl.model.networks.waits import Join as Join
+from flowctl.model.networks.waits import JoinMode as JoinMode
 from flowctl.model.networks.webhooks import Webhook
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.text.formatting import duration
@@ -47,31 +59,6 @@ class Track(StrEnum):
     ALL = "all"  # every call, its result and its events
     ERRORS = "errors"  # failures only: a repeated delivery of a successful call is not recognised
     NONE = "none"  # nothing but counters; calls may run more than once
-
-
-class JoinMode(StrEnum):
-    """How values for several arguments are combined."""
-
-    ZIP = "zip"  # each value is used once, in order of arrival
-    LATEST = "latest"  # the latest of each, as soon as one arrives
-
-
-class Join(Struct, frozen=True, kw_only=True):
-    """The join rule of a socket."""
-
-    mode: Annotated[
-        JoinMode,
-        RecipeKey("Use each value once, in order (zip), or the latest of each (latest)."),
-        CommandOption(
-            "Combine values for several arguments in order (zip), or use the latest of each.",
-            "--join",
-        ),
-    ] = JoinMode.ZIP
-    by_run: Annotated[
-        bool,
-        RecipeKey("Combine only values of the same run.", "same_run", name="by"),
-        CommandOption("Combine only values of the same run, or of any run.", "--by-run/--any-run"),
-    ] = False
 
 
 class SocketSpec(Struct, frozen=True, kw_only=True):
@@ -136,6 +123,17 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             default="single values",
         ),
     ] = None
+    limit: Annotated[
+        PartitionLimit | None,
+        RecipeKey("Concurrency and rate for each value of a field.", default="no limit"),
+    ] = None
+    fair: Annotated[
+        Fairness | None,
+        RecipeKey("Values of a field take turns.", default="the partitions of `limit`"),
+    ] = None
+    debounce: Annotated[
+        Debounce | None, RecipeKey("Run only the last of calls that follow each other closely.")
+    ] = None
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -144,9 +142,20 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
-        if self.batch:
+        if self.batch or self.join.field or self.has_partitions:
             return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
+
+    @property
+    def has_partitions(self) -> bool:
+        """Whether its calls wait in the database for their turn."""
+        return bool(self.limit or self.fair or self.debounce)
+
+    def limit_name(self, queue: str) -> str:
+        """Return the name of its limit in all networks, given its queue; empty without a limit."""
+        if self.limit is None:
+            return ""
+        return f"{queue.partition('.')[0]}.{self.limit.name}" if self.limit.name else queue
 
     def functions(self) -> tuple[str, ...]:
         """Return the functions of the module that this socket needs."""
@@ -189,6 +198,9 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
         ),
     ] = ""
     """A generator; the list is in the order of its values."""
+    delay: Annotated[
+        Delay, RecipeKey("Time that messages wait before their delivery.", default="none")
+    ] = Delay()
     allow_cycle: Annotated[bool, RecipeKey("Allow the plug to close a cycle."), CommandOption()] = (
         False
     )
@@ -493,5 +505,4 @@ def schedule_text(schedule: Schedule | None) -> str:
 
 def join_text(spec: SocketSpec) -> str:
     """Return the join rule of a socket: `zip`, `latest by run`, `zip, wait all`."""
-    rule = f"{spec.join.mode} by run" if spec.join.by_run else str(spec.join.mode)
-    return f"{rule}, wait all" if spec.wait_all else rule
+    return f"{spec.join.text}, wait all" if spec.wait_all else spec.join.text

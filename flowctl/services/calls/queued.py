@@ -17,6 +17,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.messages import Failure, Timer
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import CallStatus
@@ -65,6 +66,8 @@ def find(control: Control, name: str) -> QueuedCall:
     else:  # a call that a function sent is on record during its delay
         timer = _timer_of(control, call.id) if call.status is CallStatus.QUEUED else None
         return _find_delayed(control, timer) if timer else QueuedCall(call=call)
+    if (account := control.store.accounts.cached) and account.role is Role.CALLER:
+        raise NotFound("call", name, remedy=UNSEARCHED)
     # In the order in which a message moves: timer, outbox, queue, record. So none is missed on its way.
     if timer := _timer_of(control, name):
         return _find_delayed(control, timer)
@@ -151,13 +154,13 @@ def payloads(control: Control, call: Call) -> tuple[Value | None, Result | None]
 
 
 def run(control: Control, name: str) -> list[Call]:
-    """Return all calls on record of a run, or the call that it begins with while that is queued.
+    """Return the `calls.trace` of a run, or the call that it begins with while that is queued.
 
     Raises:
         NotFound: there is neither such a run nor such a call.
     """
     try:
-        return calls.run(control, name)
+        return calls.trace(control, name)
     except NotFound:
         return [find(control, name).call]
 

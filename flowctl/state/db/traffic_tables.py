@@ -118,6 +118,7 @@ class HeldCallRow(Table):
     next_start = BigIntegerField()
     lease = TextField()
     starts = BigIntegerField()
+    successor = TextField()
     message = JsonColumn(Message, null=True)
 
     class Meta:
@@ -152,6 +153,7 @@ class SlotRow(Table):
     call_id = TextField()
     message = JsonColumn(Message)
     content_type = TextField()
+    field = TextField()
 
     class Meta:
         primary_key = False
