@@ -179,7 +179,7 @@ class ProcessorRunner:
         for frame in frames:
             if frame.kind is Kind.INTERRUPTED:
                 interruption.traceback = frame.head["traceback"]
-            elif frame.kind is Kind.EMIT:
+            elif frame.kind in (Kind.EMIT, Kind.YIELD):
                 handle_frame(item, frame, self.control.clock)
         return interruption.outcome()
 

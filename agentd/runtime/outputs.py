@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
 from typing import Any
 
 from .values import Fault, Outcome, encode, write_value
@@ -9,6 +12,66 @@ from .wire import YIELD, Wire
 
 PLAIN = frozenset({type(None), bool, int, float, str, list, dict, tuple})
 """Types of results that need no further inspection."""
+PORTION = 512 << 10
+"""Bytes of values that take one credit."""
+_OVERHEAD = 2 << 10
+"""Bytes that the worker needs for a value besides its body."""
+
+
+class Credits:
+    """Back-pressure of a stream: the worker returns a credit for each portion of values that has left.
+
+    The generator waits in its thread or in its event loop; `grant` may come from any thread.
+    """
+
+    def __init__(self, wire: Wire, count: int) -> None:
+        self._wire, self._granted = wire, count
+        self._spent = self._size = 0
+        self._wake: Callable[[], object] = lambda: None
+
+    @property
+    def are_spent(self) -> bool:
+        """Whether the generator must wait."""
+        return self._spent >= self._granted
+
+    def spend(self, size: int) -> bool:
+        """Count a value of so many bytes; return whether it ends a portion."""
+        self._size += size + _OVERHEAD
+        if self._size < PORTION:
+            return False
+        self._spent, self._size = self._spent + 1, 0
+        return True
+
+    def grant(self) -> None:
+        """Add a credit."""
+        self._granted += 1
+        self._wake()
+
+    def wait(self) -> None:
+        """Wait for a credit."""
+        granted = threading.Semaphore(0)
+        self._wake = granted.release
+        while self.are_spent:
+            if self._wire.has_reader:
+                granted.acquire()
+            else:
+                self._wire.read_credits()
+
+    async def wait_async(self) -> None:
+        """Wait for a credit while the other tasks of the event loop continue."""
+        import asyncio
+
+        loop, granted, wire = asyncio.get_running_loop(), asyncio.Event(), self._wire
+        self._wake = lambda: loop.call_soon_threadsafe(granted.set)
+        if not wire.has_reader:
+            loop.add_reader(wire.fileno(), wire.read_credits)
+        try:
+            while self.are_spent:
+                await granted.wait()
+                granted.clear()
+        finally:
+            if not wire.has_reader:
+                loop.remove_reader(wire.fileno())
 
 
 class Emitter:
@@ -19,26 +82,49 @@ class Emitter:
         self._known, self._routes = call.get("plugs") or (), call.get("routes") or ()
         self._targets = call.get("targets") or ()
         self._offered = offered
+        self._is_stream = "credits" in call
+        self._credits = Credits(wire, call["credits"]) if call.get("credits") else None
 
     def exhaust(self, generator: Any) -> Any:
         """Send every value that a generator yields; return what it returns."""
-        while True:
-            try:
-                value = next(generator)
-            except StopIteration as end:
-                return end.value
-            self._yield(value)
+        with self._receiving_credits(), closing(generator):
+            while True:
+                try:
+                    value = next(generator)
+                except StopIteration as end:
+                    return end.value
+                self._yield(value)
+                if self._credits and self._credits.are_spent:
+                    self._credits.wait()
 
     async def exhaust_async(self, generator: Any) -> None:
         """Send every value that an async generator yields."""
         try:
-            async for value in generator:
-                self._yield(value)
+            with self._receiving_credits():
+                async for value in generator:
+                    self._yield(value)
+                    if self._credits and self._credits.are_spent:
+                        await self._credits.wait_async()
         finally:
             await generator.aclose()  # else its `finally` would run in a later call
 
+    @contextmanager
+    def _receiving_credits(self) -> Iterator[None]:
+        if self._credits:
+            self._wire.streams[self._id] = self._credits.grant
+        try:
+            yield
+        finally:
+            if self._credits and self._wire.streams.get(self._id) == self._credits.grant:
+                del self._wire.streams[self._id]  # unless a retry has replaced it
+
     def finish(self, result: Any, generator: bool) -> Outcome:
         """Send what the function stored in `plugs` and `output`; return the outcome."""
+        if self._is_stream and not generator:
+            message = f"expected a generator, got {type(result).__name__}"
+            raise Fault(
+                "result", f"{message}; use `yield`, or remove `stream: true` from the socket"
+            )
         routes = self._empty() if self._offered else None
         if type(result) not in PLAIN and is_route(result):
             result, routes = result.result, list(result.plugs)
@@ -74,6 +160,8 @@ class Emitter:
             self._check(plug)
         content_type, body = write_value(value, self._limit)
         head = {"id": self._id, "plug": plug, "content_type": content_type}
+        if self._credits and self._credits.spend(len(body)):
+            head["credit"] = 1
         self._wire.send(YIELD, encode(head), body)
 
     def _check(self, name: str) -> None:

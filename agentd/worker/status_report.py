@@ -85,6 +85,8 @@ class StatusReporter:
         self._troubles: dict[str, str] = {}
         self._full = ""
         """The full queue that outputs wait for; empty if there is none."""
+        self._long = ""
+        """The long queue that streams wait for; empty if there is none."""
         self._warning = ""
         """Why further executors cannot start while others serve."""
         self.is_idle = False
@@ -113,6 +115,10 @@ class StatusReporter:
         if queue != self._full:
             self._full = queue
             log.info("%s", self._wait_reason() or "all queues accept messages again")
+
+    def hold_streams(self, queue: str) -> None:
+        """Set the long queue that streams wait for; empty if there is none."""
+        self._long = queue
 
     def write(self, view: WorkerSnapshot) -> None:
         """Write the file."""
@@ -168,6 +174,8 @@ class StatusReporter:
             return f"queue {self._full} is full: calls wait for it"
         if view and view.blocked_at:
             return BLOCKED_LOOP + view.blocked_at
+        if self._long:
+            return f"a stream waits until queue {self._long} is shorter"
         return WAITS_FOR_GPUS if view and view.waits_for_gpus else ""
 
     def _state(self, view: WorkerSnapshot) -> WorkerStatus:

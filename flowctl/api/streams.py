@@ -1,27 +1,70 @@
-"""The event stream as server-sent events."""
+"""Server-sent events: those of the cluster, and the values of a call that streams."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Sequence
+from base64 import b64encode
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
+from math import inf
 
 import msgspec
 from starlette.requests import Request
 from starlette.responses import Response, StreamingResponse
+from starlette.types import Message, Send
 
 from flowctl.api.access import Limits, token_of
+from flowctl.api.problems import response_of
 from flowctl.api.reading import scope_control
 from flowctl.client.session import ClientSession
-from flowctl.errors import FlowError, Unavailable
+from flowctl.errors import CallFailed, FlowError, InvalidInput, Unavailable
 from flowctl.model.calls.call_events import Mark, parse_mark
+from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.cluster.event_documents import EventDocument
+from flowctl.services.calls import calls
+from flowctl.services.calls.streams import StreamReader
 from flowctl.services.control import Control
 from flowctl.services.monitoring import stream
 
 _PAUSE = 0.25
 _SIGN = 15.0
 """Seconds without an event after which a comment is sent, so that proxies keep the connection."""
+EVENT_STREAM = "text/event-stream"
+END = "end"
+"""The name and the ID of the last event of a call that has finished."""
+_AUTHORIZED_FOR = 2.0
+"""Seconds after which a token is checked again."""
+
+
+def start_of(request: Request) -> int:
+    """Return the position of the first value that a request is to get."""
+    last = request.headers.get("last-event-id", "")
+    if last and not (last.isascii() and last.isdigit() and len(last) < 19):
+        raise InvalidInput(f'invalid Last-Event-ID "{last[:40]}": expected the id of a value')
+    return int(last) + 1 if last else 0
+
+
+def _event(value: Value, id_: object, name: str = "") -> bytes:
+    """Return a value as an event: JSON in one line, and other types in Base64."""
+    if value.content_type == JSON:
+        data = value.body.replace(b"\n", b" ").replace(b"\r", b" ")
+    else:
+        data, name = b'"%s"' % b64encode(value.body), name or "bytes"
+    head = f"event: {name}\n" * bool(name) + f"id: {id_}\n" * (id_ is not None)
+    return b"%sdata: %s\n\n" % (head.encode(), data)
+
+
+class _ValuesResponse(StreamingResponse):
+    """Gives up a reader that accepts nothing for `seconds`; it can continue later."""
+
+    seconds = 0.0
+
+    async def stream_response(self, send: Send) -> None:
+        async def send_in_time(message: Message) -> None:
+            await asyncio.wait_for(send(message), self.seconds)
+
+        with suppress(TimeoutError):
+            await super().stream_response(send_in_time)
 
 
 class Streams:
@@ -36,6 +79,47 @@ class Streams:
     def end(self) -> None:
         """End all streams; clients connect again and continue after the last event."""
         self._is_ending.set()
+
+    def values(self, reader: StreamReader, authorize: Callable[[], object]) -> Response:
+        """Return the response with the values of a call; `authorize` is repeated while it lasts."""
+        call_id = reader.pending.ids[-1]
+        headers = {"Cache-Control": "no-store", "X-Accel-Buffering": "no", "Flowctl-Call": call_id}
+        headers["Location"] = f"/v1/calls/{call_id}/values"
+        response = _ValuesResponse(self._values(reader, authorize), 200, headers, EVENT_STREAM)
+        response.seconds = self._limits.wait
+        return response
+
+    async def _values(
+        self, reader: StreamReader, authorize: Callable[[], object]
+    ) -> AsyncIterator[bytes]:
+        """Yield the values, then the outcome. After any other end, the reader may connect again."""
+        now, checked_at = self._session.control.clock.monotonic, -inf
+        ending, page = asyncio.ensure_future(self._is_ending.wait()), None
+        try:
+            yield b": connected\n\n"
+            while not ending.done():
+                page = page or asyncio.ensure_future(reader.next_page_async())
+                await asyncio.wait((ending, page), timeout=_SIGN, return_when="FIRST_COMPLETED")
+                has_news = page.done()  # before that, the socket of the call may be unknown
+                if now() - checked_at > _AUTHORIZED_FOR:
+                    await asyncio.to_thread(authorize)
+                    checked_at = now() if has_news else -inf
+                if not has_news:
+                    yield b": no values\n\n"
+                elif values := page.result():
+                    page, start = None, reader.position - len(values)
+                    yield b"".join(_event(value, at) for at, value in enumerate(values, start))
+                else:
+                    answer = await asyncio.to_thread(reader.outcome)
+                    calls.refuse_failed(answer)
+                    yield _event(answer.result or NULL, END, END)
+                    return
+        except FlowError as error:
+            name = "failed" if isinstance(error, CallFailed) else "problem"
+            yield _event(Value(bytes(response_of(error).body)), None, name)
+        finally:
+            for task in filter(None, (ending, page)):
+                task.cancel()
 
     async def events(self, request: Request) -> Response:
         """Stream events as they happen; `Last-Event-ID` continues after an event."""
@@ -56,7 +140,7 @@ class Streams:
         control, after = await asyncio.to_thread(begin)
         body = self._events(request, control, after, event_filter)
         return StreamingResponse(
-            body, media_type="text/event-stream", headers={"Cache-Control": "no-store"}
+            body, media_type=EVENT_STREAM, headers={"Cache-Control": "no-store"}
         )
 
     async def _events(

@@ -6,7 +6,7 @@ A handle only needs the ID of the call; `Flow.handle` returns one in any process
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic
@@ -17,13 +17,13 @@ from flowctl.client.values import value_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
 from flowctl.model.calls.calls import Answer, Call
-from flowctl.model.calls.values import NULL
+from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.render.calls.traces import trace_text
-from flowctl.services.calls import calls, cancellations
+from flowctl.services.calls import calls, cancellations, streams
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
@@ -76,11 +76,12 @@ class Handle(Generic[T_co]):
         pending: PendingCall,
         record: Record | None = None,
         converter: Converter | None = None,
+        yields: Converter | None = None,
     ) -> None:
         self._session = session
         self._pending = pending
         self._record = record
-        self._converter = converter
+        self._converter, self._yields = converter, yields
 
     @property
     def id(self) -> str:
@@ -140,6 +141,45 @@ class Handle(Generic[T_co]):
             raise self._late(timeout) from error
         return self._value()
 
+    def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
+        """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on.
+
+        Any process can read them, also after the call has ended. The call continues if the reader stops.
+
+        Raises:
+            CallFailed: the call failed, after the values that it had yielded.
+            TimedOut: the next value did not come within `timeout`.
+            Refused: the socket is no stream, or its processor does not record results.
+        """
+        timeout, reader = timeout_seconds(timeout), self._reader(start)
+        try:
+            while page := reader.next_page(timeout):
+                yield from (self._load(value, self._yields) for value in page)
+        except TimedOut as error:
+            raise self._late(timeout, reader) from error
+        calls.refuse_failed(reader.outcome())
+
+    async def astream(
+        self, timeout: Duration | None = None, *, start: int = 0
+    ) -> AsyncIterator[Any]:
+        """Yield the same as `stream`, without blocking the event loop."""
+        timeout, reader = timeout_seconds(timeout), await asyncio.to_thread(self._reader, start)
+        try:
+            while page := await reader.next_page_async(timeout):
+                for value in page:
+                    yield self._load(value, self._yields)
+        except TimedOut as error:
+            raise self._late(timeout, reader) from error
+        calls.refuse_failed(await asyncio.to_thread(reader.outcome))
+
+    def _reader(self, start: int) -> streams.StreamReader:
+        if self._has_failed:
+            self._refresh(None)
+        if self._record and not self._pending.expects_reply:
+            with suppress(NotFound):
+                streams.check_readable(self._session.control, self._record)
+        return streams.StreamReader(self._session.control, self._pending, start)
+
     def keep(self, answer: Answer) -> None:
         """Store the outcome of the call."""
         self._pending.answer = answer
@@ -166,20 +206,26 @@ class Handle(Generic[T_co]):
             with suppress(NotFound):  # renamed or deleted: the call still gets an outcome
                 calls.refuse_unrecorded(control, self._record)
 
-    def _late(self, timeout: float | None) -> TimedOut:
+    def _late(self, timeout: float | None, reader: streams.StreamReader | None = None) -> TimedOut:
+        what, again = (
+            ("value", f"stream(start={reader.position})") if reader else ("result", "result()")
+        )
         name = self._record.name if self._record else "the call"
         return TimedOut(
-            f"{name}: no result after {timeout:g} s: {self._pending.state}",
-            remedy=f'the call continues; ask again: flow.handle("{self.id}").result()',
+            f"{name}: no {what} after {timeout or 0:g} s: {self._pending.state}",
+            remedy=f'the call continues; ask again: flow.handle("{self.id}").{again}',
         )
 
     def _value(self) -> T_co:
         answer = self._pending.answer
         assert answer is not None
         calls.refuse_failed(answer)
-        value = value_of(answer.result or NULL)
+        return self._load(answer.result or NULL, self._converter)  # type: ignore[no-any-return]
+
+    def _load(self, stored: Value, converter: Converter | None) -> Any:
+        value = value_of(stored)
         try:
-            return self._converter.load(value) if self._converter else value  # type: ignore[no-any-return]
+            return converter.load(value) if converter else value
         except Mismatch as error:
             message = f"call {self.id} does not match the annotation: {error.inside('result')}"
             raise Malformed(message, remedy="apply the code that this program has") from None

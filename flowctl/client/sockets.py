@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import warnings
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -19,7 +19,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
-from flowctl.services.calls import calls
+from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 from flowctl.services.networks import sockets
 
@@ -94,6 +94,38 @@ class Socket(PatternPart):
             handle = await asyncio.to_thread(self._send_awaited, value, named, key, timeout)
             return await handle.aresult(timeout)
 
+    def stream(
+        self,
+        value: object = None,
+        /,
+        *,
+        timeout: Duration | None = None,
+        key: str = "",
+        **named: object,
+    ) -> Iterator[Any]:
+        """Call a socket with `stream: true`, and return an iterator of its values; see `Handle.stream`."""
+        timeout = timeout_seconds(timeout)
+        with within(timeout):
+            return self._send_awaited(value, named, key, timeout, is_stream=True).stream(timeout)
+
+    async def astream(
+        self,
+        value: object = None,
+        /,
+        *,
+        timeout: Duration | None = None,
+        key: str = "",
+        **named: object,
+    ) -> AsyncIterator[Any]:
+        """Yield the same as `stream`, without blocking the event loop; the first iteration sends the call."""
+        timeout = timeout_seconds(timeout)
+        with within(timeout):
+            handle = await asyncio.to_thread(
+                self._send_awaited, value, named, key, timeout, is_stream=True
+            )
+        async for item in handle.astream(timeout):
+            yield item
+
     def _send_awaited(
         self,
         value: object,
@@ -102,9 +134,12 @@ class Socket(PatternPart):
         timeout: float | None,
         *,
         may_block: bool = False,
+        is_stream: bool = False,
     ) -> Handle:
         record, requester = self._find(is_awaited=True), self._session.requester
         _warn_of_options(record, {"key": bool(key), "timeout": timeout is not None}, stacklevel=4)
+        if is_stream and not streams.is_stream(record):
+            raise streams.no_stream(record)
         will_wait = may_block or requester.is_idle
         pending = requester.send(
             record, _payloads(value, named), SendOptions(key=key), will_wait=will_wait

@@ -17,8 +17,9 @@ from flowctl.forking import Lock
 from flowctl.model.calls.messages import SendOptions
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.app import App, Task
+from flowctl.portable.scalar_types import Converter
 from flowctl.portable.sending import Dispatcher, Request
-from flowctl.services.calls import calls
+from flowctl.services.calls import calls, streams
 from flowctl.services.calls.replies import to_pending_call
 
 
@@ -36,7 +37,7 @@ class ClusterDispatcher(Dispatcher):
         with within(timeout_seconds(request.timeout)):
             record = _find(session, task)
             ids = calls.send(session.control, record, [arguments(request.arguments)], options)
-        return Handle(session, to_pending_call(record, ids), record, task.signature.result)
+        return Handle(session, to_pending_call(record, ids), record, *_converters(task))
 
     def call(self, request: Request) -> Any:
         """Send a call that requests a reply, and return its result."""
@@ -54,9 +55,21 @@ class ClusterDispatcher(Dispatcher):
         with within(timeout):
             return await (await asyncio.to_thread(self._send_awaited, request)).aresult(timeout)
 
+    def send_stream(self, request: Request) -> Handle[Any]:
+        """Send a call of a stream, whose worker reports new values at once."""
+        with within(timeout_seconds(request.timeout)):
+            record = _find(self._session(request.task.app), request.task)
+            if not streams.is_stream(record):
+                raise streams.no_stream(record)
+            return self._send_awaited(request)
+
+    async def asend_stream(self, request: Request) -> Handle[Any]:
+        """Do the same as `send_stream`, in a thread."""
+        return await asyncio.to_thread(self.send_stream, request)
+
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
         """Return the handle of a call by its ID."""
-        return Handle(self._session(task.app), recorded_call(call_id), None, task.signature.result)
+        return Handle(self._session(task.app), recorded_call(call_id), None, *_converters(task))
 
     def close(self, app: App) -> None:
         """Close the session of an app."""
@@ -76,7 +89,7 @@ class ClusterDispatcher(Dispatcher):
         pending = requester.send(
             record, payloads, SendOptions(key=request.key, is_checked=True), will_wait=will_wait
         )
-        return Handle(session, pending, record, task.signature.result)
+        return Handle(session, pending, record, *_converters(task))
 
     def _session(self, app: App) -> ClientSession:
         if session := self._sessions.get(app):
@@ -89,6 +102,10 @@ class ClusterDispatcher(Dispatcher):
                 atexit.register(session.close)
                 self._sessions[app] = session
             return self._sessions[app]
+
+
+def _converters(task: Task[..., Any]) -> tuple[Converter, Converter]:
+    return task.signature.result, task.signature.yields
 
 
 def _find(session: ClientSession, task: Task[..., Any], *, is_awaited: bool = False) -> Socket:

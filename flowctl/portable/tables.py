@@ -10,6 +10,7 @@ character is `=`, `+`, `-`, `@`, a tab or a line break. Numbers are written as t
 from __future__ import annotations
 
 import csv
+import functools
 import itertools
 import json
 import re
@@ -29,6 +30,8 @@ _CAPTION = re.compile(r"^#|:| \d")
 """Found in titles, but hardly in the name of a column."""
 _SAMPLE = 100
 """Rows that show what the separator is."""
+_CHECKED = 1000
+"""Rows of a stream that are checked before the first one leaves."""
 _FORMULA = ("=", "+", "-", "@", "\t", "\r", "\n")
 _QUOTING = 'put cells that contain the separator in "quotes"'
 _NOT_TEXT = "NUL bytes: the file is damaged or not text; save it again as CSV"
@@ -73,28 +76,46 @@ def read(text: str, name: str, separator: str = "") -> Iterator[dict[str, str | 
     Raises:
         ValueError: before the first row, if the text is malformed or ambiguous.
     """
+    return stream((line[0] for line in _LINE.finditer(text.lstrip(MARK))), name, separator, None)
 
-    text = text.lstrip(MARK)
-    if text.endswith("\n\x1a"):  # the end-of-file mark that `copy` of Windows appends
-        text = text[:-1]
 
-    def lines() -> Iterator[str]:
-        return (line[0] for line in _LINE.finditer(text))
+def stream(
+    lines: Iterable[str], name: str, separator: str = "", checked: int | None = _CHECKED
+) -> Iterator[dict[str, str | None]]:
+    """Yield the same as `read` from lines, in constant memory.
 
-    def body() -> Iterator[_TableRecord]:
-        records = _records(lines(), name, found.separator, found.trims)
+    Raises:
+        ValueError: before the first row, if one of the first `checked` is malformed; else at that row.
+    """
+    rest = (line for line in lines if line != "\x1a")  # the end-of-file mark of `copy` of Windows
+    start: list[str] = []
+    from_start = functools.partial(_remembering, start, rest)
+
+    def body(lines: Iterable[str]) -> Iterator[_TableRecord]:
+        records = _records(lines, name, found.separator, found.trims)
         return (record for record in records if record.line > found.line)
 
-    found = layout(lines, name, separator)
+    found = layout(from_start, name, separator)
     if "\0" in "".join(found.names):
         raise Malformed(name, found.line, _NOT_TEXT)
     width = _width(found.names)
-    for record in body():
+    for record in itertools.islice(body(from_start()), checked):
         width = max(width, _checked_width(record, len(found.names), name))
     names = unique(found.names[:width])
-    for record in body():
-        if width == 1 or _width(record.cells):
-            yield dict(itertools.zip_longest(names, record.cells[:width]))
+    for record in body(itertools.chain(start, rest)):
+        used = _checked_width(record, len(found.names), name)
+        if used > len(names):  # the first value in a column without a name
+            names = unique(found.names[:used])
+        if used or len(names) == 1:
+            yield dict(itertools.zip_longest(names, record.cells[: len(names)]))
+
+
+def _remembering(start: list[str], rest: Iterator[str]) -> Iterator[str]:
+    """Yield the lines that were read so far, and further ones, which are added to them."""
+    yield from start
+    for line in rest:
+        start.append(line)
+        yield line
 
 
 def _checked_width(record: _TableRecord, columns: int, name: str) -> int:

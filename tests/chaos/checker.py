@@ -42,10 +42,11 @@ class Verdict:
 
 
 def last_ids(first: str, plugs: Iterable[str]) -> str:
-    """Return the id that the message `first` has after it went over `plugs`."""
+    """Return the id that the message `first` has after it went over `plugs`; `PLUG#1` is output 1."""
     call_id = CallId(first)
     for plug in plugs:
-        call_id = child_call_id(call_id, plug, 0)
+        name, _, number = plug.partition("#")
+        call_id = child_call_id(call_id, name, int(number or 0))
     return call_id
 
 

@@ -44,6 +44,11 @@ class OutputBatch(Struct, eq=False):
     """Number of unconfirmed outputs."""
     since: float = 0.0
     is_leased: bool = False
+    streams: Sequence[ActiveCall] = ()
+    """The running calls whose values these are."""
+    on_confirmed: Callable[[], None] | None = None
+    followers: list[OutputBatch] = []
+    """The batches with the outcomes of `streams`, which are not done before this one."""
 
 
 _Waiting = tuple[OutputBatch, Outgoing]
@@ -84,15 +89,17 @@ class Outputs:
         self._full = full
         self._lock = threading.Lock()
         self._open: set[OutputBatch] = set()
+        self._open_streams: set[OutputBatch] = set()
         self._lines: dict[str, _QueueBacklog] = {}
 
     def publish(self, batch: OutputBatch) -> None:
         """Publish the outputs of a batch, from any thread; it is done when all are confirmed."""
-        if not batch.outgoing:
+        if not (batch.outgoing or self._open_streams):
             self._done(batch)
             return
-        batch.left, batch.since = len(batch.outgoing), self._clock.monotonic()
+        batch.left, batch.since = len(batch.outgoing) + 1, self._clock.monotonic()
         with self._lock:
+            self._follow_streams(batch)
             self._open.add(batch)
             now = [message for message in batch.outgoing if message.queue not in self._lines]
             self._wait(
@@ -101,12 +108,23 @@ class Outputs:
         if now:
             future = self._broker.publish_soon(now)
             future.add_done_callback(partial(self._handle_publish_result, batch, now))
+        self._confirm(batch, 1)
+
+    def _follow_streams(self, batch: OutputBatch) -> None:
+        """Keep calls unacknowledged, and leased, while their values are unconfirmed; call it under the lock."""
+        if batch.streams:
+            self._open_streams.add(batch)
+        elif ended := {id(item) for item in batch.items if item.stream}:
+            for earlier in self._open_streams:
+                if not ended.isdisjoint(map(id, earlier.streams)):
+                    earlier.followers.append(batch)
+                    batch.left += 1
 
     def late(self) -> list[OutputBatch]:
         """Return the unleased batches whose outputs have been waiting for a while."""
         before = self._clock.monotonic() - LATE
         with self._lock:
-            return [batch for batch in self._open if batch.since < before and not batch.is_leased]
+            return [b for b in self._open if b.since < before and not (b.is_leased or b.streams)]
 
     def _handle_publish_result(
         self, batch: OutputBatch, messages: Sequence[Outgoing], future: Future[None]
@@ -183,8 +201,11 @@ class Outputs:
             is_done = not batch.left and batch in self._open
             if is_done:
                 self._open.remove(batch)
+                self._open_streams.discard(batch)
         if is_done:
             self._done(batch)
+            for follower in batch.followers:
+                self._confirm(follower, 1)
 
 
 class _PublishResult:

@@ -74,6 +74,12 @@ class WorkQueue:
         with self._changed:
             self._sent += messages
 
+    def take_sent(self) -> list[Outgoing]:
+        """Remove and return the confirmed messages, for a job whose transaction can delete them."""
+        with self._changed:
+            sent, self._sent = self._sent, []
+        return sent
+
     def has_jobs(self, handler: Handler[Any]) -> bool:
         """Return whether jobs wait for this handler."""
         return handler in self._jobs

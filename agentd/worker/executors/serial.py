@@ -77,13 +77,8 @@ class SerialExecutor:
         call.mask = process.mask
         self.calls.append(call)
         self._unpermitted += 1
-        if (
-            call.parts
-            or call.members
-            or message.due
-            or message.traceparent
-            or not process.reads_short_calls
-        ):
+        is_special = call.parts or call.members or call.stream or message.due or message.traceparent
+        if is_special or not process.reads_short_calls:
             process.send(Kind.CALL, call_head(call), call.input.body)
             return
         if call.route is not self._route or (call.input.content_type, call.named) != self._input:
@@ -146,7 +141,7 @@ class SerialExecutor:
         """Return when the running call exceeds the time limit of its socket, or else `limit`."""
         if not self.calls or self.interruption:
             return inf
-        return self.calls[0].started + (self.calls[0].time_limit(limit) or inf)
+        return self.calls[0].time_out_at(limit)
 
     def end_late(self, now: float, limit: float) -> None:
         """Interrupt a late call; after its grace period, request its stack and kill the process."""

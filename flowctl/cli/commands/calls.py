@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Annotated
 
 import typer
@@ -41,7 +41,7 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
 from flowctl.render.calls.traces import trace_document, trace_text
-from flowctl.services.calls import balancing, calls, canvases, queued, replays
+from flowctl.services.calls import balancing, calls, canvases, queued, replays, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
@@ -95,6 +95,7 @@ def call(
 ) -> None:
     """Call a socket, a function or a canvas, and print the result.
 
+    The values of a stream are printed as they come, one per line.
     After --timeout, the call continues; `flowctl result` prints its result later.
 
     SOCKET is PROCESSOR.SOCKET, function/MODULE.TASK or a canvas of sockets. In a canvas, a.x | b.y
@@ -129,6 +130,9 @@ def call(
         pending = Requester(control).send(
             chosen, payloads, options, ids=ids, times=times, will_wait=will_wait
         )
+        if streams.is_stream(chosen):
+            _print_stream(session, control, pending, limit)
+            return
         answer = _await(session, control, pending, limit)
         with timing.show_times(control, times):
             _print_answer(session, answer)
@@ -186,6 +190,15 @@ def _await(
     limit: float,
     stall: StallWatch | None = None,
 ) -> Answer:
+    try:
+        return pending.wait(control, limit or None, _progress(session, control, pending, stall))
+    except TimedOut as error:
+        raise piping.late(error, pending) from error
+
+
+def _progress(
+    session: Session, control: Control, pending: PendingCall, stall: StallWatch | None
+) -> Callable[[str], None]:
     began = control.clock.monotonic()
     last_progress = ""
 
@@ -197,10 +210,37 @@ def _await(
             last_progress = sentence
             print_message(session.flags, f"waiting: {sentence}")
 
+    return show_progress
+
+
+def _print_stream(
+    session: Session,
+    control: Control,
+    pending: PendingCall,
+    limit: float,
+    stall: StallWatch | None = None,
+) -> None:
+    """Print the values of a call as they come, if it has any, and then its result."""
+    reader, rows = streams.StreamReader(control, pending), []
+    on_change: Callable[[str], None] | None = _progress(session, control, pending, stall)
     try:
-        return pending.wait(control, limit or None, on_change=show_progress)
+        while page := reader.next_page(limit or None, on_change):
+            on_change = None
+            for value in page:
+                if session.flags.output is OutputFormat.CSV:  # at the end, the columns are known
+                    rows.append(body_value(value))
+                else:
+                    emit("---\n" * (session.flags.output is OutputFormat.YAML))
+                    _write(session, value)
+            sys.stdout.flush()
     except TimedOut as error:
         raise piping.late(error, pending) from error
+    finally:
+        if rows:
+            show_rows(rows, session.flags)
+    assert pending.answer is not None
+    if not (piping.is_void(pending.answer) and (reader.position or not stall)):
+        _print_answer(session, pending.answer)
 
 
 def _print_answer(session: Session, answer: Answer) -> None:
@@ -291,7 +331,10 @@ def result(
     wait: Annotated[bool, typer.Option("--wait", help="Wait until the call has ended.")] = False,
     timeout: Timeout = "",
 ) -> None:
-    """Print the result of a call, or of all call IDs on stdin, one per line."""
+    """Print the result of a call, or of all call IDs on stdin, one per line.
+
+    The result of a stream is preceded by its values; with --wait, they are printed as they come.
+    """
     session = session_of(ctx)
     limit = seconds(timeout)
     with session.control(timeout=0.0 if name == "-" else limit) as control:
@@ -304,11 +347,13 @@ def result(
             return recorded_outcome(control, queued.find(control, call_id).call)
 
         if name != "-":
-            _print_answer(session, answer_of(name.removeprefix("call/")))
+            pending = RecordedCall(CallId(name.removeprefix("call/")))
+            pending.answer = None if wait else answer_of(pending.ids[0])
+            _print_stream(session, control, pending, limit, StallWatch(control))
             return
         ids = piping.ids_of(piping.lines_of(open_input(None)))
         with piping.Results(session.flags) as results:
-            failed = sum(results.print(answer_of(call_id)) for call_id in ids)
+            failed = sum(results.print(control, answer_of(call_id)) for call_id in ids)
         if failed:
             raise typer.Exit(exit_codes.FAILED)
 

@@ -15,11 +15,11 @@ from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Payload, SendOptions
-from flowctl.model.calls.values import JSON, MAX_SENT, NULL
+from flowctl.model.calls.values import JSON, MAX_SENT, NULL, Value
 from flowctl.model.networks.flow import Socket
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
-from flowctl.services.calls import balancing, calls
+from flowctl.services.calls import balancing, calls, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
@@ -93,7 +93,7 @@ class _Flight:
         self._results, self._control, self._limit = results, control, limit
         self._calls: deque[tuple[PendingCall, float]] = deque()
         self._polled = 0.0
-        self.failed = 0
+        self.failed, self.has_streams = 0, False
 
     def add(self, pending: PendingCall) -> None:
         self._calls.append((pending, self._control.clock.monotonic()))
@@ -106,7 +106,9 @@ class _Flight:
                 answer = pending.wait(self._control, self._limit or None)
             except TimedOut as error:
                 raise late(error, pending) from error
-            self.failed += self._results.print(answer)
+            self.failed += self._results.print(
+                self._control, answer, may_be_stream=self.has_streams
+            )
 
     def on_idle(self) -> float | None:
         """Print results while the input is silent."""
@@ -119,6 +121,11 @@ class _Flight:
         is_late = self._calls and self._limit and now - self._calls[0][1] > self._limit
         self.print(len(self._calls) - bool(is_late))
         return _PRINT_INTERVAL if self._calls else None
+
+
+def is_void(answer: Answer) -> bool:
+    """Return whether a call has finished with the result null, as most generators do."""
+    return answer.failure is None and (answer.result or NULL).body == NULL.body
 
 
 def late(error: TimedOut, pending: PendingCall) -> TimedOut:
@@ -147,6 +154,7 @@ def call_each(
         _Flight(results, control, limit),
         deque[Socket](),
     )
+    flight.has_streams = any(map(streams.is_stream, target.sockets))
     try:
         for position, payload in enumerate(payloads_of(open_input(data, flight.on_idle), form)):
             chosen = chosen or deque(balancing.balance(control, target.sockets, AHEAD))
@@ -176,14 +184,24 @@ class Results:
         if self._flags.output is OutputFormat.CSV:
             show_rows(self._rows, self._flags)
 
-    def print(self, answer: Answer) -> bool:
-        """Print a result, or report how the call failed; return whether it failed."""
+    def print(self, control: Control, answer: Answer, *, may_be_stream: bool = True) -> bool:
+        """Print the values and the result of a call, or report how it failed; return whether it failed."""
+        ended = PendingCall([answer.id])
+        ended.answer = answer
+        reader = streams.StreamReader(control, ended)
+        while may_be_stream and (page := reader.look()):
+            for value in page:
+                self._print_value(value)
         try:
             calls.refuse_failed(answer)
         except CallFailed as error:
             print_message(self._flags, f"failed: {error.message}")
             return True
-        result = answer.result or NULL
+        if not (reader.position and is_void(answer)):
+            self._print_value(answer.result or NULL)
+        return False
+
+    def _print_value(self, result: Value) -> None:
         if self._flags.output is OutputFormat.CSV:
             self._rows.append(body_value(result))
         elif result.content_type == JSON:
@@ -192,4 +210,3 @@ class Results:
             value = body_value(result)
             emit_json(json.dumps(builtin(value), ensure_ascii=False) + "\n")
         sys.stdout.flush()
-        return False

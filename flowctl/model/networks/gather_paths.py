@@ -1,15 +1,15 @@
-"""Paths over plugs to and from gathers."""
+"""Paths over plugs: to and from gathers, and from streams back to their processors."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from flowctl.model.networks.flow import PlugKind, PlugSpec
 from flowctl.model.networks.naming import plug_name
 
 
-def gathering_plugs(plugs: Sequence[PlugSpec]) -> frozenset[str]:
-    """Return the names of the result plugs that gather or lead to a gather.
+def gathering_plugs(plugs: Sequence[PlugSpec], generator: str = "") -> frozenset[str]:
+    """Return the names of the result plugs that gather or lead to a gather; of one generator, if given.
 
     >>> sorted(gathering_plugs([
     ...     PlugSpec(source="a.x", target="b.x"),
@@ -19,7 +19,7 @@ def gathering_plugs(plugs: Sequence[PlugSpec]) -> frozenset[str]:
     ['a.x-b.x', 'b.x-c.x']
     """
     results = [plug for plug in plugs if plug.kind is not PlugKind.ERROR]
-    found = {plug_name(plug) for plug in results if plug.gather}
+    found = {plug_name(plug) for plug in results if plug.gather and generator in ("", plug.gather)}
     before = -1
     while len(found) != before:
         before = len(found)
@@ -44,6 +44,25 @@ def enclosing_scatters(plugs: Sequence[PlugSpec], socket: str) -> tuple[str, ...
     below = {name: _below(plugs, name) for name in gathered - {socket}}
     scatters = [name for name in sorted(below) if socket in below[name]]
     return tuple(sorted(scatters, key=lambda name: sum(name in below[it] for it in scatters)))
+
+
+def waiting_cycle(
+    plugs: Sequence[PlugSpec], start: PlugSpec, streams: Collection[str] = ()
+) -> bool:
+    """Return whether the target of a plug can wait for the processor of its source, which would be a deadlock.
+
+    A processor waits for the targets of its plugs with a `max_length`, and of those of the sockets `streams`.
+
+    >>> plugs = [PlugSpec(source="a.read", target="b.split"), PlugSpec(source="b.split", target="a.save")]
+    >>> waiting_cycle(plugs, plugs[0], {"a.read"}), waiting_cycle(plugs, plugs[0], {"a.read", "b.split"})
+    (False, True)
+    """
+    waits = [
+        PlugSpec(source=plug.source.partition(".")[0], target=plug.target.partition(".")[0])
+        for plug in plugs
+        if plug.queue.max_length or plug.source in streams
+    ]
+    return start.source.partition(".")[0] in _below(waits, start.target.partition(".")[0])
 
 
 def _below(plugs: Sequence[PlugSpec], socket: str) -> set[str]:

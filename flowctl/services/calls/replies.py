@@ -8,11 +8,11 @@ the call only the records are polled, at short intervals first.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from itertools import count, takewhile
-from typing import TYPE_CHECKING
+from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
@@ -36,9 +36,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.system.backoff import Backoff
 
-if TYPE_CHECKING:
-    import asyncio
-
+T = TypeVar("T")
 SLOW_POLL = Backoff(1.0, 5.0, factor=1.5)
 """Seconds before each poll of the record if a reply is expected."""
 _SHORT_CALL = 0.01
@@ -71,7 +69,7 @@ class PendingCall:
         self._wakes: list[Callable[[], object]] = []
 
     def receive(self, answer: Answer) -> None:
-        """Accept a reply, or the hint that the outcome is recorded; thread-safe."""
+        """Accept a reply, or the hint that the outcome or further values are recorded; thread-safe."""
         if self.answer is None and is_whole(answer):
             self.answer = answer
         self._received.set()
@@ -136,12 +134,22 @@ class PendingCall:
         Raises:
             TimedOut: there was no outcome within `timeout` seconds.
         """
+        return self.wait_for(lambda: self.poll(control), control, timeout, on_change)
+
+    def wait_for(
+        self,
+        look: Callable[[], T | None],
+        control: Control,
+        timeout: float | None = None,
+        on_change: Callable[[str], None] | None = None,
+    ) -> T:
+        """Like `wait`, until `look` returns something; it is called after each reply, and at intervals."""
         with within(timeout):
             for pause in self._pauses():
                 self._received.wait(min(pause, until_deadline()))
                 self._received.clear()
-                if (answer := self.poll(control)) is not None:
-                    return answer
+                if (found := look()) is not None:
+                    return found
                 if on_change is not None:
                     on_change(self.describe(control))
                 if not until_deadline():
@@ -156,6 +164,17 @@ class PendingCall:
         """
         import asyncio  # slow to import, and workers do not wait for outcomes
 
+        async def look() -> Answer | None:
+            return self.answer or await asyncio.to_thread(self.poll, control)
+
+        return await self.wait_for_async(look, control, timeout)
+
+    async def wait_for_async(
+        self, look: Callable[[], Awaitable[T | None]], control: Control, timeout: float | None
+    ) -> T:
+        """Do the same as `wait_for` in an event loop."""
+        import asyncio
+
         loop, received = asyncio.get_running_loop(), asyncio.Event()
 
         def wake() -> None:
@@ -166,10 +185,13 @@ class PendingCall:
         with within(timeout):
             try:
                 for pause in self._pauses():
-                    await _pass(received, min(pause, until_deadline()), self)
-                    answer = self.answer or await asyncio.to_thread(self.poll, control)
-                    if answer is not None:
-                        return answer
+                    if self.answer is None and not self._received.is_set():
+                        with suppress(TimeoutError):
+                            await asyncio.wait_for(received.wait(), min(pause, until_deadline()))
+                    received.clear()
+                    self._received.clear()
+                    if (found := await look()) is not None:
+                        return found
                     if not until_deadline():
                         break
             finally:
@@ -221,16 +243,6 @@ def _describe_queued(control: Control, socket: Socket) -> str:
         return f"{calls.QUEUED}: {why}"
     depth = control.broker.depth([socket.queue]).get(socket.queue)
     return calls.QUEUED if depth is None or depth.ready else RECEIVED
-
-
-async def _pass(received: asyncio.Event, seconds: float, pending: PendingCall) -> None:
-    """Wait for a reply, at most `seconds`."""
-    import asyncio
-
-    if pending.answer is None:
-        with suppress(TimeoutError):
-            await asyncio.wait_for(received.wait(), seconds)
-    received.clear()
 
 
 class Requester(ProcessBound):
@@ -295,7 +307,7 @@ class Requester(ProcessBound):
             messages,
             delay=options.delay,
             meanwhile=meanwhile,
-            may_be_offered=will_wait,
+            may_be_offered=will_wait and not socket.spec.stream,  # its first reply is no outcome
         )
         if times is not None:
             times.confirmed = self._control.clock.monotonic()

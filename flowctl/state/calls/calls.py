@@ -31,6 +31,7 @@ from flowctl.state.db.traffic_tables import (
     FiringRow,
     ResultRow,
     SlotRow,
+    StreamValueRow,
 )
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
@@ -381,7 +382,7 @@ class Calls(Repository):
             forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])
         ids += patterns_of(self.database, ids)
         forget_canvases(self.database, ids)
-        for table in (ResultRow, SlotRow, FiringRow, CancelRow):
+        for table in (ResultRow, StreamValueRow, SlotRow, FiringRow, CancelRow):
             delete(self.database, table, table.call_id.in_(ids))
         delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
         return delete(self.database, CallRow, CallRow.id.in_(ids))

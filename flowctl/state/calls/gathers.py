@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import structs
 
 from flowctl.model.calls.joining import Arrival
+from flowctl.model.calls.messages import UNKNOWN_TOTAL
 from flowctl.model.calls.plug_messages import substitute_id
 from flowctl.model.ids import CallId
 from flowctl.state.calls.join_values import CLOSE, Held, load_values, write
@@ -29,7 +30,7 @@ _FIRE = (
     " SELECT {}, CAST(argument AS BIGINT), socket, key, argument, message, content_type "
 )
 _RECORDED = "SELECT id FROM call WHERE id = {0}"
-_ARRIVED = "SELECT socket, key, arrived FROM gathering WHERE socket = {0} AND key = {1}"
+_ARRIVED = "SELECT socket, key, arrived, total FROM gathering WHERE socket = {0} AND key = {1}"
 
 
 def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Held]]:
@@ -37,16 +38,18 @@ def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, li
     places: dict[Place, list[Arrival]] = defaultdict(list)
     for arrival in fresh.values():
         places[arrival.slot.socket, arrival.slot.key].append(arrival)
-    before = {(socket, key): n for socket, key, n in look_up(database, _ARRIVED, list(places))}
-    counts = {place: before.get(place, 0) + len(some) for place, some in places.items()}
+    rows = look_up(database, _ARRIVED, list(places))
+    before = {(socket, key): numbers for socket, key, *numbers in rows}
+    counts, totals = {}, {}
     fired: dict[CallId, list[Held]] = {call: [] for call in fresh}
     moved: set[str] = set()
     for place, some in places.items():
-        last = some[-1]
-        stored = _stored_values(database, place) if last.total <= counts[place] > len(some) else []
-        used = _complete(
-            [*stored, *((arrival.call.id, arrival.slot) for arrival in some)], last.total
-        )
+        last, (count, total) = some[-1], before.get(place, (0, 0))
+        # Of a stream, only the last position has the total, and other values may arrive after it.
+        totals[place] = total = min(total or UNKNOWN_TOTAL, *(arrival.total for arrival in some))
+        counts[place] = count + len(some)
+        stored = _stored_values(database, place) if count and total <= counts[place] else []
+        used = _complete([*stored, *((arrival.call.id, arrival.slot) for arrival in some)], total)
         fired[last.call.id] = used
         if stored and len(used) == len(stored) + len(some):
             _move(database, place, last.call.id)
@@ -54,10 +57,12 @@ def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, li
     spent = {call for values in fired.values() for call, _ in values} - moved
     write(database, fresh, fired, spent, moved)
     open_ = [
-        (*place, counts[place]) for place, some in places.items() if not fired[some[-1].call.id]
+        (*place, counts[place], totals[place])
+        for place, some in places.items()
+        if not fired[some[-1].call.id]
     ]
     delete_rows(database, "gathering", _KEY, list(before))
-    insert_rows(database, "gathering", (*_KEY, "arrived"), open_)
+    insert_rows(database, "gathering", (*_KEY, "arrived", "total"), open_)
     return fired
 
 

@@ -9,7 +9,7 @@ from itertools import groupby
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Plug, Processor, Socket, SourceKind
-from flowctl.model.networks.gather_paths import gathering_plugs
+from flowctl.model.networks.gather_paths import gathering_plugs, waiting_cycle
 from flowctl.model.networks.naming import leaves_network, target_place
 from flowctl.model.networks.secret import Secret
 from flowctl.model.states import Desired
@@ -51,6 +51,7 @@ def _of_network(
     plugs = flow_queries.plugs(database, PlugRow.network == network, near)
     others = network_links.from_network(database, network)
     gathered = _gathering_plugs(database, network)
+    gathered_streams, unpaced = _stream_plugs(database, network, sockets)
     generators = _generators(database, network, plugs)
     targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in mine])
     shares, to_kill = _shares(database, network, names), _pids_to_kill(database, network)
@@ -75,6 +76,8 @@ def _of_network(
                 gathering=frozenset(
                     plug.name for plug in outbound if plug.name in gathered and plug in plugs
                 ),
+                gathered_streams=gathered_streams,
+                unpaced=unpaced,
                 targets=tuple(
                     socket for socket in targets if (socket.network, socket.name) in ends
                 ),
@@ -131,6 +134,24 @@ def _gathering_plugs(database: Database, network: str) -> frozenset[str]:
         return frozenset()
     every = flow_queries.plugs(database, PlugRow.network == network)
     return gathering_plugs([plug.spec for plug in every])
+
+
+def _stream_plugs(
+    database: Database, network: str, sockets: Sequence[Socket]
+) -> tuple[frozenset[str], frozenset[str]]:
+    """Return `gathered_streams` and `unpaced` for the streams among these sockets."""
+    if not (mine := {socket.name for socket in sockets if socket.spec.stream}):
+        return frozenset(), frozenset()
+    every = flow_queries.sockets(database, SocketRow.network == network)
+    streams = {socket.name for socket in every if socket.spec.stream}
+    plugs = flow_queries.plugs(database, PlugRow.network == network)
+    specs, own = [plug.spec for plug in plugs], [plug for plug in plugs if plug.spec.source in mine]
+    return (
+        frozenset(
+            plug.name for plug in own if plug.name in gathering_plugs(specs, plug.spec.source)
+        ),
+        frozenset(plug.name for plug in own if waiting_cycle(specs, plug.spec, streams)),
+    )
 
 
 def _running_commits(

@@ -68,6 +68,11 @@ def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[C
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     ignore: Any = lambda *_: None  # noqa: E731
     callbacks = CommitterCallbacks(
+        resume=lambda _stream, _portions: None,
+        hold=lambda _queue: None,
+        run_taken=lambda _calls: None,
+        set_intake=lambda _queues: None,
+        assignment=lambda: pytest.fail("no call streams"),
         run=ignore, release=lambda _: done.set(), on_error=ignore, full=ignore, tick=lambda: ticks.put("tick"),
         pace=lambda: AGES, run_step=ignore,
     )  # fmt: skip

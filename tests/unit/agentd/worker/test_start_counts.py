@@ -49,6 +49,11 @@ def keeper(
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=Broker())
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     answers = CommitterCallbacks(
+        resume=lambda _stream, _portions: None,
+        hold=lambda _queue: None,
+        run_taken=lambda _calls: None,
+        set_intake=lambda _queues: None,
+        assignment=lambda: pytest.fail("no call streams"),
         run=runnable.put, release=released.put, on_error=lambda _: None, full=lambda _: None, tick=lambda: None,
         pace=lambda: 3600.0, run_step=lambda *_: False,
     )  # fmt: skip

@@ -1,0 +1,142 @@
+"""Streams: calls whose values leave when they are yielded. Pure.
+
+A value is identified by its position. So are its messages and its index in a gather, and an attempt that
+follows another drops as many values as have left.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from datetime import datetime
+from itertools import count
+
+from agentd.worker.call.routing import CallOutput, CallRoute, accepts
+from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
+from flowctl.model.calls.plug_messages import ABSENT, absences, child_message, over_plug
+from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Plug, PlugKind
+
+CREDITS = 4
+"""Portions of values that an executor may send before the first of them has left."""
+
+
+class Stream:
+    """The values of one attempt. The worker's main thread adds them, and the committer's takes them."""
+
+    def __init__(self) -> None:
+        self.values: list[tuple[CallOutput, bool]] = []
+        """Those that are not committed, and whether each ends a portion."""
+        self.position = 0
+        """The position of the first of them."""
+        self.left: int | None = None
+        """How many values earlier attempts have passed on; None until that is read."""
+        self.sent = 0
+        """The number of messages for all values up to `position`."""
+        self.used: set[str] = set()
+        """The plugs that got a value."""
+        self.has_ended = False
+        self.is_announced = False
+        """Whether the committer knows that there are values."""
+        self.announce: Callable[[], None] | None = None
+        """Notifies the committer; without it, the values stay here and the executor never waits."""
+        self.send_credit: Callable[[], None] = lambda: None
+        self._added = self._repeated = 0
+        self.waited = 0.0
+        """Seconds for which its executor had no credit, except since `_waits_since`."""
+        self._portions, self._waits_since = 0, 0.0
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether its executor has no credit."""
+        return self._portions >= CREDITS
+
+    def restart(self) -> None:
+        """Drop as many values as were added: the attempt starts again in another executor."""
+        self._repeated, self.waited = self._added, 0.0
+
+    def add(self, value: CallOutput, *, ends_portion: bool, now: float) -> None:
+        """Add a yielded value."""
+        if self._repeated:
+            self._repeated -= 1
+            if ends_portion:
+                self.send_credit()
+            return
+        self._added += 1
+        self.values.append((value, ends_portion))
+        if ends_portion:
+            self._portions, self._waits_since = self._portions + 1, now
+        if self.announce and not self.is_announced:
+            self.is_announced = True
+            self.announce()
+
+    def remove(self, count: int, plugs: Sequence[Plug]) -> None:
+        """Remove the first values, which have left over these plugs."""
+        for value, _ in self.values[:count]:
+            names = [plug.name for plug in plugs if accepts(plug, value, None)]
+            self.sent += len(names)
+            self.used.update(names)
+        del self.values[:count]
+        self.position += count
+
+    def resume(self, portions: int, now: float) -> None:
+        """Let the executor send so many further portions."""
+        if self.is_waiting:
+            self.waited += now - self._waits_since
+        self._portions -= portions
+        for _ in range(portions):
+            self.send_credit()
+
+
+class StreamPlugs:
+    """The result plugs of a stream as of an assignment: a stream may outlast many changes."""
+
+    def __init__(
+        self, assignment: Assignment, route: CallRoute, message: Message, now: datetime
+    ) -> None:
+        self._now = now
+        names = [socket.name for socket in assignment.sockets if socket.id == route.socket.id]
+        plugs = [p for p in assignment.outbound if p.spec.source in names] if names else None
+        self.plugs = [
+            plug
+            for plug in (route.outbound if plugs is None else plugs)
+            if plug.spec.kind is PlugKind.RESULT
+        ]
+        self._assignment, self._socket, self._message = assignment, route.socket, message
+
+    def paced_queues(self) -> list[str]:
+        """Return the queues whose length the stream waits for."""
+        return [plug.queue for plug in self.plugs if plug.name not in self._assignment.unpaced]
+
+    def messages(
+        self, values: Sequence[CallOutput], start: int, outer: tuple[Gather, ...]
+    ) -> list[Outgoing]:
+        """Return the messages for values from a position on; `outer` are the scatters of the call."""
+        sent = []
+        for plug in self.plugs:
+            is_gathered = plug.name in self._assignment.gathered_streams
+            for position, value in zip(count(start), values):
+                if accepts(plug, value, None):
+                    sent.append(self._send(plug, position, UNKNOWN_TOTAL, value, outer))
+                elif is_gathered:
+                    sent.append(self._send(plug, position, UNKNOWN_TOTAL, _NO_VALUE, outer))
+        return sent
+
+    def end(self, total: int, used: set[str], outer: tuple[Gather, ...]) -> list[Outgoing]:
+        """Return the messages by which gathers learn the number of values: an empty last position."""
+        own, any_ = self._assignment.gathered_streams, self._assignment.gathering
+        ends = [
+            self._send(p, total, total + 1, _NO_VALUE, outer) for p in self.plugs if p.name in own
+        ]
+        unused = [plug for plug in self.plugs if plug.name in any_ - own - used]
+        return ends + absences(unused, self._message, outer)
+
+    def _send(
+        self, plug: Plug, position: int, total: int, value: CallOutput, outer: tuple[Gather, ...]
+    ) -> Outgoing:
+        place = Gather(self._socket.name, self._message.id, position, total, self._socket.id)
+        # Number 0 is that of the absence which a failed call sends.
+        child = child_message(plug, self._message, position + 1, value, (*outer, place))
+        return over_plug(plug, child, self._now)
+
+
+_NO_VALUE = CallOutput(b"null", ABSENT)

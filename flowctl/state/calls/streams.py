@@ -1,0 +1,79 @@
+"""The values that streams have passed on, by position. The last position is where a further attempt continues."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from itertools import accumulate
+
+from flowctl.model.calls.commits import Yielded
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId
+from flowctl.state.calls.outbox import forget, load_unsent, put
+from flowctl.state.db.bulk_sql import insert_new, look_up
+from flowctl.state.db.database import Repository, idempotent_writing, reading
+from flowctl.state.db.rows import delete, select
+from flowctl.state.db.traffic_tables import StreamValueRow
+
+_COLUMNS = ("call_id", "position", "content_type", "size", "body")
+_LAST = (
+    "SELECT call_id, position FROM stream_value WHERE call_id = {0} ORDER BY position DESC LIMIT 1"
+)
+_PAGE, _PAGE_BYTES = 1000, 1 << 20
+"""Limits of one read; a larger value is read alone."""
+_UNRECORDED = Value(b"", "")
+"""Stands for the last value of a call whose values are not recorded."""
+
+
+class Streams(Repository):
+    """Values of streams."""
+
+    @reading
+    def lengths(self, ids: Sequence[CallId]) -> dict[CallId, int]:
+        """Return how many values each of these calls has passed on."""
+        last = {row[0]: row[1] for row in look_up(self.database, _LAST, [(id_,) for id_ in ids])}
+        return {id_: last.get(id_, -1) + 1 for id_ in ids}
+
+    @reading
+    def unsent(self, ids: Sequence[CallId]) -> list[Outgoing]:
+        """Return the messages with values of these calls that the broker may not have."""
+        found = load_unsent(self.database, ids).items()
+        return [sent for id_, some in found for sent in some if sent.message.parent == id_]
+
+    @idempotent_writing
+    def commit(
+        self, batch: Sequence[Yielded], sent: Sequence[Outgoing], begin: Callable[[], object]
+    ) -> None:
+        """Record values with their messages, and delete the messages `sent` from the outbox.
+
+        `begin` writes the records of their calls, in the same transaction.
+        """
+        database, rows = self.database, []
+        begin()
+        forget(database, sent)
+        for part in batch:
+            kept = list(enumerate(part.values, part.start))
+            if not part.record:
+                is_own = StreamValueRow.call_id == part.call_id
+                delete(database, StreamValueRow, is_own, StreamValueRow.content_type == "")
+                kept = [(kept[-1][0], _UNRECORDED)]
+            rows += [
+                (part.call_id, at, value.content_type, len(value.body), value.body)
+                for at, value in kept
+            ]
+        insert_new(database, "stream_value", _COLUMNS, rows)
+        put(database, [(part.call_id, message) for part in batch for message in part.outgoing])
+
+    @reading
+    def page(self, ids: Sequence[CallId], start: int) -> tuple[list[Value], bool]:
+        """Return recorded values from a position on, and whether more may follow; one of the calls has any."""
+        row, order = StreamValueRow, (StreamValueRow.position,)
+        where = [row.call_id.in_(list(ids)), row.position >= start]
+        sizes = select(self.database, [row.size], *where, order=order, limit=_PAGE)
+        if not sizes:
+            return [], False
+        count = sum(total <= _PAGE_BYTES for total in accumulate(size for (size,) in sizes))
+        where.append(row.position < start + max(1, count))
+        found = select(self.database, [row.body, row.content_type], *where, order=order)
+        values = [Value(body, content_type) for body, content_type in found if content_type]
+        return values, len(found) < len(sizes) or len(found) == _PAGE
