@@ -18,6 +18,7 @@ POINTS = (
     "worker.committed",  # recorded, nothing published
     "worker.published",  # published and confirmed, nothing acknowledged
     "worker.acked",  # acknowledged, the outbox is not cleared
+    "worker.streamed",  # values of a running call are recorded, not published
     "worker.joined",  # a join took its values, nothing ran
     "worker.held",  # calls are stored for their partitions, their deliveries are not acknowledged
     "worker.taken",  # held calls have their lease, nothing ran

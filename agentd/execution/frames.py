@@ -33,6 +33,8 @@ class Kind(IntEnum):
     """The part of a CALL head that the following SHORT_CALL frames share."""
     SHORT_CALL = 5
     """Its head is the array of id, run, attempt and parent; its DONE omits the id and default values."""
+    CREDIT = 8
+    """A stream may send another portion of values."""
     READY = 10
     BROKEN = 11
     OUTPUT = 12

@@ -19,6 +19,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.call.routing import CallEnd, running_record
 from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
+from agentd.worker.commit.streams import commit_values, end_stream
 from agentd.worker.executors.batch_outcomes import divide
 from agentd.worker.intake.admission import Admission, Decisions
 from agentd.worker.intake.batching import OpenBatch, batch_of
@@ -247,6 +248,9 @@ class LocalQueue:
         return self._runners[call.route.queue].run(call)
 
     def _commit(self) -> None:
+        for commit in self._ended:
+            if commit.item.stream:
+                self._commit_stream(commit)
         batch, self._ended = [commit.finished for commit in self._ended], []
         if not batch:
             return
@@ -255,3 +259,9 @@ class LocalQueue:
         outgoing = [message for finished in batch for message in finished.outgoing]
         outgoing += [step for steps in committed.next_steps.values() for step in steps]
         self._add_committed(outgoing)
+
+    def _commit_stream(self, commit: Commit) -> None:
+        """Pass on the values of a stream, also of one that failed; no other call could run before its end."""
+        assignment = self._runners[commit.item.route.queue].assignment
+        self._add_committed(commit_values(self._control, assignment, [commit.item]).outgoing)
+        end_stream(self._control, assignment, commit)

@@ -114,7 +114,7 @@ class Python:
             task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
             return task.start(call, body, self._limit)  # type: ignore[no-any-return]
         result, offered = self._call(call["task"], call, body)
-        if not offered and type(result) in PLAIN:
+        if not offered and type(result) in PLAIN and "credits" not in call:
             content_type, body = write_value(result, self._limit)
             return Outcome(content_type, body)
         emitter = Emitter(wire, call, offered, self._limit)

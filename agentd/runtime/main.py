@@ -21,7 +21,7 @@ from .orderly_exit import THREAD_SECONDS, flush_files_at_exit, limit_wait_for_th
 from .outcome_frames import send_outcome
 from .process import die_with, lift, limit_resources
 from .values import Outcome, encode
-from .wire import BROKEN, READY, ROUTE, SETUP, SHORT_CALL, STOP, Wire
+from .wire import BROKEN, CREDIT, READY, ROUTE, SETUP, SHORT_CALL, STOP, Wire
 
 if TYPE_CHECKING:
     from .programs import Command
@@ -134,7 +134,7 @@ def _run_calls(wire: Wire, console: Console, source: Python | Command) -> None:
         kind, head, body = frame
         if kind == ROUTE:
             route = head
-        elif wire.may_begin():
+        elif kind != CREDIT and wire.may_begin():  # a credit is for a stream that has ended
             call = {**route, "id": head[0], "short": head} if kind == SHORT_CALL else head
             answer(wire, console, source, call, body)
             if source.is_spent:

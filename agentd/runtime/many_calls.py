@@ -30,7 +30,7 @@ from .outcome_frames import send_outcome
 from .process import allow_open_files
 from .running_call import RunningCall, current, own_call
 from .values import Outcome, encode
-from .wire import INTERRUPT, INTERRUPTED, STOP, Wire
+from .wire import CREDIT, INTERRUPT, INTERRUPTED, STOP, Wire
 
 
 class ManyCalls:
@@ -56,6 +56,7 @@ class ManyCalls:
     def serve(self) -> None:
         """Run calls until the executor is to exit."""
         allow_open_files()
+        self._wire.has_reader = True
         self._console.separate_calls()
         signal.signal(TIMEOUT, self._raise_in_blocking_call)
         self._events.run_for_thread = self._run_for_thread
@@ -72,6 +73,8 @@ class ManyCalls:
                 kind, head, body = frame
                 if kind == INTERRUPT:
                     self._interrupt(head)
+                elif kind == CREDIT:
+                    self._wire.grant(head)
                 else:
                     self._start(head, body)
         except BaseException as error:  # without this thread, all calls would wait forever
@@ -179,6 +182,7 @@ class ManyCalls:
                 place = stack_of(frame_of(call.thread))
                 self._report_place(call, place, is_thread=True)
                 raise_in(call.thread, type(call.error))
+                self._wire.grant(head)  # a stream that waits gets the exception when it wakes up
 
     def _cancel(self, call: RunningCall, task: Any) -> None:
         if call in self._uncancelled:

@@ -13,7 +13,7 @@ from .values import encode
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
 """Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
-_READS = ("result", "status", "progress", "done", "call", "trace", "cancel")
+_READS = ("result", "status", "progress", "done", "call", "trace", "cancel", "stream")
 _NO_WAITING = (
     "a task cannot wait for another call or read its state: its sends take effect when it returns. "
     "Call the plain function, let the other task send the next step, or connect them with a plug"
@@ -94,6 +94,10 @@ class Sends(sending.Dispatcher):
     async def acall(self, request: sending.Request) -> NoReturn:
         """Refuse to wait; nothing is sent."""
         self.call(request)
+
+    def send_stream(self, request: sending.Request) -> NoReturn:
+        """Refuse to wait; nothing is sent."""
+        raise RuntimeError(f"{request.task.name}.stream(): {_NO_WAITING}")
 
     def handle(self, _task: Any, call_id: str) -> SentCall:
         """Return a handle that has only the ID."""

@@ -7,11 +7,13 @@ import os
 import socket
 import struct
 import threading
+from collections.abc import Callable
 from typing import Any
 
 from .values import scan
 
 SETUP, CALL, STOP, ROUTE, SHORT_CALL = 1, 2, 3, 4, 5
+CREDIT = 8
 READY, BROKEN, OUTPUT, YIELD, DONE, FAILED, EMIT, INTERRUPTED = 10, 11, 12, 13, 14, 15, 16, 17
 INTERRUPT, BLOCKED = 30, 31
 
@@ -24,11 +26,16 @@ _CHUNK = 64 << 10
 class Wire:
     """Frames in and out of the socket; writing is safe in any thread and in signal handlers."""
 
+    has_reader = False
+    """Whether frames are received while calls run."""
+
     def __init__(self, connection: socket.socket, permits: int = -1) -> None:
         self._socket, self._permits = connection, permits
         self._buffer, self._sending = bytearray(), False
         self._lock = threading.RLock()
         self._waiting: collections.deque[tuple[bytes, list[int]]] = collections.deque()
+        self.streams: dict[str, Callable[[], None]] = {}
+        """What a CREDIT frame calls, by the ID of a running call."""
 
     def receive(self) -> tuple[int, Any, bytes] | None:
         """Return the next frame, or None when the worker is gone."""
@@ -44,6 +51,29 @@ class Wire:
         payload = bytes(buffer[start:end])
         del buffer[:end]
         return kind, about, payload
+
+    def read_credits(self) -> None:
+        """Wait for data and handle its CREDIT frames; the others are left for `receive`."""
+        buffer, start = self._buffer, 0
+        if not self._fill(len(buffer) + 1):
+            os._exit(70)
+        while len(buffer) - start >= _FIXED:
+            kind, head, body = FRAME.unpack_from(buffer, start)
+            end = start + _FIXED + head + body
+            if kind == CREDIT and end <= len(buffer):
+                self.grant(scan(buffer[start + _FIXED : end].decode(), 0)[0])
+                del buffer[start:end]
+            else:
+                start = end
+
+    def grant(self, head: dict[str, Any]) -> None:
+        """Handle a CREDIT frame; its call may have ended."""
+        if grant := self.streams.get(head["id"]):
+            grant()
+
+    def fileno(self) -> int:
+        """Return the descriptor of the socket."""
+        return self._socket.fileno()
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
         """Send a frame whose head is a JSON text; ends the process when the worker is gone."""

@@ -83,7 +83,7 @@ class Worker:
         """The window of the executors from which the prefetch was last derived."""
         self._has_timeouts, self._partitions = False, PartitionIntake()
         callbacks = ExecutorCallbacks(
-            self._on_ended, self._on_returned, self._on_ready, self._on_broken
+            self._on_ended, self._on_returned, self._on_ready, self._on_broken, self._on_yielded
         )
         self._executors = BatchManager(self._selector, self._make_executor, callbacks, self._clock)
         self._code = LoadedCode(self._executors.pool, identity.status, self._clock)
@@ -128,6 +128,11 @@ class Worker:
             release=lambda calls: inbox.run(partial(self._release, calls)),
             on_error=inbox.callback_for(partial(self._set_error, "committer")),
             full=inbox.callback_for(self._reporter.wait_for),
+            resume=lambda stream, portions: inbox.run(
+                lambda: stream.resume(portions, self._clock.monotonic())
+            ),
+            hold=inbox.callback_for(self._reporter.hold_streams),
+            assignment=self._latest_assignment,
             tick=self._watcher.tick,
             pace=lambda: self._watcher.pace,
         )
@@ -264,6 +269,10 @@ class Worker:
             self._setup, self._identity, self._executors.callbacks, self._clock, number
         )
 
+    def _latest_assignment(self) -> Assignment:
+        assert self._setup is not None  # no call arrives before the first one
+        return self._setup
+
     def _timeout(self) -> float:
         return self._setup.processor.spec.timeout if self._setup else 0.0
 
@@ -372,6 +381,9 @@ class Worker:
         if 1.5 * self._window < self._executors.window():
             self._set_prefetch()
 
+    def _on_yielded(self, item: ActiveCall) -> None:
+        self._committer.stream(item)
+
     def _on_returned(self, items: Sequence[ActiveCall]) -> None:
         self._admission.put_back(items)
 
@@ -401,6 +413,7 @@ class Worker:
         self._timeout_at = inf
         if self.shutdown.has_begun and not self._executors.has_batches:
             self._executors.pool.stop()
+            self._committer.queue_watch.is_off = True
         if self.shutdown.is_cut_short:
             self._executors.cut_short()
         self._executors.maintain(self._timeout())

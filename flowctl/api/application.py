@@ -55,11 +55,8 @@ Handler = Callable[[Request], Awaitable[Response]]
 
 def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Streams]:
     """Return the application, and its streams, which must be ended before the server."""
-    calls, reading, streams = (
-        CallHandlers(session, limits),
-        ReadHandlers(session),
-        Streams(session, limits),
-    )
+    streams = Streams(session, limits)
+    calls, reading = CallHandlers(session, limits, streams), ReadHandlers(session)
 
     async def description(request: Request) -> Response:
         def read() -> Schema:
@@ -92,6 +89,7 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
         Route("/openapi.json", description),
         Route("/v1/networks/{network}/sockets/{socket}", calls.call, methods=["POST"]),
         Route("/v1/calls/{name}/result", calls.result),
+        Route("/v1/calls/{name}/values", calls.values),
         Route("/v1/calls/{name}", call, methods=["GET", "DELETE"]),
         Route("/v1/logs", reading.logs),
         Route(_STREAM, streams.events),

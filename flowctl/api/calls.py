@@ -14,6 +14,7 @@ from flowctl.api import inputs
 from flowctl.api.access import Limits, body_of, call_id_of, check, check_socket, token_of
 from flowctl.api.documents import json_response
 from flowctl.api.problems import RejectedInput, response_of, result_address
+from flowctl.api.streams import END, EVENT_STREAM, Streams, start_of
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, NotFound, TimedOut, Unavailable
@@ -28,7 +29,9 @@ from flowctl.services.calls import calls, cancellations, http_bodies, queued
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
+from flowctl.services.calls.streams import StreamReader, is_stream
 from flowctl.services.cluster import health
+from flowctl.services.control import Control
 
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)
 _ASYNC = re.compile(r"(?:^|,)\s*respond-async\s*(?:,|;|$)", re.IGNORECASE)
@@ -45,8 +48,8 @@ _FOLLOWED = 10_000
 class CallHandlers:
     """Handlers for calls."""
 
-    def __init__(self, session: ClientSession, limits: Limits) -> None:
-        self._session = session
+    def __init__(self, session: ClientSession, limits: Limits, streams: Streams) -> None:
+        self._session, self._streams = session, streams
         self._limits = limits
         self._missing = lru_cache(_FOLLOWED)(lambda call_id: MissingCall([call_id]))
 
@@ -69,7 +72,7 @@ class CallHandlers:
             await asyncio.to_thread(authorize)  # before anything large is read
         body = await body_of(request, self._limits)
 
-        def begin() -> PendingCall:
+        def begin() -> PendingCall | StreamReader:
             # All in one thread: each change of threads costs as much as a query.
             token = authorize()
             # With the token, as programs do not know the keys of others.
@@ -79,14 +82,23 @@ class CallHandlers:
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, options))
             requester = self._session.requester
+            if is_stream(socket) and _accepts_events(request):
+                start = start_of(request)
+                return StreamReader(
+                    self._session.control, requester.send(socket, payloads, options), start
+                )
             return requester.send(socket, payloads, options, will_wait=requester.is_idle)
 
         seconds = self._wait_limit(preference)
         with within(seconds):
             pending = await asyncio.to_thread(begin)
-            if is_async:
-                return _accepted_response(pending.ids[-1])
-            return await self._answer(pending, seconds)
+            if not isinstance(pending, StreamReader):
+                return (
+                    _accepted_response(pending.ids[-1])
+                    if is_async
+                    else await self._answer(pending, seconds)
+                )
+        return self._streams.values(pending, authorize)
 
     def _checked_input(
         self, request: Request, body: bytes, *, is_awaited: bool
@@ -158,6 +170,28 @@ class CallHandlers:
         answer = await asyncio.to_thread(look)
         return _result(answer) if answer else _accepted_response(call_id)
 
+    async def values(self, request: Request) -> Response:
+        """Return the values of a stream as server-sent events; `Last-Event-ID` continues after one."""
+        call_id = call_id_of(request)
+
+        def authorize() -> Control:
+            token = token_of(self._session, request)
+            control = self._session.control
+            try:
+                call = calls.find(control, call_id)
+            except NotFound:  # it may be queued; this is repeated before anything of it is sent
+                if not token.sockets:
+                    check(token, Right.READ, next(iter(token.networks), ""))
+            else:
+                check_socket(token, Right.READ, call.network, call.socket)
+            return control.limit_to(token)
+
+        control = await asyncio.to_thread(authorize)
+        if request.headers.get("last-event-id") == END:
+            return Response(status_code=204)  # by which a browser stops connecting again
+        reader = StreamReader(control, RecordedCall(call_id), start_of(request))
+        return self._streams.values(reader, authorize)
+
     async def cancel(self, request: Request) -> Response:
         """Cancel a call: 204, or 202 if a worker that does not respond may still run it."""
         call_id = call_id_of(request)
@@ -176,6 +210,11 @@ class CallHandlers:
 
         gone = await asyncio.to_thread(act)
         return _accepted_response(call_id) if gone.unconfirmed else Response(status_code=204)
+
+
+def _accepts_events(request: Request) -> bool:
+    accepted = request.headers.get("accept", "").lower() or "*/*"
+    return any(kind in accepted for kind in (EVENT_STREAM, "text/*", "*/*"))
 
 
 def _accepted_response(call_id: CallId) -> Response:

@@ -70,6 +70,15 @@ def _of_calls() -> dict[str, Schema]:
             "parameters": [call],
             "get": _read_operation("get_result", "Get the result of a call", results),
         },
+        "/v1/calls/{id}/values": {
+            "parameters": [call],
+            "get": _read_operation(
+                "follow_values",
+                "Follow the values of a stream (server-sent events)",
+                {"200": VALUES, "204": {"description": "Last-Event-ID is that of the last event"}},
+                LAST_VALUE,
+            ),
+        },
     }
 
 
@@ -231,3 +240,11 @@ _LISTING: Schema = {
     "description": "The objects, as `flowctl ls -o json` prints them",
     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Listing"}}},
 }
+
+
+VALUES: Schema = {
+    "description": "One event per value: `id` is its position, `data` its JSON (event `bytes`: a Base64 string)."
+    " The last event is `end` with the result, `failed` with the failure, or `problem` if the server cannot continue",
+    "content": {"text/event-stream": {}},
+}
+LAST_VALUE = header("Last-Event-ID", "Continue after the value with this id")

@@ -10,7 +10,9 @@ from hashlib import sha256
 
 from flowctl import __version__
 from flowctl.api.fixed_operations import (
+    LAST_VALUE,
     PROBLEM,
+    VALUES,
     Schema,
     accepted_response,
     fixed_operations,
@@ -20,6 +22,7 @@ from flowctl.api.fixed_operations import (
 from flowctl.api.references import as_components
 from flowctl.model.calls.joining import needs, takes
 from flowctl.model.networks.flow import Argument, Socket, Task
+from flowctl.services.calls.streams import is_stream
 
 _TYPES: Mapping[str, Schema] = {
     "int": {"type": "integer"},
@@ -142,10 +145,13 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
                 "Requests with the same key run the function once, while its call is on record",
             ),
             *_named_parameters(socket),
+            *[LAST_VALUE] * is_stream(socket),
         ],
         "requestBody": _request_body(socket, name, components),
         "responses": {
-            "200": {
+            "200": VALUES
+            if is_stream(socket)
+            else {
                 "description": "The result of the function",
                 "content": _content(
                     as_components(_schemas(socket)[1], f"{name}-result", components)

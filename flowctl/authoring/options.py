@@ -116,6 +116,7 @@ class TaskOptions(TypedDict, total=False):
     catchup: Literal["skip", "once", "all"]
     overlap: Literal["allow", "skip", "queue-one"]
     paused: bool
+    stream: bool
     wait: Literal["all"]
     routes: Mapping[str, str]
     """router: the method of each route; they replace the decorated one."""

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from datetime import datetime, timedelta
 from math import inf
@@ -34,7 +34,6 @@ from flowctl.model.states import CallStatus
 from flowctl.planning.schedule import due_text, next_due
 from flowctl.portable import sending
 from flowctl.portable.app import App, Task
-from flowctl.portable.scalar_types import Converter
 from flowctl.services.calls import calls, outcomes
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.local import imported_code, run_recipe
@@ -208,13 +207,13 @@ class LocalFlow:
         socket: Socket,
         value: Payload,
         options: SendOptions,
-        result: Converter | None = None,
+        task: Task[..., Any] | None = None,
         ids: Sequence[CallId] = (),
     ) -> Handle[Any]:
         with self._lock:
             pending = self._enqueue(socket, value, options, ids)
             self._run(self._queue.now)
-        return _LocalHandle(self, pending, result)
+        return _LocalHandle(self, pending, task)
 
     def _enqueue(
         self, socket: Socket, value: Payload, options: SendOptions, ids: Sequence[CallId] = ()
@@ -276,8 +275,9 @@ class LocalFlow:
 class _LocalHandle(Handle[Any]):
     """Waits by moving the clock."""
 
-    def __init__(self, flow: LocalFlow, pending: PendingCall, converter: Converter | None) -> None:
-        super().__init__(flow._session, pending, None, converter)
+    def __init__(self, flow: LocalFlow, pending: PendingCall, task: Task[..., Any] | None) -> None:
+        converters = (task.signature.result, task.signature.yields) if task else ()
+        super().__init__(flow._session, pending, None, *converters)
         self._flow = flow
 
     def result(self, timeout: Duration | None = None) -> Any:
@@ -288,6 +288,18 @@ class _LocalHandle(Handle[Any]):
 
     async def aresult(self, timeout: Duration | None = None) -> Any:
         return self.result(timeout)
+
+    def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
+        with self._flow._lock:
+            self._flow._wait(self._pending, timeout_seconds(timeout))
+        with self._flow._with_cause():
+            yield from super().stream(start=start)
+
+    async def astream(
+        self, timeout: Duration | None = None, *, start: int = 0
+    ) -> AsyncIterator[Any]:
+        for value in self.stream(timeout, start=start):
+            yield value
 
     def cancel(self, *, run: bool = False) -> bool:
         is_confirmed = super().cancel(run=run)
@@ -304,10 +316,10 @@ class _Dispatcher(sending.Dispatcher):
         task, flow = request.task, self._flow
         options = SendOptions(key=request.key, delay=delay_seconds(request.delay), is_checked=True)
         value = arguments(request.arguments)
-        return flow._send(flow._socket(task), value, options, task.signature.result)
+        return flow._send(flow._socket(task), value, options, task)
 
     def handle(self, task: Task[..., Any], call_id: str) -> Handle[Any]:
-        return _LocalHandle(self._flow, recorded_call(call_id), task.signature.result)
+        return _LocalHandle(self._flow, recorded_call(call_id), task)
 
 
 def _for_test(spec: ProcessorSpec) -> ProcessorSpec:

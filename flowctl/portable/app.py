@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import inspect
 import sys
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import AsyncIterator, Coroutine, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -84,8 +84,8 @@ class Sender(Generic[P, R]):
         """Return a sender with options; the task itself is unchanged.
 
         `delay` holds the call back, for a duration or until a time. All sends with one `key` run the task once.
-        `timeout` limits how long `call` waits; the call itself continues. A batch function names with
-        `parent` which of its calls sends.
+        `timeout` limits how long `call` waits, and `stream` for each value; the call itself continues.
+        A batch function names with `parent` which of its calls sends.
         """
         if not isinstance(key, (str, type(None))):
             raise TypeError(f"the key must be text, got {key!r}")
@@ -108,6 +108,18 @@ class Sender(Generic[P, R]):
     async def acall(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Do the same as `call`, without blocking the event loop."""
         return await sending.dispatcher().acall(self._request(args, kwargs))  # type: ignore[no-any-return]
+
+    def stream(self, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[Any]:
+        """Send a call of a task with `stream=True`, and return an iterator of its values."""
+        request = self._request(args, kwargs)
+        return sending.dispatcher().send_stream(request).stream(request.timeout)  # type: ignore[no-any-return]
+
+    async def astream(self, /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[Any]:
+        """Yield the same as `stream`, without blocking the event loop."""
+        request = self._request(args, kwargs)
+        handle = await sending.dispatcher().asend_stream(request)
+        async for value in handle.astream(request.timeout):
+            yield value
 
     def _request(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> sending.Request:
         task = self._task

@@ -40,6 +40,14 @@ class Dispatcher(ABC):
         """Send a call, and return its result."""
         return self.send(request).result(request.timeout)
 
+    def send_stream(self, request: Request) -> Any:
+        """Do the same as `send`, for a sender that iterates over the values."""
+        return self.send(request)
+
+    async def asend_stream(self, request: Request) -> Any:
+        """Do the same as `send_stream`; a dispatcher that blocks replaces this."""
+        return self.send_stream(request)
+
     async def asend(self, request: Request) -> Any:
         """Do the same as `send`; a dispatcher that blocks replaces this."""
         return self.send(request)

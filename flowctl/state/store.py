@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.outbox import Outbox
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.retried_calls import RetriedCalls
+    from flowctl.state.calls.streams import Streams
     from flowctl.state.calls.timers import Timers
     from flowctl.state.calls.unrun_calls import UnrunCalls
     from flowctl.state.db.change_notifications import ChangeListener
@@ -102,6 +103,8 @@ class Traffic:
     """Calls that wait for their partition, their turn or a decision."""
     partitions: Partitions = _repository("calls.partitions", "Partitions")
     """Decides which held call of a socket with a limit, `fair` or `debounce` runs next."""
+    streams: Streams = _repository("calls.streams", "Streams")
+    """Values that streams have passed on."""
     owners: CallOwners = _repository("calls.call_owners", "CallOwners")
     """Which worker runs a call, and the messages of long calls."""
     cancels: Cancels = _repository("calls.cancels", "Cancels")

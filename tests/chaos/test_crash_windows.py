@@ -1,5 +1,6 @@
 """Every crash window by name: a kill exactly there loses nothing and doubles nothing."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -45,9 +46,11 @@ def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path
     env = {"FLOWCTL_FAILPOINT": f"{point}:kill:1:{mark}", "FLOWCTL_CLAIM_AFTER": "1"}
     cluster = Cluster(tmp_path, agents=1, slots=8, env=env)
     journal = tmp_path / "journal"
-    text = recipe(journal, concurrency=1)
+    text, plugs = recipe(journal, concurrency=1), PLUGS
     if point == "worker.claimed":
         text = with_long_call(text)
+    if point == "worker.streamed":
+        text, plugs = with_stream(text), [PLUGS[0], f"{PLUGS[1]}#1"]
     if point == "worker.joined":
         text = with_join(text)
     if point in ("worker.held", "worker.taken"):
@@ -62,7 +65,7 @@ def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path
             until(mark.exists, f"{point} is reached")
             until(lambda: count_finished(control) >= CALLS, "all calls end")
             drain(control)
-            verdict = judge(numbers, {}, results(control), PLUGS, journal)
+            verdict = judge(numbers, {}, results(control), plugs, journal)
     finally:
         cluster.stop()
     assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], []), verdict.sentence()
@@ -85,3 +88,10 @@ def with_join(text: str) -> str:
         "  - {from: two.step, to: pair.add, argument: right}\n"
     )
     return text.replace("plugs:\n", JOIN.strip("\n") + "\nplugs:\n" + plugs)
+
+
+def with_stream(text: str) -> str:
+    """Let the second stage pass on its value as a stream."""
+    first, second, rest = re.split(r"(?m)^(?=  two:|  three:)", text)
+    second = second.replace("return n", "yield n").replace("{step: step}", "{step: {stream: true}}")
+    return first + second + rest

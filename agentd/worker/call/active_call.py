@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
+from math import inf
 
 from msgspec import Struct, field
 
 from agentd.worker.call.emitted_events import EmittedEvents
 from agentd.worker.call.masking import NO_SECRETS, Mask
 from agentd.worker.call.routing import CallOutput, CallRoute
+from agentd.worker.call.streams import Stream
 from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.held_calls import Place
@@ -110,6 +112,8 @@ class ActiveCall(Struct):
     """For a held call that this worker has taken, its row; it has no delivery."""
     has_expired: bool = False
     """It expired while it was held."""
+    stream: Stream | None = None
+    """Its values, if they leave when they are yielded."""
 
     def move(self, state: CallState) -> None:
         """Change its state.
@@ -130,6 +134,8 @@ class ActiveCall(Struct):
         """Move a running call back to READY, to run the same attempt again: another call ended its executor."""
         self.move(CallState.READY)
         self.outputs, self.yielded, self.transcript = None, 0, None
+        if self.stream:
+            self.stream.restart()
 
     @property
     def may_be_duplicate(self) -> bool:
@@ -153,6 +159,13 @@ class ActiveCall(Struct):
         """Return the seconds that it may run, 0 for any: those of its socket, or else `default`."""
         own = self.route.socket.spec.timeout
         return default if own is None else own
+
+    def time_out_at(self, default: float) -> float:
+        """Return when it exceeds its time limit, in monotonic seconds; a stream's waiting does not count."""
+        due = self.started + (self.time_limit(default) or inf)
+        if self.stream is None:
+            return due
+        return inf if self.stream.is_waiting else due + self.stream.waited
 
     def merge(self, delivery: Delivery) -> bool:
         """Add another delivery of the message; return whether it is a duplicate to be acknowledged.
@@ -193,6 +206,8 @@ def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) 
     item = ActiveCall([delivery.tag], message, route, received_at, input=message)
     item.redelivered = delivery.redelivered
     item.suspect = delivery.deliveries > DOUBTED_AFTER
+    if route.socket.spec.stream and not message.canvas:  # a step has one result: the list of values
+        item.stream = Stream()
     if message.content_type == ARGUMENTS:
         item.input, item.named = Value(message.body), True
     return item

@@ -69,6 +69,8 @@ class CallEnd(msgspec.Struct):
     """Seconds before the next attempt, as requested by the exception."""
     sends: Sends = ()
     """The calls that the function sent; they take effect only if it succeeds."""
+    is_stream: bool = False
+    """The outputs have left while the call ran."""
 
 
 @dataclass(frozen=True)
@@ -179,7 +181,7 @@ def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
 def _route_success(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
 ) -> Finished:
-    sent = _outputs(route, message, outcome) if route.outbound else []
+    sent = _outputs(route, message, outcome) if route.outbound and not outcome.is_stream else []
     call = _call(route, message, CallStatus.FINISHED, received_at, outcome, outputs=len(sent))
     return Finished(
         call=call,
@@ -230,7 +232,7 @@ def _send(
     sent: list[Outgoing] = []
     source = route.socket
     for plug in _plugs_for(route, outcome):
-        mine = [output for output in outputs if _accepts(plug, output, outcome.routes)]
+        mine = [output for output in outputs if accepts(plug, output, outcome.routes)]
         for index, output in enumerate(mine):
             gathers = _inherited_gathers(message, outcome)
             if outcome.scatter:
@@ -241,7 +243,8 @@ def _send(
     return sent
 
 
-def _accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
+def accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
+    """Return whether an output goes over a plug; `routes` are those that its call chose."""
     if output.plug is None and routes is None:
         return True
     targets = {plug.spec.target, named_target(plug.spec)}
@@ -274,7 +277,7 @@ def _route_retry(
     return Finished(
         call=call,
         outgoing=(Outgoing(queue=route.queue, message=again, delay=delay),),
-        events=(_event(call, "retried", note, outcome.finished_at),),
+        events=(call_event(call, "retried", note, outcome.finished_at),),
     )
 
 
@@ -302,7 +305,7 @@ def _route_failure(
     call = msgspec.structs.replace(call, failure=failure)
     if is_dead:
         sent.append(_dead(dead_queue(route.socket.queue), route.queue, message, failure))
-    event = _event(call, "failed", _summary(failure), outcome.finished_at)
+    event = call_event(call, "failed", _summary(failure), outcome.finished_at)
     return Finished(
         call=call,
         outgoing=tuple(sent),
@@ -328,7 +331,7 @@ def _route_cancellation(
     return Finished(
         call=msgspec.structs.replace(call, failure=failure),
         outgoing=tuple(sent),
-        events=(_event(call, "cancelled", failure.message, outcome.finished_at),),
+        events=(call_event(call, "cancelled", failure.message, outcome.finished_at),),
         record=route.processor.spec.track != "none",
     )
 
@@ -384,7 +387,8 @@ def waiting_record(route: CallRoute, message: Message, *, received_at: datetime)
     return msgspec.structs.replace(call, finished_at=None)
 
 
-def _event(call: Call, action: str, note: str, at: datetime) -> Event:
+def call_event(call: Call, action: str, note: str, at: datetime) -> Event:
+    """Return an event of a call."""
     return Event(
         id=0, at=at, kind="call", object=call.id, action=action, note=note,
         network=call.network, run_id=call.run_id,

@@ -13,9 +13,11 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.routing import CallEnd, skip
+from agentd.worker.call.streams import Stream
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
 
 
@@ -28,7 +30,7 @@ class Commit(Struct):
 
 def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     """Return what to record and send for a call that has ended."""
-    outcome.gathers = item.gathers
+    outcome.gathers, outcome.is_stream = item.gathers, item.stream is not None
     jitter = random.random()  # jitter, not a secret
     finished = finish_call(item.route, item.message, outcome, item.received_at, jitter)
     finished.is_reported = item.is_recorded
@@ -71,6 +73,12 @@ class CommitterCallbacks:
     """Why state or broker are unavailable; empty when they answer again."""
     full: Callable[[str], None]
     """Outputs wait for this full queue; empty when none do."""
+    resume: Callable[[Stream, int], None]
+    """This stream may send so many further portions."""
+    hold: Callable[[str], None]
+    """Streams wait for this long queue; empty when none do."""
+    assignment: Callable[[], Assignment]
+    """Return the latest assignment."""
     tick: Callable[[], None]
     """Called periodically and after `wake`; may use the database."""
     pace: Callable[[], float]

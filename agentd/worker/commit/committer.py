@@ -25,6 +25,7 @@ from agentd.worker.commit.outputs import OutputBatch, Outputs
 from agentd.worker.commit.recording import record
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
+from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream
 from agentd.worker.commit.timers import TimerThread
 from agentd.worker.commit.work_queue import WorkQueue
 from agentd.worker.intake.consumer import Consumer
@@ -32,7 +33,7 @@ from agentd.worker.intake.partition_demand import Demand
 from flowctl.errors import FlowError, Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.calls import Answer, Call, Event
-from flowctl.model.calls.commits import Claim
+from flowctl.model.calls.commits import Claim, Committed
 from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
@@ -63,7 +64,9 @@ class Committer:
         self._outputs = Outputs(control, self._acknowledge, callbacks.on_error, callbacks.full)
         self._timers = TimerThread(control, consumer.queues)
         self._held = HeldCallFeed(control, worker, callbacks.run_taken, callbacks.set_intake)
+        self.queue_watch = QueueWatch(control, callbacks.resume, callbacks.hold)
         handlers = (
+            self._commit_values,
             self._held.set_demand,
             self._held.give_back,
             self._duplicates.release,
@@ -117,6 +120,10 @@ class Committer:
         committed at once.
         """
         self._queue.add_outcomes(commits, linger)
+
+    def stream(self, item: ActiveCall) -> None:
+        """Record and send the values that this call has yielded."""
+        self._queue.add(self._commit_values, [item])
 
     def wake(self) -> None:
         """Call `tick` now, because something changed."""
@@ -214,7 +221,7 @@ class Committer:
         reach("worker.executed")
         sent = [*sent, *_outbox_entries(commit.item for commit in commits)]
         began = self._control.clock.monotonic()
-        committed = self._retry(lambda: record(self._control, commits, sent))
+        committed = self._retry(lambda: self._record(commits, sent))
         if committed is None:
             return
         took = began, self._control.clock.monotonic()
@@ -250,6 +257,26 @@ class Committer:
             self._held.forget(commit.item.place for commit in commits)
         if self._duplicates.has_leases:
             self._retry(lambda: self._duplicates.release(c.item.message.id for c in commits))
+
+    def _record(self, commits: list[Commit], sent: list[Outgoing]) -> Committed:
+        if streams := [commit for commit in commits if commit.item.stream]:
+            self._commit_values([commit.item for commit in streams])
+            for commit in streams:
+                end_stream(self._control, self._callbacks.assignment(), commit)
+        return record(self._control, commits, sent)
+
+    def _commit_values(self, items: list[ActiveCall]) -> None:
+        assignment, sent = self._callbacks.assignment(), self._queue.take_sent()
+        try:
+            done = commit_values(self._control, assignment, items, sent)
+        except Unavailable:
+            self._queue.add_sent(sent)
+            raise
+        reach("worker.streamed")
+        self._reply(done.notices())
+        batch = OutputBatch([], self._without_timers(done.outgoing), streams=done.calls)
+        batch.on_confirmed = partial(self.queue_watch.add, done.credits)
+        self._outputs.publish(batch)
 
     def _without_timers(self, committed: list[Outgoing]) -> list[Outgoing]:
         """Return the messages to publish now; the commit has stored those with a delay as timers."""
@@ -351,7 +378,10 @@ class Committer:
             self._queue.add(self._end_late, [batch])
         elif batch.outgoing:
             self._queue.add_sent(batch.outgoing)
-        self._callbacks.release(batch.items)
+        if batch.on_confirmed:
+            batch.on_confirmed()
+        else:
+            self._callbacks.release(batch.items)
 
     def _ack(self, items: list[ActiveCall], *, later: bool = False) -> None:
         if tags := [tag for item in items for tag in item.take_tags()]:

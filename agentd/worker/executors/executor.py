@@ -9,6 +9,7 @@ from typing import Any, Protocol
 from agentd.execution.frames import Frame
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
+from agentd.worker.call.streams import CREDITS
 from agentd.worker.executors.process import ExecutorProcess
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Message
@@ -29,6 +30,8 @@ class ExecutorCallbacks:
     """An executor has loaded the user's code; the head of its READY frame."""
     broken: Callable[[str], None]
     """Executors cannot start, with the reason."""
+    yielded: Callable[[ActiveCall], None] | None = None
+    """This stream has values; if None, streams keep them until their calls end."""
 
 
 class Executor(Protocol):
@@ -121,6 +124,8 @@ def call_head(call: ActiveCall) -> dict[str, Any]:
     }
     if call.members:
         head["batch"] = [(call_head(member), len(member.input.body)) for member in call.members]
+    if call.stream:
+        head["credits"] = CREDITS if call.stream.announce else 0
     if message.traceparent:
         head["traceparent"] = message.traceparent
     return {**head, "parts": call.parts} if call.parts else head

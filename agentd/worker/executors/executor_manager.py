@@ -8,6 +8,7 @@ from __future__ import annotations
 import logging
 import selectors
 from collections.abc import Callable, Collection, Sequence
+from functools import partial
 from math import inf
 from operator import attrgetter
 from typing import Any
@@ -83,11 +84,20 @@ class ExecutorManager:
         executor = self.pool.choose(now, self._ahead, self._packed)
         if executor is None:
             return False
+        if call.stream and self._callbacks.yielded:
+            call.stream.announce = partial(self._callbacks.yielded, call)
+            call.stream.send_credit = partial(self._send_credit, call)
         if self.pool.limit and self.pool.suspects.separate(call):
             return True
         executor.take(call, now)
         self._unflushed.add(executor)
         return True
+
+    def _send_credit(self, call: ActiveCall) -> None:
+        for executor in self.pool.busy_executors():
+            if id(call) in map(id, executor.calls):
+                executor.process.send(Kind.CREDIT, {"id": call.message.id})
+                self.pool.flush(executor)
 
     def flush(self) -> bool:
         """Send the calls that were taken; return whether there were any."""

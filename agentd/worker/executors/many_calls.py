@@ -46,6 +46,8 @@ class ConcurrentExecutor:
         self._by_limit: defaultdict[float | None, OrderedDict[str, ActiveCall]]
         self._by_limit = defaultdict(OrderedDict)
         """The calls that were not interrupted, oldest first, by the `timeout` of their socket."""
+        self._overdue: dict[str, ActiveCall] = {}
+        """Streams that have left this order, because the time that they wait does not count."""
         self._interruptions: dict[str, Interruption] = {}
         self._deadline = inf
         """No interruption has an earlier one."""
@@ -126,14 +128,18 @@ class ConcurrentExecutor:
     def timeout_due(self, limit: float) -> float:
         """Return when the next call exceeds its time limit, or its grace period."""
         due = min([self._deadline, *(_due(calls, limit) for calls in self._by_limit.values())])
+        if self._overdue:
+            due = min(due, *(call.time_out_at(limit) for call in self._overdue.values()))
         return due if due == inf else ceil(due / _STEP) * _STEP
 
     def end_late(self, now: float, limit: float) -> None:
         """Interrupt late calls; report those that outlast their grace period, and retire."""
         for calls in list(self._by_limit.values()):
             while now >= _due(calls, limit):
-                call = next(iter(calls.values()))
-                self._interrupt(call, partial(_timeout, call.time_limit(limit)), is_timeout=True)
+                call_id, call = calls.popitem(last=False)
+                self._overdue[call_id] = call
+        for call in [call for call in self._overdue.values() if now >= call.time_out_at(limit)]:
+            self._interrupt(call, partial(_timeout, call.time_limit(limit)), is_timeout=True)
         stuck = [name for name, item in self._interruptions.items() if now >= item.deadline]
         if stuck and self.process.phase is Phase.READY:
             number = self.process.number
@@ -179,7 +185,7 @@ class ConcurrentExecutor:
 
     def _interrupt(self, call: ActiveCall, outcome: MakeOutcome, is_timeout: bool = False) -> None:
         call_id = call.message.id
-        del self._by_limit[call.route.socket.spec.timeout][call_id]
+        self._stop_timing(call)
         self._interruptions[call_id] = Interruption(partial(outcome, call, self._clock), inf)
         self._set_deadline(self._interruptions[call_id], ANSWER_SECONDS)
         self.process.send(Kind.INTERRUPT, {"id": call_id, "is_timeout": is_timeout})
@@ -196,10 +202,14 @@ class ConcurrentExecutor:
         call_id = call.message.id
         del self._calls[call_id]
         if not self._interruptions.pop(call_id, None):
-            del self._by_limit[call.route.socket.spec.timeout][call_id]
+            self._stop_timing(call)
         call.move(CallState.ENDED)
         self._return_behind()
         return call, outcome
+
+    def _stop_timing(self, call: ActiveCall) -> None:
+        if not self._overdue.pop(call.message.id, None):
+            del self._by_limit[call.route.socket.spec.timeout][call.message.id]
 
     def _return_behind(self) -> None:
         if self._behind:

@@ -35,11 +35,13 @@ def handle_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd | None
         stream, omitted = str(frame.head.get("stream", "stdout")), frame.head.get("dropped") or 0
         take_output(item, stream, frame.body.decode(errors="replace"), omitted)
     elif frame.kind is Kind.YIELD:
-        item.outputs = item.outputs or []
-        item.outputs.append(
-            CallOutput(frame.body, str(frame.head["content_type"]), frame.head.get("plug"))
-        )
-        item.yielded += len(frame.body) + _OUTPUT
+        output = CallOutput(frame.body, str(frame.head["content_type"]), frame.head.get("plug"))
+        if item.stream:
+            item.stream.add(output, ends_portion="credit" in frame.head, now=clock.monotonic())
+        else:
+            item.outputs = item.outputs or []
+            item.outputs.append(output)
+            item.yielded += len(frame.body) + _OUTPUT
     elif frame.kind is Kind.EMIT:
         index = frame.head.get("member", -1)
         item = item.members[int(index)] if index in range(len(item.members)) else item
@@ -99,6 +101,7 @@ def too_many_outputs(item: ActiveCall, clock: Clock) -> CallEnd | None:
     if item.yielded <= MAX_YIELDED:
         return None
     message = f"its {len(item.outputs or ())} outputs take more than {MAX_YIELDED >> 20} MiB"
+    message += "; with `stream: true` on its socket, they leave one by one"
     return _failure_outcome(item, Failure(type="TooLarge", message=message), clock)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 
 from msgspec import Struct
@@ -43,6 +44,18 @@ class Finished(Struct, kw_only=True):
     """The place in a partition that the call has, and that the commit frees."""
     retry: Outgoing | None = None
     """The next attempt, if it keeps that place instead of being sent."""
+
+
+class Yielded(Struct):
+    """The commit of values of a stream, whose call still runs."""
+
+    call_id: CallId
+    start: int
+    """The position of the first value."""
+    values: Sequence[Value]
+    outgoing: Sequence[Outgoing]
+    record: bool = True
+    """False if `track` excludes the values: only their number and their outbox are stored."""
 
 
 class Committed(Struct):

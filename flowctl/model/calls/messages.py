@@ -51,6 +51,10 @@ class Failure(Struct, frozen=True, kw_only=True):
     """Details as JSON; for `schema`, the violations with their paths."""
 
 
+UNKNOWN_TOTAL = 2**62
+"""The `total` of the values of a stream: an absence after the last one has the real number."""
+
+
 class Gather(Struct, frozen=True, array_like=True):
     """One level of a scatter: output `index` of the `total` that `call_id` sent from `socket`."""
 

@@ -24,6 +24,10 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """The targets of the outbound plugs."""
     gathering: frozenset[str] = frozenset()
     """Names of the outbound plugs on the way to a gather."""
+    gathered_streams: frozenset[str] = frozenset()
+    """Those of them that leave a stream, and are on the way to a gather of that stream."""
+    unpaced: frozenset[str] = frozenset()
+    """Names of the plugs of streams that must not wait for their queues: these may wait for the stream."""
     generators: dict[str, str] = {}
     """The IDs of the sockets whose values the inbound plugs gather, by name."""
     queues: dict[str, str] = {}

@@ -134,6 +134,12 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     debounce: Annotated[
         Debounce | None, RecipeKey("Run only the last of calls that follow each other closely.")
     ] = None
+    stream: Annotated[
+        bool,
+        RecipeKey(
+            "Pass on each value of the generator when it is yielded, not when the call ends."
+        ),
+    ] = False
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -142,7 +148,7 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
-        if self.batch or self.join.field or self.has_partitions:
+        if self.batch or self.stream or self.join.field or self.has_partitions:
             return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
 

@@ -13,6 +13,7 @@ from flowctl.model.networks.flow import (
     Source,
     SourceKind,
 )
+from flowctl.model.networks.gather_paths import waiting_cycle
 from flowctl.model.networks.nodes import (
     CANVASES,
     SOURCELESS,
@@ -78,6 +79,15 @@ def check_nodes(processors: Sequence[ProcessorSpec], placed: Placed, notes: Note
             check_webhook(path, processor, socket, notes)
     for path, plug in placed:
         check_ends(path, plug, known, notes)
+    streams = {
+        f"{p.name}.{socket.name}" for p in processors for socket in p.sockets if socket.stream
+    }
+    for path, plug in placed:
+        is_limited = plug.source in streams and plug.queue.max_length
+        if is_limited and waiting_cycle([plug for _, plug in placed], plug):
+            message = f"the stream {plug.source} would block the processor that empties this queue"
+            remedy = f"remove max_length, or move {plug.source} to a separate processor"
+            notes.add(f"{path}.queue.max_length", message, remedy)
 
 
 def check_ends(
@@ -114,6 +124,7 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
         notes.add(f"{path}.routes.{UNMATCHED}", message, "remove it")
     if socket.batch:
         _check_batch(f"{path}.batch", owner, socket, notes)
+    _check_stream(f"{path}.stream", owner, socket, notes)
     if rule := _RULES.get(owner.type):
         rule(path, owner, socket, notes)
 
@@ -128,6 +139,18 @@ def _check_batch(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Not
         notes.add(path, message, "add `batch` there, or use another function")
     if socket.batch and socket.batch.wait > _LONGEST_BATCH_WAIT:
         notes.add(f"{path}.wait", "a value can wait for at most 5m", "use a shorter time")
+
+
+def _check_stream(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
+    if not socket.stream:
+        return
+    if owner.type is not ProcessorType.TASK:
+        notes.add(path, f"a processor of the type {owner.type} cannot stream", "remove it")
+    elif owner.source.kind is SourceKind.COMMAND:
+        notes.add(path, "a program has one answer per call", "write a generator in Python")
+    elif socket.batch:
+        message = "a batch has one result for each value, so it cannot stream"
+        notes.add(path, message, "put `batch` on the socket that receives the stream")
 
 
 def _check_data(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:

@@ -263,6 +263,7 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         "retries": str(spec.retry.max) if spec.retry else "",
         "rate": f"{spec.rate.calls:g} in {duration(spec.rate.per)}" if spec.rate else "",
         "batch": f"{spec.batch.size} within {duration(spec.batch.wait)}" if spec.batch else "",
+        "stream": "yes" if spec.stream else "",
     }
     return tuple((key, text) for key, text in found.items() if text)
 

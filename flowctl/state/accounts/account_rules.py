@@ -252,6 +252,14 @@ RULES: dict[str, Rule] = {
             f" AND call.xmin = pg_current_xact_id()::xid OR status = 'waiting' AND {_ENDS_CALLS}))"
         },
     ),
+    "stream_value": Rule(
+        _refers("stream_value.call_id", "call", "id"),
+        {
+            **dict.fromkeys(("operate", "develop", "administer", "scheduler"), "DELETE"),
+            "agent": "INSERT, DELETE",
+        },
+        payloads=("body",),
+    ),
     "outbox": Rule(
         _begins("queue"),
         {
@@ -482,6 +490,7 @@ _allow_callers(
 )
 _allow_callers("call", f"network || '/' || socket = ANY ({_SOCKETS})")
 _allow_callers("result")
+_allow_callers("stream_value")
 _allow_callers("dropped")
 _allow_callers(
     "timer",

@@ -33,6 +33,7 @@ _PAGE = 1000
 _LARGE_PAGE = 50
 _LARGE = frozenset(
     {"result", "outbox", "timer", "call_owner", "slot", "firing", "canvas_slot", "project_blob"}
+    | {"stream_value"}
     | {"held_call"}
 )
 """The same for tables with payloads, of which each may have megabytes."""

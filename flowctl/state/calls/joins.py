@@ -30,7 +30,7 @@ from flowctl.model.calls.joining import (
     Slot,
     WaitingValues,
 )
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import UNKNOWN_TOTAL, Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import gathers
@@ -167,11 +167,13 @@ class Joins(Repository):
     @snapshot
     def gatherings(self, network: str = "", socket: str = "", limit: int = 200) -> list[Gathering]:
         """Return the progress of each waiting gather."""
-        query = GatheringRow.select(GatheringRow.socket, GatheringRow.key, GatheringRow.arrived)
+        query = GatheringRow.select(
+            GatheringRow.socket, GatheringRow.key, GatheringRow.arrived, GatheringRow.total
+        )
         rows = self.database.rows(query.where(*_inside(GatheringRow, network, socket)).limit(limit))
         return [found for row in rows if (found := self._load_gathering(*row)) is not None]
 
-    def _load_gathering(self, socket: str, key: str, arrived: int) -> Gathering | None:
+    def _load_gathering(self, socket: str, key: str, arrived: int, total: int) -> Gathering | None:
         query = SlotRow.select(SlotRow.message, CallRow.at)
         query = query.join(CallRow, on=(CallRow.id == SlotRow.call_id))
         query = query.where(SlotRow.socket == socket, SlotRow.key == key)
@@ -179,9 +181,11 @@ class Joins(Repository):
         if not rows:
             return None
         message, at = rows[0]
-        total = [gather.total for gather in message.gathers if key.endswith(f":{gather.call_id}")]
+        own = [gather.total for gather in message.gathers if key.endswith(f":{gather.call_id}")]
+        total = total or max(own, default=0)  # earlier releases do not store it
+        total = arrived + 1 if total == UNKNOWN_TOTAL else total  # at least the end is missing
         return Gathering(
-            socket=socket, key=key, arrived=arrived, total=max([arrived, *total]), oldest_at=at
+            socket=socket, key=key, arrived=arrived, total=max(arrived, total), oldest_at=at
         )
 
     @reading

@@ -78,7 +78,7 @@ CONDITIONS: Mapping[str, Condition] = {
     "call_owner": _owner,
     **dict.fromkeys(("alert", "event"), _with_hosts),
     "trash": _begins("origin", "."),
-    "result": _of_call("call_id"),
+    **dict.fromkeys(("result", "stream_value"), _of_call("call_id")),
     "sample": _sample,
     "token": _no_rows,
     "account": _no_rows,

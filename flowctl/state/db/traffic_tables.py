@@ -65,6 +65,19 @@ class ResultRow(Table):
     body = BytesColumn()
 
 
+class StreamValueRow(Table):
+    """Values that streams have passed on."""
+
+    call_id = TextField()
+    position = BigIntegerField()
+    content_type = TextField()
+    size = BigIntegerField()
+    body = BytesColumn()
+
+    class Meta:
+        primary_key = CompositeKey("call_id", "position")
+
+
 class OutboxRow(Table):
     """Committed messages that are not known to be sent."""
 
@@ -165,6 +178,7 @@ class GatheringRow(Table):
     socket = TextField()
     key = TextField()
     arrived = BigIntegerField()
+    total = BigIntegerField()
 
     class Meta:
         primary_key = CompositeKey("socket", "key")

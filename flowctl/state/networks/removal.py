@@ -39,6 +39,7 @@ from flowctl.state.db.traffic_tables import (
     OutboxRow,
     ResultRow,
     SlotRow,
+    StreamValueRow,
 )
 from flowctl.state.networks.locks import remove_lock
 
@@ -125,6 +126,7 @@ def delete_network(database: Database, name: str, *, purge: bool) -> dict[str, i
 def _purge(database: Database, network: str) -> dict[str, int]:
     calls = CallRow.select(CallRow.id).where(CallRow.network == network)
     results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
+    delete(database, StreamValueRow, StreamValueRow.call_id.in_(calls))
     events = delete(database, EventRow, EventRow.network == network)
     # The calls of purged messages have just ended, and whoever waits for them reads these records.
     is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")
