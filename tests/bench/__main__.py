@@ -32,6 +32,7 @@ TITLES = {
     "typed": "Typed calls", "planner": "Planning", "containers": "Containers",
     "batches": "Batches",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
+    "workers": "Many workers",
     "large": "Large", "backlog": "A million messages that wait", "run": "This run",
 }  # fmt: skip
 

@@ -26,6 +26,7 @@ from tests.bench import (
     typed,
     unused,
     waiting,
+    workers,
 )
 from tests.bench.figures import Notes
 from tests.bench.options import Options
@@ -63,6 +64,7 @@ PARTS = {
     "cockpit": Part(cockpit.measure, "the dashboards over SSH: CPU, bytes, keys"),
     "planner": Part(planner.measure, "10,000 deployments on 1,000 agents"),
     "large": Part(large.measure, "many processors, agents and calls", limit=3600.0),
+    "workers": Part(workers.measure, "200 workers on a Postgres with 100 connections"),
     "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
     "recording": Part(recording.measure, "what the databases take", by_default=False),
     "endurance": Part(

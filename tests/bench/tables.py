@@ -99,6 +99,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
         "batches": batches(figures),
         "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
+        "workers": workers(figures),
         "endurance": endurance(figures),
         "api": api(figures),
         "idle": idle(figures),
@@ -370,6 +371,15 @@ def by_pair(figures: Figures, part: str, title: str, label: Callable[[str], str]
         for what in measures
     ]
     return _table(rows, [title, "SQLite", "RabbitMQ + Postgres"])
+
+
+def workers(figures: Figures) -> str:
+    """The connections and the load of many workers."""
+    rows = [
+        [what.replace("/", ": ", 1), _cell(figures, f"workers/{what}")]
+        for what in figures.below("workers/")
+    ]
+    return _table(rows, ["`max_connections = 100`, no pooler", "RabbitMQ + Postgres"])
 
 
 def batches(figures: Figures) -> str:

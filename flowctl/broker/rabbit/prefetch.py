@@ -77,14 +77,15 @@ class SubscriptionConsumers:
     ) -> None:
         """Set the prefetch of a queue to `share`, counting unsettled deliveries of ended consumers.
 
-        It grows only by at least `least`, to avoid many small consumers.
+        It grows only by at least `least`, and when all cancels are confirmed, to avoid many small consumers.
         """
         allowed = share - count_left_behind(flow, unacked)
         while flow.granted > max(0, allowed):
             for tag in adjust(flow.parts, max(0, allowed)):
                 self._end(channel, flow, tag)
             allowed = share - count_left_behind(flow, unacked)
-        if allowed - flow.granted < least:
+        # A new consumer for each confirmed cancel would exceed `MAX_CONSUMERS` again, without end.
+        if flow.ending or allowed - flow.granted < least:
             return
         if len(flow.parts) >= MAX_CONSUMERS:
             for tag in sorted(flow.parts, key=flow.parts.__getitem__)[: MAX_CONSUMERS // 2]:
