@@ -28,6 +28,10 @@ class CachedFlows(Struct, frozen=True, kw_only=True):
     owners: dict[str, tuple[str, str]]
     """The same for all queues, including those of dead letters."""
     queues: tuple[QueueSpec, ...]
+    priorities: dict[str, tuple[str, ...]] = {}
+    """The priorities that have a separate queue, by queue."""
+    expiring: tuple[str, ...] = ()
+    """The queues to which messages with `expires` were sent."""
 
 
 class FlowCache:
@@ -72,4 +76,6 @@ class FlowCache:
             consumers=consumers,
             owners=consumers | dead,
             queues=tuple(specs_of(sockets, plugs)),
+            priorities=self._store.queue_traits.priorities(),
+            expiring=tuple(self._store.queue_traits.expiring()),
         )

@@ -51,7 +51,7 @@ class Sends(sending.Dispatcher):
 
     def __init__(self, setup: dict[str, Any]) -> None:
         self.running: dict[str, Any] | None = None
-        """The head of the running call; its entry `sends` gets socket, key, delay and body of each."""
+        """The head of the running call; its entry `sends` gets the fields of the worker's `Send`."""
         self.tasks: list[Any] = []
         """The `Task` objects of this processor; their apps are this network, whatever its present name."""
         self._place: dict[str, str] = setup.get("place") or {}
@@ -60,7 +60,7 @@ class Sends(sending.Dispatcher):
     def send(self, request: sending.Request) -> SentCall:
         """Add a message to the outcome of the running call."""
         from flowctl.portable.derived_ids import sent_id  # their imports take time
-        from flowctl.portable.durations import to_delay
+        from flowctl.portable.durations import to_delay, to_lifetime
 
         call = own.head if (own := own_call()) else self.running
         if call is None or os.getpid() != self._pid:
@@ -68,6 +68,8 @@ class Sends(sending.Dispatcher):
         if "batch" in call:
             call = _parent_in(call, request)
         socket, delay = self._socket(request.task), to_delay(request.delay)
+        lifetime = 0.0 if request.expires is None else to_lifetime(request.expires, delay)
+        priority = sending.to_priority(request.priority)
         body = encode(request.arguments)
         size, key = len(body.encode()), request.key
         if size > LARGEST:
@@ -84,7 +86,7 @@ class Sends(sending.Dispatcher):
                     "send batches to a task that sends their items"
                 )
             call["sent_bytes"] = total
-            call.setdefault("sends", []).append((socket, key, delay, body))
+            call.setdefault("sends", []).append((socket, key, delay, body, priority, lifetime))
         return SentCall(sent_id(call["id"], index, f"{self._place['network']}.{socket}", key))
 
     def call(self, request: sending.Request) -> NoReturn:

@@ -6,7 +6,9 @@ from datetime import datetime, timedelta
 from typing import overload
 
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.messages import SendOptions
 from flowctl.portable.durations import to_delay, to_seconds
+from flowctl.portable.sending import Request
 
 Duration = float | str | timedelta | datetime
 """Text is as in recipes, such as `1h30m`. A `datetime` without a time zone is local time."""
@@ -33,6 +35,12 @@ def timeout_seconds(timeout: Duration | None) -> float | None:
     except ValueError as error:
         raise InvalidInput(str(error)) from error
     return max(seconds, _INSTANT) if isinstance(timeout, datetime) else seconds
+
+
+def options_of(request: Request) -> SendOptions:
+    """Return the options for the call of a task; raises `InvalidInput`."""
+    options = SendOptions(key=request.key, delay=delay_seconds(request.delay), is_checked=True)
+    return options.with_urgency(request.priority, request.expires)
 
 
 def delay_seconds(delay: Duration) -> float:

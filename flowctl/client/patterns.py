@@ -19,9 +19,10 @@ import asyncio
 import json
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, TypeAlias
+from copy import copy
+from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
-from flowctl.client.durations import Duration, timeout_seconds
+from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle
 from flowctl.client.streams import AHEAD, aresults, handles, results
 from flowctl.client.values import payload
@@ -39,6 +40,33 @@ ERRORS = ("stop", "keep")
 
 class PatternPart(ABC):
     """A part of a pattern: a socket, or another pattern."""
+
+    _urgency: tuple[object, Duration | None] = ("", None)
+    """The priority and the expiry that `options` got."""
+
+    def options(
+        self,
+        *,
+        priority: Literal["high", "normal", "low"] | None = None,
+        expires: Duration | None = None,
+    ) -> Self:
+        """Return a copy with options for its calls and sends.
+
+        Later calls of the run inherit the `priority`. A call that has not started when it `expires` fails;
+        a pattern cannot expire.
+        """
+        other, (was, until) = copy(self), self._urgency
+        other._urgency = priority or was, until if expires is None else expires  # noqa: SLF001
+        return other
+
+    def _options(self, key: str = "", delay: Duration = 0.0) -> SendOptions:
+        options = SendOptions(key=key, delay=delay_seconds(delay))
+        return options.with_urgency(*self._urgency)
+
+    def _refuse_options(self) -> None:
+        if self._urgency != PatternPart._urgency:
+            remedy = "call options() on the whole pattern"
+            raise InvalidInput(f"{self} is a step, and cannot have options", remedy=remedy)
 
     def __or__(self, other: PatternPart) -> Pattern:
         """Return a pipeline of both: `flow.parse.rows | flow.store.save`."""
@@ -107,6 +135,7 @@ class Pattern(PatternPart):
 
     def s(self) -> Pattern:
         """Return the pattern itself, which is already a step."""
+        self._refuse_options()
         return self
 
     def __call__(
@@ -161,7 +190,7 @@ class Pattern(PatternPart):
         payloads = [payload(value) for value in values]
         network = session.settings.network
         pending_calls = session.requester.send_canvases(
-            self.node, payloads, SendOptions(key=key), network=network
+            self.node, payloads, self._options(key), network=network
         )
         return [Handle(session, pending) for pending in pending_calls]
 

@@ -79,17 +79,26 @@ class Sender(Generic[P, R]):
         delay: float | str | timedelta | datetime | None = None,
         key: str | None = None,
         timeout: float | str | timedelta | datetime | None = None,
+        priority: Literal["high", "normal", "low"] | None = None,
+        expires: float | str | timedelta | datetime | None = None,
         parent: Context | None = None,
     ) -> Sender[P, R]:
         """Return a sender with options; the task itself is unchanged.
 
         `delay` holds the call back, for a duration or until a time. All sends with one `key` run the task once.
         `timeout` limits how long `call` waits, and `stream` for each value; the call itself continues.
+        Later calls of the run inherit the `priority`. A call that has not started when it `expires` fails.
         A batch function names with `parent` which of its calls sends.
         """
         if not isinstance(key, (str, type(None))):
             raise TypeError(f"the key must be text, got {key!r}")
-        given = {"delay": delay, "key": key, "timeout": timeout, "parent": parent}
+        given: dict[str, object] = {
+            "delay": delay,
+            "key": key,
+            "timeout": timeout,
+            "parent": parent,
+        }
+        given |= {"priority": priority, "expires": expires}
         chosen = {name: value for name, value in given.items() if value is not None}
         return Sender(self._task, {**self._options, **chosen})
 

@@ -68,3 +68,17 @@ def to_delay(value: Any) -> float:
     if not seconds <= LONGEST_DELAY:
         raise ValueError(f"the delay must be at most 100 years, got {seconds:g} s")
     return seconds
+
+
+def to_lifetime(value: Any, delay: float = 0.0) -> float:
+    """Return the seconds until a message expires.
+
+    Raises:
+        ValueError: it is no duration, longer than 100 years, or over before the `delay` is.
+    """
+    seconds = to_seconds(value, "expires")
+    if not seconds <= LONGEST_DELAY:
+        raise ValueError(f"a message must expire within 100 years, got {seconds:g} s")
+    if seconds <= delay:
+        raise ValueError(f"the message would expire after {seconds:g} s, before it can start")
+    return seconds

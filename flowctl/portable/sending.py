@@ -8,6 +8,19 @@ from contextlib import contextmanager
 from importlib import import_module
 from typing import Any, NamedTuple, NoReturn
 
+PRIORITIES = ("high", "normal", "low")
+
+
+def to_priority(value: Any) -> str:
+    """Return a priority in lower case; an empty text for none.
+
+    Raises:
+        ValueError: it is none of `PRIORITIES`.
+    """
+    if value != "" and str(value).lower() not in PRIORITIES:
+        raise ValueError(f"invalid priority {value!r}: expected high, normal or low")
+    return str(value).lower()
+
 
 class Request(NamedTuple):
     """One call of a task, with checked arguments."""
@@ -21,6 +34,9 @@ class Request(NamedTuple):
     """As the caller gave it: seconds, a text such as `10m`, a timedelta, or the datetime of the start."""
     timeout: Any = None
     """How long `call` waits, in the same forms; None for no limit."""
+    priority: str = ""
+    expires: Any = None
+    """The time within which the call must start, in the same forms; None for no limit."""
     parent: Any = None
     """In a batch function: the context of the call that sends."""
 

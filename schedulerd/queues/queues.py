@@ -21,6 +21,7 @@ from schedulerd.queues.queue_replacement import (
     unfinished_replacements,
 )
 from schedulerd.queues.quiet_queues import QuietQueues, Turns
+from schedulerd.queues.unconsumed_priorities import UnconsumedPriorities
 
 log = logging.getLogger(__name__)
 
@@ -45,6 +46,8 @@ class QueueSync:
         self._every = every
         self._quiet, self._turns = quiet or QuietQueues(), Turns()
         self._declared: dict[str, QueueSpec] = {}
+        self._priorities: Mapping[str, tuple[str, ...]] = {}
+        self._unconsumed = UnconsumedPriorities(control)
         self._revision = -1
         self._full_at = float("-inf")
         self._stuck: dict[QueueSpec, tuple[float, QueueMismatch]] = {}
@@ -68,13 +71,18 @@ class QueueSync:
         if model.revision != self._revision:
             self._was_renamed = renamed_queues.are_recent(self._control)
             desired = {spec.name: spec for spec in model.queues}
-            fresh = [spec for name, spec in desired.items() if self._declared.get(name) != spec]
+            divided = {name for name, _ in model.priorities.items() - self._priorities.items()}
+            fresh = [
+                s for name, s in desired.items() if name in divided or self._declared.get(name) != s
+            ]
         self._declare(fresh, now)
         # Canvases that were started before a renaming send their steps to the former names.
         self._has_late = (bool(fresh) or self._was_renamed) and renamed_queues.follow(
             self._control
         ) > 0
         self._declared, self._revision = desired, model.revision
+        self._priorities = model.priorities
+        self._unconsumed.run(model.priorities)
         self._finish_moves(desired)
         self._retry(model, desired, now)
         return len(fresh)

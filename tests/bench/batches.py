@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import time
 from contextlib import ExitStack
@@ -69,7 +70,8 @@ def _in_ray_serve() -> float:
     python = environment("peers/serve", "ray[serve]==2.61.*") / "python"
     done = subprocess.run(
         [*OFFLINE, python, "on_ray_serve.py", str(VALUES), str(SIZE)],
-        cwd=HERE, capture_output=True, text=True, timeout=TIMEOUT, check=False,
+        cwd=HERE, env=os.environ | {"RACE_MARKS": os.devnull},
+        capture_output=True, text=True, timeout=TIMEOUT, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr[-2000:]
     return float(done.stdout.splitlines()[-1])

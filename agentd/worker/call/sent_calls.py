@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from datetime import datetime
-from typing import Annotated
+from datetime import datetime, timedelta
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, structs
 
@@ -29,6 +29,9 @@ class Send(Struct, frozen=True, array_like=True):
     delay: Annotated[float, Meta(ge=0, le=LONGEST_DELAY)]
     arguments: str
     """A JSON object."""
+    priority: Literal["", "high", "normal", "low"] = ""
+    lifetime: Annotated[float, Meta(ge=0, le=LONGEST_DELAY)] = 0.0
+    """Seconds until it expires; 0 for never."""
 
 
 Sends = tuple[Send, ...]
@@ -56,6 +59,11 @@ def sent_calls(
         call_id = CallId(sent_id(parent.id, index, queue, send.key))
         message = parent.child(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
         message = structs.replace(message, keyed=True) if send.key else message
+        if send.priority or send.lifetime:
+            expires = at + timedelta(seconds=send.lifetime) if send.lifetime else None
+            message = structs.replace(
+                message, priority=send.priority or parent.priority, expires=expires
+            )
         record = call_of(
             message, network=network, socket=send.socket, status=CallStatus.QUEUED,
             worker="", agent="", outputs=0,

@@ -61,6 +61,8 @@ class BatchManager(ExecutorManager):
         """The batches that executors have, by the identity of their messages."""
         self._halves: deque[list[ActiveCall]] = deque()
         self._has_taken = False
+        self._has_refused = False
+        """Whether a call without a batch waits for an executor; it may have a higher priority."""
 
     def set_batches(
         self, sockets: Sequence[Socket] | None = None, tasks: list[dict[str, Any]] | None = None
@@ -91,8 +93,9 @@ class BatchManager(ExecutorManager):
             return super().take(call)
         is_free = self._start_due(call.route.rank)
         if (batch := self._open.get(call.route.socket.name)) is None:
-            return is_free and super().take(call)
-        self._has_taken = True
+            self._has_refused = not (is_free and super().take(call))
+            return not self._has_refused
+        self._has_taken, self._has_refused = True, False
         return batch.add(call)
 
     def flush(self) -> bool:
@@ -197,6 +200,9 @@ class BatchManager(ExecutorManager):
 
     def _on_ended(self, ended: Sequence[EndedCall]) -> None:
         if self._started:
+            # First, so that the executor does not wait while the outcomes are processed.
+            if not (self._has_refused or any(outcome.failure for _, outcome in ended)):
+                self.flush()
             ended = [end for call, outcome in ended for end in self._ends_of(call, outcome)]
         if ended:
             self._worker.ended(ended)

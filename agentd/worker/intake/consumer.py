@@ -3,6 +3,7 @@
 A value for a gather is only stored, and thousands of them lead to one call. With the prefetch of
 long calls, a worker would receive them one at a time. The calls that wait for the rate of their
 socket would fill a shared prefetch, and keep those of other sockets out. Batches need a multiple of the prefetch.
+Each lane has further ones for high and low priorities, with the same prefetch.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from msgspec import structs
 
 from flowctl.broker.base import Broken, Broker, Delivery, Subscription
 from flowctl.clock import Clock
+from flowctl.model.calls.messages import NORMAL, rank_of
+from flowctl.model.networks.naming import whole_queue
 
 CALLS, GATHERS = "calls", "gathers"
 """Lanes; the others have the name of their socket."""
@@ -29,6 +32,11 @@ _DELAYED_SHARE = 4
 
 Tag = tuple[int, int]
 Receive = Callable[[Sequence[Delivery | Broken]], None]
+
+
+def ranked_lane(lane: str, rank: int) -> str:
+    """Return the lane for the queues of a priority."""
+    return lane if rank == rank_of(NORMAL) else f"{lane}:{rank}"
 
 
 class Consumer:
@@ -76,13 +84,16 @@ class Consumer:
                 subscription.add(queues - before[lane])
                 subscription.drop(before[lane] - queues)
             else:
+                parts = {queue for queue in queues if queue != whole_queue(queue)}
                 subscription = self._broker.consume(
-                    queues,
-                    prefetch=self._windows.get(lane, 0),
+                    queues - parts,
+                    prefetch=_window_of(lane, self._windows),
                     on_delivery=partial(self._receive_in, number) if number else self._receive,
                     on_state=None if number else self._on_state,
                     name=self._name,
                 )
+                if parts:  # their first sender may still be creating them
+                    subscription.add(parts)
                 # A new dict: other threads iterate over it.
                 self._subscriptions = {**self._subscriptions, number: subscription}
 
@@ -93,9 +104,11 @@ class Consumer:
         """Set the prefetch of lanes."""
         before, self._windows = self._windows, windows
         for number, lane in enumerate(self._queues):
-            is_changed = windows.get(lane, 0) != before.get(lane, 0)
-            if is_changed and (subscription := self._subscriptions.get(number)):
-                subscription.window(windows.get(lane, 0))
+            size = _window_of(lane, windows)
+            if size != _window_of(lane, before) and (
+                subscription := self._subscriptions.get(number)
+            ):
+                subscription.window(size)
 
     def ack(self, tags: Sequence[Tag]) -> None:
         """Acknowledge deliveries."""
@@ -132,11 +145,19 @@ class Consumer:
             if mine := _tags_of(tags, number):
                 subscription.nack(mine)
 
+    def flush(self) -> None:
+        """Wait until the deliveries that have reached this process are received, in all lanes; they share a thread."""
+        self._subscriptions[0].flush()
+
     def close(self) -> None:
         """Stop consuming and return all unacknowledged deliveries."""
         self._send_delayed()
         for subscription in self._subscriptions.values():
             subscription.close()
+
+
+def _window_of(lane: str, windows: Mapping[str, int]) -> int:
+    return windows.get(lane, windows.get(lane.partition(":")[0], 0))
 
 
 def _in_lane(tag: Tag, number: int) -> Tag:

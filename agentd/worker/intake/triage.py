@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from operator import attrgetter
 
 from msgspec import Struct
@@ -12,15 +13,16 @@ from agentd.execution.identity import Identity
 from agentd.worker.call.active_call import ActiveCall, CallState, active_call_of
 from agentd.worker.call.builtin_processors import call_extras
 from agentd.worker.call.routing import CallRoute
-from agentd.worker.intake.consumer import CALLS, GATHERS
+from agentd.worker.intake.consumer import CALLS, GATHERS, ranked_lane
 from flowctl.broker.base import Broken, Delivery
 from flowctl.broker.replies import is_reply
 from flowctl.clock import Clock
-from flowctl.model.calls.messages import Failure, Message, Outgoing
+from flowctl.model.calls.messages import Failure, Message, Outgoing, rank_of
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId, derived_id
 from flowctl.model.networks.flow import Plug, Socket
+from flowctl.model.networks.naming import priority_queue
 
 log = logging.getLogger(__name__)
 
@@ -58,7 +60,8 @@ class Triage:
         self._identity = identity
         self._clock = clock
         self._has_accounts = has_accounts
-        self._routes: dict[str, CallRoute] = {}
+        self.routes: dict[str, CallRoute] = {}
+        """By the queue, or the part of one, that is consumed."""
 
     def assign(self, assignment: Assignment) -> None:
         """Set the sockets and plugs of the assignment."""
@@ -67,15 +70,19 @@ class Triage:
         for plug in assignment.inbound:
             if target := sockets.get(plug.spec.target):
                 routes[plug.queue] = self._route(assignment, target, plug.queue, plug)
-        self._routes = routes
+        for queue, priorities in assignment.priorities.items():
+            for own in priorities if queue in routes else ():
+                routes[priority_queue(queue, own)] = replace(routes[queue], rank=rank_of(own))
+        self.routes = routes
 
     def queues(self) -> set[str]:
         """Return the queues to consume."""
-        return set(self._routes)
+        return set(self.routes)
 
     def lanes(self) -> dict[str, str]:
         """Return the subscription of the `Consumer` for each queue."""
-        return {queue: _lane(route) for queue, route in self._routes.items()}
+        ordered = sorted(self.routes.items(), key=lambda item: item[1].rank)
+        return {queue: ranked_lane(lane_of(route), route.rank) for queue, route in ordered}
 
     def sort(
         self,
@@ -87,7 +94,7 @@ class Triage:
         found = TriagedBatch()
         placed = found.calls
         for delivery in batch:
-            route = self._routes.get(delivery.queue)
+            route = self.routes.get(delivery.queue)
             if isinstance(delivery, Broken):
                 self._place_broken(delivery, route, found)
                 continue
@@ -109,8 +116,10 @@ class Triage:
 
     def eager(self, step: Outgoing, flight: Mapping[Key, ActiveCall]) -> ActiveCall | None:
         """Return the call for a step that was not published; None unless it is new, due and for this worker."""
-        route = self._routes.get(step.queue)
+        route = self.routes.get(step.queue)
         if route is None or step.delay or route.socket.spec.rate or key_of(step.message) in flight:
+            return None
+        if step.message.priority and rank_of(step.message.priority) != route.rank:
             return None
         call = active_call_of(local_delivery(step), route, self._clock.now())
         call.tags, call.outbox_entry = [], step
@@ -148,10 +157,13 @@ class Triage:
             generator=assignment.generators.get(inbound.spec.gather, "") if inbound else "",
             extras=call_extras(assignment.processor.spec, socket, outbound),
             queues=assignment.queues,
+            priority=(priority := socket.default_priority(inbound)),
+            rank=rank_of(priority),
         )
 
 
-def _lane(route: CallRoute) -> str:
+def lane_of(route: CallRoute) -> str:
+    """Return the lane of a queue, apart from its priority."""
     if route.inbound and route.inbound.spec.gather:
         return GATHERS
     return route.socket.name if route.socket.spec.rate or route.socket.spec.batch else CALLS

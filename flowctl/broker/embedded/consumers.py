@@ -7,6 +7,7 @@ then passes the messages to their callbacks.
 from __future__ import annotations
 
 import threading
+from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -75,8 +76,9 @@ class EmbeddedSubscription:
         self._home.end(self, tags, is_acknowledged=False)
 
     def flush(self) -> None:
-        """Wait until earlier acknowledgements and returns are written."""
+        """Wait until earlier acknowledgements and returns are written, and claimed messages are delivered."""
         self._home.writer.call(_no_op)
+        self._home.wait_for_delivery()
 
     def close(self) -> None:
         """Stop consuming and return unacknowledged deliveries."""
@@ -98,6 +100,8 @@ class Consumers:
         self._numbers = 0
         self._turn = 0
         self._outbox: list[tuple[EmbeddedSubscription, int, list[Claimed]]] = []
+        self.flushes: deque[threading.Event] = deque()
+        """The delivery thread sets each after it has passed on the messages that were claimed before."""
         self.generation = 0
         """Incremented whenever all tags become void."""
         self.session = 0
@@ -235,6 +239,12 @@ class Consumers:
         with self._lock:
             taken, self._outbox = self._outbox, []
         return taken
+
+    def wait_for_delivery(self) -> None:
+        """Wait until the claimed messages are passed to their callbacks, unless one of those hangs."""
+        self.flushes.append(done := threading.Event())
+        self._wake()
+        done.wait(1.0)
 
     def void(self) -> int:
         """Make all tags void; return the previous session."""

@@ -170,10 +170,13 @@ class DeliveryThread:
         return was_woken
 
     def _deliver(self) -> None:
+        flushes = len(self.consumers.flushes)
         for subscription, generation, claimed in self.consumers.take():
             # A message may repeat an offer. The consumer acknowledges it as a duplicate, so the offer must be durable.
             self.offers.write_all()
             self._pass_on(subscription, generation, [_read(generation, one) for one in claimed])
+        for _ in range(flushes):
+            self.consumers.flushes.popleft().set()
 
     def _deliver_offer(self, offer: Offer) -> None:
         generation = self.consumers.generation

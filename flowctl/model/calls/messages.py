@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any
 
 from msgspec import Struct, structs
 
+from flowctl.errors import InvalidInput
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
+from flowctl.portable.durations import to_lifetime
+from flowctl.portable.sending import PRIORITIES as PRIORITIES
+from flowctl.portable.sending import to_priority
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
 """The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
 PURGED, REMOVED = "purged", "removed"
 """Why a call is cancelled whose message a user removed, or whose socket or plug."""
-HIGH, NORMAL, LOW = PRIORITIES = ("high", "normal", "low")
+HIGH, NORMAL, LOW = PRIORITIES
 _RANKS = {HIGH: 0, LOW: 2}
 
 
@@ -87,7 +91,22 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     """The sender has the code of the task, and checked the arguments by its annotations."""
     scheduled: bool = False
     replays: str = ""
-    expires: datetime | None = None
+    lifetime: float = 0.0
+    """Seconds from the sending of each message until it expires; 0 for never."""
+
+    def with_urgency(self, priority: object, expires: object) -> SendOptions:
+        """Return these options with a priority and a lifetime as users give them; "" and None for none.
+
+        Raises:
+            InvalidInput: one of them is invalid.
+        """
+        if priority == "" and expires is None:
+            return self
+        try:
+            lifetime = 0.0 if expires is None else to_lifetime(expires, self.delay)
+            return structs.replace(self, priority=to_priority(priority), lifetime=lifetime)
+        except ValueError as error:
+            raise InvalidInput(str(error)) from error
 
 
 DEFAULT_OPTIONS = SendOptions()
@@ -167,6 +186,8 @@ class Message(Value, frozen=True, kw_only=True):
             sent_at=sent_at,
         )
         attributes = _sender_attributes(options)
+        if options.lifetime and sent_at:
+            attributes["expires"] = sent_at + timedelta(seconds=options.lifetime)
         return structs.replace(message, **attributes) if attributes else message
 
     def child(

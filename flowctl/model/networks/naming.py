@@ -131,6 +131,20 @@ def dead_queue(socket_queue_name: str) -> str:
     return socket_queue_name + DEAD
 
 
+def priority_queue(queue: str, priority: str) -> str:
+    """Return the part of a queue for messages with another priority than its default."""
+    return f"{queue}:{priority}"
+
+
+def whole_queue(part: str) -> str:
+    """Return the queue of the socket or plug for one of its parts, or for itself.
+
+    >>> whole_queue(priority_queue("shop.parse.rows", "high")), whole_queue("shop.parse.rows")
+    ('shop.parse.rows', 'shop.parse.rows')
+    """
+    return part.partition(":")[0]
+
+
 def parked_queue(network: str) -> str:
     """Return the queue for messages whose plug was removed while they waited.
 

@@ -84,6 +84,7 @@ _WORDS = {
         "queue: {ttl: ...}": "expires expiration ttl message_ttl",
         "queue: {max_length: ...}": "max_length maxsize max_size limit",
         "wait": "trigger_rule",
+        "priority": "priority_weight prio",
         "batch: {size: ...}": "batch_size max_batch_size batched flush_every",
     },
     "a plug": {

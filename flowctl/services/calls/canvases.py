@@ -112,6 +112,10 @@ def prepare(
         InvalidInput: the tree cannot be, or it is too large.
         NotFound: there is no such socket.
     """
+    if options.lifetime:
+        raise InvalidInput(
+            "a canvas cannot expire", remedy="set `queue: {ttl: ...}` on its sockets"
+        )
     program, home, known = resolve_canvas(control, whole(program), network)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""

@@ -131,7 +131,7 @@ def test_waiting_and_sends_beyond_the_limits_are_refused(load: Any) -> None:
     }.items():
         assert expected in bench.failure("run", code)["message"]
     (done,) = bench.call("run", "other.options(delay='1m', key='k').send('a')")
-    assert done.head["sends"] == [["tasks.other", "k", 60, '{"text":"a"}']]
+    assert done.head["sends"] == [["tasks.other", "k", 60, '{"text":"a"}', "", 0]]
 
 
 def test_the_copy_of_a_network_sends_to_its_copies(load: Any) -> None:

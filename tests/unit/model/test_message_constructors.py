@@ -50,7 +50,7 @@ def test_a_child_inherits_all_other_fields() -> None:
 
 def test_each_option_of_a_send_sets_its_field() -> None:
     options = structs.asdict(FULL_OPTIONS)
-    del options["key"], options["delay"], options["is_checked"]
+    del options["key"], options["delay"], options["is_checked"], options["lifetime"]
     assert Message.first(CallId("c1"), VALUE, FULL_OPTIONS) == Message(
         b"text", "text/plain", id="c1", keyed=True, **options
     )
@@ -65,7 +65,7 @@ def test_a_first_message_without_options_starts_a_run() -> None:
 def test_options_have_the_types_and_defaults_of_their_fields() -> None:
     declared = {field.name: (field.type, field.default) for field in structs.fields(Message)}
     for field in structs.fields(SendOptions):
-        if field.name not in ("key", "delay", "run_id", "is_checked"):
+        if field.name not in ("key", "delay", "run_id", "is_checked", "lifetime"):
             assert declared[field.name] == (field.type, field.default)
 
 

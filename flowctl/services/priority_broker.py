@@ -1,0 +1,295 @@
+"""Priorities on any broker: a message with another priority than the default of its queue waits in `QUEUE:PRIORITY`.
+
+Such a queue is created for its first message. All who use a `Control` see these parts as one queue, in the order of
+their priorities. Only consumers name them, and have a separate prefetch for each.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
+from itertools import chain
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any
+
+from msgspec import structs
+
+from flowctl.broker.base import Broker, Depth, QueuePosition, QueueSpec
+from flowctl.clock import Clock
+from flowctl.errors import BrokerDenied, FlowError
+from flowctl.model.calls.held_messages import HeldMessages
+from flowctl.model.calls.messages import LOW, PRIORITIES, Message, Outgoing, rank_of
+from flowctl.model.networks.naming import (
+    DEAD,
+    LEADER_QUEUE,
+    dead_queue,
+    priority_queue,
+    whole_queue,
+)
+from flowctl.system.polling import poll
+
+if TYPE_CHECKING:
+    from flowctl.state.store import Store
+
+log = logging.getLogger(__name__)
+
+KEPT = 10.0
+"""Seconds for which a publisher keeps the queue that it has found for a priority."""
+_PAGE = 2000
+_priority = attrgetter("message.priority")
+
+
+class PriorityBroker:
+    """The interface `Broker`, which documents the methods, for queues that may consist of several."""
+
+    def __init__(self, broker: Broker, store: Store, clock: Clock) -> None:
+        self.physical, self._store, self._clock = broker, store, clock
+        """The broker at which each part is a queue."""
+        self._priorities: Mapping[str, tuple[str, ...]] = {}
+        self._routes: dict[tuple[str, str], tuple[str, float]] = {}
+
+    def __getattr__(self, name: str) -> Any:
+        """Return the methods that priorities do not concern."""
+        return getattr(self.physical, name)
+
+    # Publishing
+
+    def publish(self, messages: Sequence[Outgoing], *, timeout: float = 30.0) -> None:
+        """Publish each message to the part for its priority."""
+        try:
+            self.physical.publish(self._routed(messages), timeout=timeout)
+        except FlowError:
+            self._routes = {}
+            raise
+
+    def publish_soon(self, messages: Sequence[Outgoing]) -> Future[None]:
+        """Like `publish`, without waiting, except for a part that must be created."""
+        future = self.physical.publish_soon(routed := self._routed(messages))
+        if routed is not messages:
+            future.add_done_callback(self._forget_routes_after_failure)
+        return future
+
+    def offer(self, outgoing: Outgoing) -> Outgoing | None:
+        """Offer a message without a priority."""
+        return outgoing if outgoing.message.priority else self.physical.offer(outgoing)
+
+    def _forget_routes_after_failure(self, future: Future[None]) -> None:
+        if not future.cancelled() and future.exception():
+            self._routes = {}
+
+    def _routed(self, messages: Sequence[Outgoing]) -> Sequence[Outgoing]:
+        if not any(map(_priority, messages)):
+            return messages
+        return [
+            structs.replace(sent, queue=self._route(sent.queue, sent.message.priority))
+            for sent in messages
+        ]
+
+    def _route(self, queue: str, priority: str) -> str:
+        """Return the part of a queue for a priority; without the database, the last known one or the queue."""
+        if priority not in PRIORITIES or queue.endswith(DEAD):
+            return queue
+        part, until = self._routes.get((queue, priority), (queue, 0.0))
+        if self._clock.monotonic() >= until:
+            try:
+                part = self._provide(queue, priority)
+            except FlowError as error:
+                log.warning("cannot look up the priorities of queue %s: %s", queue, error)
+            self._routes[queue, priority] = part, self._clock.monotonic() + KEPT
+        return part
+
+    def _provide(self, queue: str, priority: str) -> str:
+        records = self._store.queue_traits
+        if (owner := records.owner(queue)) is None:
+            return queue
+        socket, plug = owner
+        if rank_of(priority) == rank_of(socket.default_priority(plug)):
+            return queue
+        if priority not in records.priorities().get(queue, ()):
+            records.add(queue, priority)
+        part = priority_queue(queue, priority)
+        # If this fails, so does the publish, which callers repeat as for other missing queues.
+        with suppress(FlowError):
+            self._create(QueueSpec.of(part, (plug or socket).spec.queue, dead_queue(socket.queue)))
+        return part
+
+    def _create(self, spec: QueueSpec) -> None:
+        if self.physical.depth([spec.name]):
+            return
+        try:
+            self.physical.declare([spec])
+        except BrokerDenied:  # the scheduler declares it
+            any(self.physical.depth([spec.name]) for _ in poll(0.1, attempts=50))
+
+    # Whole queues
+
+    def _read(self, queues: Iterable[str]) -> dict[str, list[str]]:
+        """Return the parts of each queue in the order of delivery; without the database, those known last."""
+        names = list(queues)
+        if names != [LEADER_QUEUE]:  # workers that are cut off from the database read this one
+            with suppress(FlowError):
+                self._priorities = self._store.queue_traits.priorities()
+        return {name: _parts(name, self._priorities.get(name, ())) for name in names}
+
+    def _all_parts(self, queues: Iterable[str]) -> list[str]:
+        return list(chain.from_iterable(self._read(queues).values()))
+
+    def _present_parts(self, queue: str) -> list[str]:
+        """Return the parts that exist, or else the queue, for which the broker then raises `NotFound`."""
+        parts = self._all_parts([queue])
+        present = self.physical.depth(parts) if parts[1:] else {}
+        return [part for part in parts if part in present] or [queue]
+
+    def declare(self, queues: Iterable[QueueSpec]) -> None:
+        """Declare these queues with their parts, which have the same limits."""
+        specs = list(queues)
+        parts = self._read(spec.name for spec in specs)
+        self.physical.declare(
+            [structs.replace(spec, name=part) for spec in specs for part in parts[spec.name]]
+        )
+
+    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+        """Return the sums of the parts."""
+        parts = self._read(queues)
+        found = self.physical.depth(list(chain.from_iterable(parts.values())))
+        for name in self._priorities.keys() & parts.keys():
+            if own := [found.pop(part) for part in parts[name] if part in found]:
+                found[name] = Depth(
+                    ready=sum(depth.ready for depth in own),
+                    unacked=sum(depth.unacked for depth in own),
+                    consumers=max(depth.consumers for depth in own),
+                )
+        return found
+
+    def queues(self) -> list[str]:
+        """Return the names of whole queues."""
+        return sorted(set(map(whole_queue, self.physical.queues())))
+
+    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+        """Return ready messages, by priority and then oldest first."""
+        found: list[Message] = []
+        *first, last = self._present_parts(queue)
+        depths = self.physical.depth(first) if first else {}
+        for part in first:
+            ready = depths.get(part, Depth()).ready
+            if offset < ready and len(found) < limit:
+                found += self.physical.peek(part, limit=limit - len(found), offset=offset)
+            offset = max(0, offset - ready)
+        if not found or len(found) < limit:
+            found += self.physical.peek(last, limit=limit - len(found), offset=offset)
+        return list(map(_with_whole_origin, found))
+
+    def browse(self, queue: str) -> Iterator[list[Message]]:
+        """Yield all ready messages in the order of `peek`."""
+        for part in self._present_parts(queue):
+            for page in self.physical.browse(part):
+                yield list(map(_with_whole_origin, page))
+
+    def export(self, queues: Iterable[str], take: Callable[[list[Outgoing]], None]) -> None:
+        """Pass copies of all messages to `take`, under the names of their whole queues."""
+        self.physical.export(self._all_parts(queues), lambda some: take(list(map(_whole, some))))
+
+    def take_held(self) -> HeldMessages:
+        """Return what this object has received, under the names of whole queues."""
+        held = self.physical.take_held()
+        returned = {call: whole_queue(queue) for call, queue in held.returned.items()}
+        return structs.replace(held, messages=tuple(map(_whole, held.messages)), returned=returned)
+
+    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+        """Return where a message is; those of higher priorities are ahead of it."""
+        parts = self._read(queues)
+        found = self.physical.locate(message_id, list(chain.from_iterable(parts.values())))
+        if found is None or found.queue not in (own := parts.get(whole_queue(found.queue), [])):
+            return found
+        ahead, higher = found.ahead, own[: own.index(found.queue)]
+        if ahead is not None and higher:
+            ahead += sum(depth.ready for depth in self.physical.depth(higher).values())
+        return structs.replace(found, queue=whole_queue(found.queue), ahead=ahead)
+
+    def purge(self, queue: str) -> int:
+        """Remove the ready messages of all parts."""
+        return sum(map(self.physical.purge, self._present_parts(queue)))
+
+    def remove(self, queue: str, message_id: str) -> bool:
+        """Remove one ready message from its part."""
+        return any(self.physical.remove(part, message_id) for part in self._present_parts(queue))
+
+    def move(
+        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+    ) -> int:
+        """Move ready messages, which keep their priorities."""
+        parts, count = self._present_parts(source), 0
+        if parts == [source] and target in self._priorities and source != target:
+            return self._sort_into(source, target, ids, limit)
+        for part in parts:
+            if not limit or count < limit:
+                goal = self._route(target, part.partition(":")[2])
+                count += self.physical.move(part, goal, ids=ids, limit=limit and limit - count)
+        return count
+
+    def _sort_into(self, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
+        """Move messages of all priorities, such as dead letters, each to its part of the target."""
+        if ids is not None:
+            named = set(ids)
+            every = chain.from_iterable(self.physical.browse(source))
+            found = [message for message in every if message.id in named]
+            return self._move_each(source, target, found[: limit or None])
+        count = 0
+        while size := min(_PAGE, limit - count if limit else _PAGE):
+            count += (some := self._move_each(source, target, self.peek(source, limit=size)))
+            if some < size:
+                break
+        return count
+
+    def _move_each(self, source: str, target: str, messages: Iterable[Message]) -> int:
+        groups = defaultdict[str, list[str]](list)
+        for message in messages:
+            groups[self._route(target, message.priority)].append(message.id)
+        return sum(self.physical.move(source, part, ids=ids) for part, ids in groups.items())
+
+    def delete(self, queue: str, *, if_empty: bool = True) -> bool:
+        """Delete all parts; `declare` creates them again."""
+        parts = self._present_parts(queue)
+        if if_empty and parts[1:] and self.depth([queue]).get(queue, Depth()).total:
+            return False
+        return all(self.physical.delete(part, if_empty=if_empty) for part in parts)
+
+    def delete_all(self, queues: Iterable[str]) -> int:
+        """Delete these queues with their messages, and forget their traits."""
+        parts = self._read(queues)
+        if divided := [name for name in parts if name in self._priorities]:
+            self.physical.delete_all(set(self._all_parts(divided)) - set(divided))
+        with suppress(FlowError):  # a row that is left only causes empty parts
+            self._store.queue_traits.forget(list(parts))
+        return self.physical.delete_all(parts)
+
+    def clear(self, queues: Iterable[str]) -> None:
+        """Delete these queues with all parts, also those of a database that was replaced."""
+        possible = [part for name in queues for part in _parts(name, PRIORITIES)]
+        self.physical.clear([name for name in possible if ":" not in name])
+        self.physical.delete_all(self.physical.depth(name for name in possible if ":" in name))
+
+
+def physical(broker: Broker) -> Broker:
+    """Return the broker of a `Control` in which each part of a queue is a separate one."""
+    return getattr(broker, "physical", broker)
+
+
+def _parts(queue: str, priorities: Sequence[str]) -> list[str]:
+    if not priorities:
+        return [queue]
+    parts = [priority_queue(queue, priority) for priority in priorities]
+    return [*parts[:-1], queue, parts[-1]] if priorities[-1] == LOW else [*parts, queue]
+
+
+def _with_whole_origin(message: Message) -> Message:
+    """Return a dead letter with the queue of its socket or plug; the broker names the part in which it expired."""
+    origin = whole_queue(message.origin)
+    return message if origin == message.origin else structs.replace(message, origin=origin)
+
+
+def _whole(copy: Outgoing) -> Outgoing:
+    return structs.replace(copy, queue=whole_queue(copy.queue))

@@ -1,0 +1,71 @@
+"""What senders have used in each queue, so that the others cost nothing: priorities and `expires`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flowctl.model.calls.messages import PRIORITIES, rank_of
+from flowctl.model.networks.flow import Plug, Socket
+from flowctl.state.db.bulk_sql import delete_keys, insert_new
+from flowctl.state.db.database import Database, Repository, reading, single_statement, writing
+from flowctl.state.db.rows import bump_revision, select
+from flowctl.state.db.tables import PlugRow, SocketRow
+from flowctl.state.db.traffic_tables import QueueTraitRow
+from flowctl.state.networks import flow_queries
+
+EXPIRES = "expires"
+
+
+def priorities(database: Database) -> dict[str, tuple[str, ...]]:
+    """Return the priorities that have a separate queue, the highest first, by the queue of their socket or plug."""
+    found: dict[str, tuple[str, ...]] = {}
+    rows = select(database, [QueueTraitRow.queue, QueueTraitRow.trait])
+    for queue, priority in sorted(rows, key=lambda row: rank_of(row[1])):
+        if priority in PRIORITIES:
+            found[queue] = (*found.get(queue, ()), priority)
+    return found
+
+
+class QueueTraits(Repository):
+    """A row is added by the first sender that uses a trait; most clusters have none."""
+
+    @single_statement
+    def priorities(self) -> dict[str, tuple[str, ...]]:
+        """Return the `priorities` of all queues."""
+        return priorities(self.database)
+
+    @single_statement
+    def expiring(self) -> list[str]:
+        """Return the queues to which messages with `expires` were sent."""
+        rows = select(self.database, [QueueTraitRow.queue], QueueTraitRow.trait == EXPIRES)
+        return [queue for (queue,) in rows]
+
+    def note_expiring(self, queue: str) -> None:
+        """Record that a message with `expires` is sent to a queue."""
+        if queue not in self.expiring():
+            self.add(queue, EXPIRES)
+
+    @reading
+    def owner(self, queue: str) -> tuple[Socket, Plug | None] | None:
+        """Return the socket that consumes a queue, and the plug if it is that of one; None for other queues."""
+        database, network = self.database, queue.partition(".")[0]
+        own = SocketRow.network == network
+        if sockets := flow_queries.sockets(database, own, SocketRow.queue == queue):
+            return sockets[0], None
+        for plug in flow_queries.plugs(
+            database, PlugRow.network == network, PlugRow.queue == queue
+        ):
+            for socket in flow_queries.sockets(database, own, SocketRow.name == plug.spec.target):
+                return socket, plug
+        return None
+
+    @writing
+    def add(self, queue: str, trait: str) -> None:
+        """Record a trait, and notify the daemons."""
+        bump_revision(self.database)
+        insert_new(self.database, "queue_trait", ("queue", "trait"), [(queue, trait)])
+
+    @writing
+    def forget(self, queues: Sequence[str]) -> None:
+        """Delete the rows of deleted queues."""
+        delete_keys(self.database, "queue_trait", "queue", queues)
