@@ -7,6 +7,7 @@ The time that the admission of a call waits for is skipped, too.
 from __future__ import annotations
 
 import heapq
+from bisect import insort
 from collections import deque
 from collections.abc import Iterable, Sequence
 from itertools import count
@@ -27,7 +28,7 @@ from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.model.calls.held_calls import HoldReason
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
@@ -99,8 +100,16 @@ class LocalQueue:
                 self.sent.append(outgoing)
             if outgoing.delay > 0:
                 self._add_later(outgoing.delay, outgoing)
+            elif self._waiting and self._rank(outgoing) < self._rank(self._waiting[-1]):
+                insort(self._waiting, outgoing, key=self._rank)
             else:
                 self._waiting.append(outgoing)
+
+    def _rank(self, outgoing: Outgoing) -> int:
+        if priority := outgoing.message.priority:
+            return rank_of(priority)
+        runner = self._runners.get(outgoing.queue)
+        return runner.triage.routes[outgoing.queue].rank if runner else rank_of("")
 
     def _add_later(self, seconds: float, item: Outgoing | _Timeout) -> None:
         heapq.heappush(self._later, (self.now + seconds, next(self._numbers), item))

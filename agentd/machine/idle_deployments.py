@@ -17,6 +17,7 @@ from agentd.machine.deployment_state import DeploymentState, reset_failures
 from agentd.machine.deployment_status import IDLE
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.naming import priority_queue
 from flowctl.model.states import Desired, WorkerStatus
 
 WAKING = 0.5
@@ -110,7 +111,8 @@ def _queues(assignment: Assignment) -> frozenset[str]:
         return frozenset()
     names = {socket.name for socket in assignment.sockets}
     plugs = {plug.queue for plug in assignment.inbound if plug.spec.target in names}
-    return frozenset({socket.queue for socket in assignment.sockets} | plugs)
+    parts = {priority_queue(q, own) for q, found in assignment.priorities.items() for own in found}
+    return frozenset({socket.queue for socket in assignment.sockets} | plugs | parts)
 
 
 def as_idle(beat: WorkerBeat, state: DeploymentState) -> WorkerBeat:

@@ -210,7 +210,11 @@ class AssignmentWatcher:
     def _provide(self, assignment: Assignment) -> bool:
         """Make sure that the queues exist; return False if they still have to be declared."""
         needed = needed_queues(assignment)
-        if needed == self._declared:
+        if (
+            needed == self._declared
+            and self._last
+            and self._last.priorities == assignment.priorities
+        ):
             return True
         if self._revision < 0 and assignment.processor.spec.idle_after:
             # A sender may be waiting, and declaring takes many more requests.

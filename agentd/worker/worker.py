@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import selectors
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -19,7 +19,7 @@ from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.joins import is_gathered
 from agentd.worker.commit.batches import CommitterCallbacks, commit_of, unrun_commits
 from agentd.worker.commit.committer import Committer
-from agentd.worker.commit.long_calls import LongCalls
+from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
 from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
@@ -126,6 +126,7 @@ class Worker:
             run_taken=lambda calls: inbox.run(partial(self._run_taken, calls)),
             set_intake=inbox.callback_for(self._set_intake),
             release=lambda calls: inbox.run(partial(self._release, calls)),
+            counted=inbox.callback_for(self._on_counted),
             on_error=inbox.callback_for(partial(self._set_error, "committer")),
             full=inbox.callback_for(self._reporter.wait_for),
             resume=lambda stream, portions: inbox.run(
@@ -185,6 +186,8 @@ class Worker:
     def _next_work(self) -> float:
         """Return when there is something to do without an event."""
         times = [self._next_tick, self._supervise_at, self._consumer.acks_due]
+        if self._admission.backlogs.is_used and self._admission.waiting:
+            times.append(self._admission.backlogs.count_due)
         if self._has_timeouts:
             self._timeout_at = self._executors.timeout_due(self._timeout())
             times.append(self._timeout_at)
@@ -205,6 +208,7 @@ class Worker:
         self._triage.assign(assignment)
         if self._admission.assign(assignment):
             self._give_back()  # there may be more calls than the new limits let start soon
+        self._admission.backlogs.assign(self._triage.routes)
         self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
         self._executors.set_batches(sockets=assignment.sockets)
         self._set_up_executors(assignment)
@@ -323,13 +327,18 @@ class Worker:
         is_delayed = self._admission.waiting or self._admission.delay(now)
         return is_consuming and not is_delayed and self._executors.has_room()
 
-    def _admit(self, calls: Iterable[ActiveCall]) -> None:
+    def _admit(self, calls: Collection[ActiveCall]) -> None:
         """Pass calls through the admission, which is the only way to an executor."""
         decisions = self._admission.admit(calls, self._clock.monotonic())
         has_started = self._executors.flush()
         self._carry_out(decisions)
+        if self._admission.backlogs.is_used:
+            self._committer.count_ready(self._admission.backlogs.to_count(self._admission.now))
         if has_started and self._idle.begin():
             self._set_prefetch()
+
+    def _on_counted(self, filled: Sequence[str]) -> None:
+        self._admission.backlogs.report(filled, self._clock.monotonic())
 
     def _carry_out(self, decisions: Decisions) -> None:
         if decisions.lookups:
@@ -464,7 +473,10 @@ class Worker:
             if socket.spec.rate or socket.spec.batch:
                 windows[socket.name] = self._socket_window(socket.name, running, most)
         self._set_windows(windows, accepts=not idle)
-        if idle or stuck:
+        self._admission.backlogs.set_prefetch(self._prefetch)
+        # A low call may wait for longer than a broker waits for its acknowledgement.
+        is_overdue = waiting and self._clock.monotonic() - waiting[-1].delivered > CLAIMED_AFTER
+        if idle or stuck or (is_overdue and self._admission.backlogs.is_used):
             self._give_back(keeps_batches=not idle)
 
     def _socket_window(self, socket: str, running: Sequence[ActiveCall], most: int) -> int:

@@ -78,6 +78,8 @@ class CallHandlers:
             # With the token, as programs do not know the keys of others.
             key = f"{token.name} {given}" if given else ""
             options = SendOptions(key=key, traceparent=traceparent)
+            priority, expires = map(request.headers.get, ("flowctl-priority", "flowctl-expires"))
+            options = options.with_urgency(priority or "", expires)
             socket, payloads = self._checked_input(request, body, is_awaited=not is_async)
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, options))

@@ -144,6 +144,10 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
                 "Idempotency-Key",
                 "Requests with the same key run the function once, while its call is on record",
             ),
+            header("Flowctl-Priority", "high, normal or low; later calls of the run inherit it"),
+            header(
+                "Flowctl-Expires", "The call fails unless it starts within this time, such as 5m"
+            ),
             *_named_parameters(socket),
             *[LAST_VALUE] * is_stream(socket),
         ],

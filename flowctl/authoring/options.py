@@ -108,6 +108,7 @@ class TaskOptions(TypedDict, total=False):
     limit: Mapping[str, Json]
     fair: Mapping[str, Json]
     debounce: Mapping[str, Json]
+    priority: Literal["high", "normal", "low"]
     cron: str
     every: str | float | timedelta
     at: str | datetime
@@ -144,6 +145,7 @@ class PlugOptions(TypedDict, total=False):
     argument: str
     gather: str
     delay: str | float | timedelta | Mapping[str, Json]
+    priority: Literal["high", "normal", "low"]
     allow_cycle: bool
     name: str
     queue: Mapping[str, Json]

@@ -16,6 +16,7 @@ from msgspec import Struct
 from flowctl.errors import BrokerDenied
 from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.networks.limits import QueueLimits
 
 
 class QueueSpec(Struct, frozen=True, kw_only=True):
@@ -28,6 +29,16 @@ class QueueSpec(Struct, frozen=True, kw_only=True):
     """0 means no limit; a publish above it is refused."""
     dead_letter: str = ""
     """The queue for expired messages; the caller declares it as well."""
+
+    @staticmethod
+    def of(name: str, limits: QueueLimits, dead: str) -> QueueSpec:
+        """Return the arguments for the limits of a socket or plug, whose dead letters are in `dead`."""
+        return QueueSpec(
+            name=name,
+            ttl=limits.ttl,
+            max_length=limits.max_length,
+            dead_letter=dead if limits.ttl else "",
+        )
 
 
 class Depth(Struct, frozen=True, kw_only=True):
@@ -102,7 +113,10 @@ class Subscription(Protocol):
         ...
 
     def flush(self) -> None:
-        """Wait until earlier acknowledgements and returns are with the broker; not in a callback."""
+        """Wait until earlier acknowledgements and returns are with the broker; not in a callback.
+
+        Deliveries that have reached this process are passed on before it returns.
+        """
         ...
 
     def close(self) -> None:

@@ -16,7 +16,7 @@ from typing import Any, Self, TypeVar
 from msgspec.structs import replace
 
 from flowctl import decoding
-from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
+from flowctl.client.durations import Duration, delay_seconds, options_of, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.local import read_one
 from flowctl.client.session import ClientSession
@@ -314,7 +314,7 @@ class _Dispatcher(sending.Dispatcher):
 
     def send(self, request: sending.Request) -> Handle[Any]:
         task, flow = request.task, self._flow
-        options = SendOptions(key=request.key, delay=delay_seconds(request.delay), is_checked=True)
+        options = options_of(request)
         value = arguments(request.arguments)
         return flow._send(flow._socket(task), value, options, task)
 

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
-from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
+from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.handles import Handle
 from flowctl.client.patterns import Pattern, PatternPart, bind_socket
 from flowctl.client.session import ClientSession
@@ -16,7 +16,7 @@ from flowctl.client.streams import handles
 from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
-from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.messages import Payload
 from flowctl.model.networks.embedding import EntrySocket
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.services.calls import calls, streams
@@ -48,6 +48,7 @@ class Socket(PatternPart):
         Raises:
             InvalidInput: a value cannot be converted to JSON.
         """
+        self._refuse_options()
         return bind_socket(self._session, self._name, args, named)
 
     def __call__(
@@ -142,7 +143,7 @@ class Socket(PatternPart):
             raise streams.no_stream(record)
         will_wait = may_block or requester.is_idle
         pending = requester.send(
-            record, _payloads(value, named), SendOptions(key=key), will_wait=will_wait
+            record, _payloads(value, named), self._options(key), will_wait=will_wait
         )
         return Handle(self._session, pending, record)
 
@@ -164,7 +165,7 @@ class Socket(PatternPart):
         record = self._find()
         _warn_of_options(record, {"key": bool(key), "delay": bool(delay)}, stacklevel=3)
         payloads = _payloads(value, named)
-        options = SendOptions(key=key, delay=delay_seconds(delay))
+        options = self._options(key, delay)
         ids = calls.send(self._session.control, record, payloads, options)
         return Handle(self._session, to_pending_call(record, ids), record)
 
@@ -186,7 +187,7 @@ class Socket(PatternPart):
         if not payloads:
             return []
         record = self._find()
-        options = SendOptions(key=key, delay=delay_seconds(delay))
+        options = self._options(key, delay)
         ids = calls.send(self._session.control, record, payloads, options)
         return [
             Handle(self._session, to_pending_call(record, [call_id]), record) for call_id in ids
@@ -210,7 +211,7 @@ class Socket(PatternPart):
         def submit(some: Sequence[object]) -> list[Handle]:
             record = self._find()
             pending_calls = self._session.requester.send_each(
-                record, [payload(value) for value in some]
+                record, [payload(value) for value in some], self._options()
             )
             return [Handle(self._session, pending, record) for pending in pending_calls]
 

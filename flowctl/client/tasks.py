@@ -6,7 +6,7 @@ import asyncio
 import atexit
 from typing import Any
 
-from flowctl.client.durations import delay_seconds, timeout_seconds
+from flowctl.client.durations import options_of, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.session import ClientSession
 from flowctl.client.values import arguments
@@ -14,7 +14,6 @@ from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import NotFound
 from flowctl.forking import Lock
-from flowctl.model.calls.messages import SendOptions
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.app import App, Task
 from flowctl.portable.scalar_types import Converter
@@ -33,7 +32,7 @@ class ClusterDispatcher(Dispatcher):
     def send(self, request: Request) -> Handle[Any]:
         """Send a call; it is durable when this returns."""
         task, session = request.task, self._session(request.task.app)
-        options = SendOptions(key=request.key, delay=delay_seconds(request.delay), is_checked=True)
+        options = options_of(request)
         with within(timeout_seconds(request.timeout)):
             record = _find(session, task)
             ids = calls.send(session.control, record, [arguments(request.arguments)], options)
@@ -86,9 +85,7 @@ class ClusterDispatcher(Dispatcher):
             return self.send(request)
         requester, payloads = session.requester, [arguments(request.arguments)]
         will_wait = may_block or requester.is_idle
-        pending = requester.send(
-            record, payloads, SendOptions(key=request.key, is_checked=True), will_wait=will_wait
-        )
+        pending = requester.send(record, payloads, options_of(request), will_wait=will_wait)
         return Handle(session, pending, record, *_converters(task))
 
     def _session(self, app: App) -> ClientSession:

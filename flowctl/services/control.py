@@ -296,11 +296,13 @@ def _open_broker(
     settings: Settings, name: str, connect_timeout: float, store: Store, clock: Clock
 ) -> Broker:
     from flowctl.broker.connect import open_broker
+    from flowctl.services.priority_broker import PriorityBroker
 
     newer = partial(passwords.read_passwords, settings.paths.passwords, settings.broker)
     broker = open_broker(
         settings.broker, name=name, connect_timeout=connect_timeout, passwords=newer
     )
+    broker = cast("Broker", PriorityBroker(broker, store, clock))
     if settings.shared:
         from flowctl.broker.rabbit.address import is_by_network
         from flowctl.services.requested_queues import RequestedQueues

@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from flowctl.state.networks.journal import Journal
     from flowctl.state.networks.library import Library
     from flowctl.state.networks.project_files import ProjectFiles
+    from flowctl.state.networks.queue_traits import QueueTraits
     from flowctl.state.networks.secret import Secrets
     from flowctl.state.records.alerts import Alerts
     from flowctl.state.records.call_totals import CallTotals
@@ -169,6 +170,8 @@ class Store:
     """The cancellations and plugs that each worker has read."""
     timers: Timers = _repository("calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""
+    queue_traits: QueueTraits = _repository("networks.queue_traits", "QueueTraits")
+    """The priorities and expiries that senders have used in each queue."""
     events: Events = _repository("records.events", "Events")
     """Recorded events."""
     call_totals: CallTotals = _repository("records.call_totals", "CallTotals")

@@ -9,8 +9,9 @@ becomes shorter.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
+from datetime import datetime, timedelta
 from math import inf
 
 from flowctl.model.calls.messages import Message
@@ -36,6 +37,8 @@ JOINS_INTERVAL = 60.0
 """Seconds after which the oldest values of a join are read again: a restore may have added older ones."""
 _TIMEOUTS_SHARE = 3.0
 """Seconds for which one socket may delay the others while many of its values time out."""
+EXPIRED_AT_ONCE = 200
+"""Messages at the beginning of a queue that are checked for `expires`."""
 _REST_FACTOR = 10
 """A queue is read for at most about a tenth of the time."""
 
@@ -60,6 +63,8 @@ class UnrunCalls:
         self._watched: dict[str, _Watched] = {}
         self._undisturbed_at = -inf
         self._orphans: set[str] = set()
+        self._expiries: dict[str, tuple[int, datetime]] = {}
+        """The length of each queue that `_expire` has read, and when its next message expires."""
         self._revision, self._search_at = -1, -inf
         self._joins_revision = -1
         self._joins: list[tuple[float, Socket]] = []
@@ -72,6 +77,7 @@ class UnrunCalls:
         control, model = self._control, self._flow_cache.fresh()
         self._end_cancelled(model)
         self._end_overdue_values(model)
+        self._expire(model)
         expiring = {spec.dead_letter for spec in model.queues if spec.dead_letter}
         names = expiring | self._find_orphans(model)
         depths = queue_contents.depths(control, sorted(names)) if names else {}
@@ -114,13 +120,7 @@ class UnrunCalls:
                 self._cancellation, self._cancelled_at = position, now + CANCELLED_AFTER
         if now < self._cancelled_at:
             return
-        serving = {
-            (processor.network, processor.name)
-            for processor in control.store.flows.processors()
-            if processor.status is ProcessorStatus.RUNNING and not processor.closed
-        }
-        unserved = [queue for queue, owner in model.consumers.items() if owner not in serving]
-        for queue in queues.count_waiting(control, unserved):
+        for queue in queues.count_waiting(control, self._unserved(model, model.consumers)):
             unrun_calls.end_cancelled(control, queue, queues.browse(control, queue))
         self._cancelled_at = inf
 
@@ -137,6 +137,32 @@ class UnrunCalls:
             while not left and monotonic() < end:
                 left = unrun_calls.end_overdue_values(self._control, socket)
             self._joins[index] = monotonic() + min(left, JOINS_INTERVAL), socket
+
+    def _unserved(self, model: CachedFlows, names: Collection[str]) -> list[str]:
+        """Return those of these queues whose processor receives no messages now."""
+        serving = {
+            (processor.network, processor.name)
+            for processor in (self._control.store.flows.processors() if names else ())
+            if processor.status is ProcessorStatus.RUNNING and not processor.closed
+        }
+        return [name for name in names if model.consumers[name] not in serving]
+
+    def _expire(self, model: CachedFlows) -> None:
+        """End the first messages with `expires` in queues from which no worker takes them."""
+        control, now = self._control, self._control.clock.now()
+        names = model.consumers.keys() & model.expiring
+        depths = control.broker.depth(names) if names else {}
+        filled = [name for name, depth in depths.items() if depth.ready]
+        before, self._expiries = self._expiries, {}
+        for name in self._unserved(model, filled):
+            count, due = before.get(name, (0, now))
+            if count != depths[name].ready or due <= now:
+                first = control.broker.peek(name, limit=EXPIRED_AT_ONCE)
+                if late := [item for item in first if item.expires and item.expires <= now]:
+                    unrun_calls.expire(control, name, late)
+                times = [item.expires for item in first if item.expires]
+                due = min([*times, now + timedelta(seconds=REREAD_AFTER)])
+            self._expiries[name] = depths[name].ready, due
 
     def _find_orphans(self, model: CachedFlows) -> set[str]:
         """Return the queues without a consumer that may contain messages."""

@@ -133,6 +133,12 @@ def test_limited_accounts_wait_for_runs_and_retry_failures(shop: Stage) -> None:
                 assert progress.check().sentence == "1 call not started"
         retried = people["operator"].flowctl("-n", "shop", "errors", "retry", failed)
         assert retried.split() == [failed]
+        # Neither this account nor that of the agent may declare the queues for a priority.
+        urgent = ("-n", "shop", "call", "price.total", "5", "--priority", "high", "--expires", "1h")
+        assert people["operator"].flowctl(*urgent) == "20\n"
+        peek = ("-n", "shop", "queue", "peek", "price.total-till.receipt")
+        until(lambda: len(people["operator"].json(*peek)) == 2, "its output waits")
+        assert [item["body"] for item in people["operator"].json(*peek)] == [20, 8]
     finally:
         shop.cluster.invoke("user", "delete", "shop-viewer", "shop-operator", "-y")
         shop.command("start", "till", "--wait")
@@ -205,6 +211,7 @@ def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
         assert run("result", run("send", "price.total", "3", "--delay", "1s"), "--wait") == "12"
         for words in (("call", "price.receipt", "1"), ("result", other)):
             assert run(*words).startswith(f"{NOT_FOUND}: "), words
+        assert "cannot set a priority" in run("send", "price.total", "1", "--priority", "high")
         assert run("stop", "price").startswith(f"{DENIED}: ")
         with closing(psycopg2.connect(urls["state"])) as database, database.cursor() as cursor:
             cursor.execute("SELECT DISTINCT socket FROM result LEFT JOIN call ON id = call_id")

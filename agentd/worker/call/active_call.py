@@ -7,7 +7,7 @@ from datetime import datetime
 from enum import StrEnum
 from math import inf
 
-from msgspec import Struct, field
+from msgspec import Struct, field, structs
 
 from agentd.worker.call.emitted_events import EmittedEvents
 from agentd.worker.call.masking import NO_SECRETS, Mask
@@ -203,6 +203,8 @@ class ActiveCall(Struct):
 def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) -> ActiveCall:
     """Return the call for a delivery."""
     message = delivery.message
+    if route.priority and not message.priority:
+        message = structs.replace(message, priority=route.priority)
     item = ActiveCall([delivery.tag], message, route, received_at, input=message)
     item.redelivered = delivery.redelivered
     item.suspect = delivery.deliveries > DOUBTED_AFTER

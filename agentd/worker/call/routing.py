@@ -39,6 +39,7 @@ from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
 
 MAX_HOPS = 1000
+EXPIRED = Failure(type="expired", message="it did not start before it expired")
 
 
 class CallOutput(Value, frozen=True):
@@ -98,8 +99,10 @@ class CallRoute:
     """Additional fields of each CALL frame, by the type of the processor."""
     queues: Mapping[str, str] = field(default_factory=dict)
     """The queues to which the function may send, by socket."""
+    priority: str = ""
+    """For messages that have none."""
     rank: int = 1
-    """That of the priority of its calls; see `rank_of`."""
+    """That of the priority for which its queue, or this part of it, is; see `rank_of`."""
 
     plugged: frozenset[str] = frozenset()
     """The arguments of the socket that plugs fill."""
@@ -291,6 +294,7 @@ def _route_failure(
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
     is_dead = all(plug.network != route.network for plug in plugs)
+    is_dead |= failure.type == EXPIRED.type  # as after a `ttl`
     # Such a call can be retried and fail again, and each report needs a separate ID.
     number = int(outcome.finished_at.timestamp() * 1e6) if is_dead else 0
     document = Value(msgspec.json.encode(failure))
@@ -341,7 +345,7 @@ def _dead(queue: str, origin: str, message: Message, failure: Failure) -> Outgoi
     return Outgoing(
         queue=queue,
         message=msgspec.structs.replace(
-            message, reason=reason, origin=origin, again=False, scheduled=False
+            message, reason=reason, origin=origin, again=False, scheduled=False, expires=None
         ),
     )
 

@@ -69,6 +69,8 @@ class CommitterCallbacks:
     """Consume these queues of sockets with partitions, and no others."""
     release: Callable[[list[ActiveCall]], None]
     """These calls are acknowledged and can be dropped."""
+    counted: Callable[[list[str]], None]
+    """Of the queues that were to be counted, these have ready messages."""
     on_error: Callable[[str], None]
     """Why state or broker are unavailable; empty when they answer again."""
     full: Callable[[str], None]

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import TypeVar
@@ -30,6 +31,7 @@ from agentd.worker.commit.timers import TimerThread
 from agentd.worker.commit.work_queue import WorkQueue
 from agentd.worker.intake.consumer import Consumer
 from agentd.worker.intake.partition_demand import Demand
+from flowctl.clock import within
 from flowctl.errors import FlowError, Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.calls import Answer, Call, Event
@@ -39,6 +41,7 @@ from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.services.calls import replies
 from flowctl.services.control import Control
+from flowctl.services.priority_broker import physical
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
@@ -47,6 +50,7 @@ T = TypeVar("T")
 _RETRY_DELAYS = Backoff(0.05, 5.0)
 """First and longest delay, in seconds, between attempts while state or broker are unavailable."""
 _FEED_PAUSE = 0.5
+_COUNT_SECONDS = 2.0
 TIMERS_STOP = 1.0
 """Seconds that a stop waits for timers that are being published; the scheduler sends the rest."""
 
@@ -75,6 +79,7 @@ class Committer:
             self._arrive,
             self._hold,
             self._start,
+            self._count_ready,
             self._record_running,
             self._claim,
             self._add_events,
@@ -159,6 +164,10 @@ class Committer:
     def count_starts(self, items: Sequence[ActiveCall]) -> None:
         """Record the starts of these suspect calls, and run them."""
         self._queue.add(self._start, items)
+
+    def count_ready(self, queues: Sequence[str]) -> None:
+        """Report which of these queues have ready messages, after the calls that are being looked up."""
+        self._queue.add(self._count_ready, queues)
 
     def begin(
         self,
@@ -336,6 +345,15 @@ class Committer:
         self._mark_sent(_outbox_entries(items))
         self._duplicates.release(item.message.id for item in items)
         self._acknowledge(OutputBatch(items, []))
+
+    def _count_ready(self, queues: list[str]) -> None:
+        filled = queues
+        # Commits must not wait for the broker.
+        with suppress(Unavailable), within(_COUNT_SECONDS):
+            depths = physical(self._control.broker).depth(queues)
+            self._consumer.flush()  # messages that were no longer ready must arrive first
+            filled = [queue for queue, depth in depths.items() if depth.ready]
+        self._callbacks.counted(filled)
 
     def _run_unless_fatal(self, items: Sequence[ActiveCall]) -> None:
         """Run calls, except those that crashed every worker."""

@@ -8,9 +8,10 @@ the calls that ended, and passes those that needed the database to `admit` again
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from enum import Enum, auto
 from itertools import chain
+from operator import attrgetter
 from typing import Protocol
 
 from msgspec import Struct
@@ -21,8 +22,9 @@ from agentd.worker.call.builtin_processors import BuiltinProcessors
 from agentd.worker.call.canvas_steps import bind
 from agentd.worker.call.joins import arrival, is_join
 from agentd.worker.call.partitions import held_call_of
-from agentd.worker.call.routing import MAX_HOPS, CallEnd
+from agentd.worker.call.routing import EXPIRED, MAX_HOPS, CallEnd
 from agentd.worker.intake.cancellations import CANCELLED, Cancellations
+from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
 from flowctl.clock import Clock
 from flowctl.errors import Malformed
@@ -37,7 +39,6 @@ from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
-EXPIRED = Failure(type="expired", message="it expired before it started")
 _TAKEN_FOR = current().claim_lease / 2
 _SOON = 1e-6
 # To look up a member takes as long as a call of a function.
@@ -87,10 +88,21 @@ def refuse_without_time(call: ActiveCall, _admission: Admission) -> Decision | N
     return None
 
 
+def refuse_expired(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Refuse a call whose message has expired."""
+    expires = call.message.expires
+    if expires is None:
+        return None
+    is_over = call.has_expired or expires.timestamp() <= admission.clock.now().timestamp()
+    return EXPIRED if is_over else None
+
+
 def join_value(call: ActiveCall, admission: Admission) -> Decision | None:
     """Store a value for a join, or refuse it if it does not fit the task."""
     if not is_join(call):
         return None
+    if refuse_expired(call, admission):
+        return EXPIRED
     try:
         return arrival(call, admission.arguments(call))
     except Malformed as error:
@@ -127,10 +139,14 @@ def limit_rate(call: ActiveCall, admission: Admission) -> Decision | None:
 
 def give_back_stale(call: ActiveCall, admission: Admission) -> Decision | None:
     """Give back a held call that was taken so long ago that its lease may have ended, as in a frozen worker."""
-    if call.has_expired:
-        return EXPIRED
     is_stale = call.place and admission.now - call.delivered > _TAKEN_FOR
     return Action.GIVE_BACK if is_stale else None
+
+
+def wait_for_priority(call: ActiveCall, admission: Admission) -> Decision | None:
+    """Hold calls while messages of a higher priority may wait at the broker."""
+    backlogs = admission.backlogs
+    return Action.WAIT if backlogs.is_used and backlogs.holds_back(call) else None
 
 
 def end_unscheduled(call: ActiveCall, admission: Admission) -> Decision | None:
@@ -184,8 +200,10 @@ ARRIVAL_RULES: list[Rule] = [
 ]
 """Applied once, when a call arrives."""
 START_RULES: list[Rule] = [
+    refuse_expired,
     limit_rate,
     give_back_stale,
+    wait_for_priority,
     end_cancelled,
     end_unscheduled,
     check_input,
@@ -266,7 +284,7 @@ class Admission:
     """The calls of one processor that wait for their start, and what the rules read."""
 
     def __init__(self, executors: Executors, clock: Clock) -> None:
-        self.executors, self._clock = executors, clock
+        self.executors, self.clock = executors, clock
         self.waiting: deque[ActiveCall] = deque()
         """In the order in which they start."""
         self.held: dict[str, list[ActiveCall]] = {}
@@ -275,6 +293,7 @@ class Admission:
         self.has_partitions = False
         self.tasks: tuple[Task, ...] = ()
         self.cancellations = Cancellations()
+        self.backlogs = Backlogs()
         self.builtin = BuiltinProcessors(clock)
         self.rate = TokenBucket(None)
         self.socket_rates: dict[str, TokenBucket] = {}
@@ -295,7 +314,7 @@ class Admission:
         }
         return before != (self.rate, self.socket_rates) or had_partitions != self.has_partitions
 
-    def admit(self, calls: Iterable[ActiveCall], now: float) -> Decisions:
+    def admit(self, calls: Collection[ActiveCall], now: float) -> Decisions:
         """Add calls that are new or return from the database, and start as many waiting ones as possible."""
         self.now, decisions = now, Decisions()
         for call in calls:
@@ -312,6 +331,9 @@ class Admission:
         if self.held:
             for socket in [name for name in self.held if not self._socket_delay(name, now)]:
                 self.put_back(self.held.pop(socket))
+        if self.backlogs.is_used:
+            self.backlogs.note(calls)
+            self.waiting = deque(sorted(self.waiting, key=attrgetter("route.rank")))
         self._start_waiting(decisions)
         return decisions
 
@@ -400,5 +422,5 @@ class Admission:
 
     def fail(self, failure: Failure) -> CallEnd:
         """Return the outcome of a call that fails before its start."""
-        now = self._clock.now()
+        now = self.clock.now()
         return CallEnd(started_at=now, finished_at=now, duration=0.0, failure=failure)

@@ -12,6 +12,7 @@ from agentd.worker.intake.triage import Triage, local_delivery
 from flowctl.model.calls.held_calls import Place, TakenCall
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.naming import priority_queue
 
 INTAKE_PREFETCH = 2000
 """Messages of one queue that are being stored. It never changes: RabbitMQ would add a consumer."""
@@ -68,7 +69,9 @@ def intake_queues(assignment: Assignment | None) -> frozenset[str]:
         return frozenset()
     queues = {s.name: s.queue for s in assignment.sockets if s.spec.has_partitions}
     plugs = (p.queue for p in assignment.inbound if p.spec.target in queues and not p.spec.gather)
-    return frozenset((*queues.values(), *plugs))
+    whole = (*queues.values(), *plugs)
+    parts = (priority_queue(q, own) for q in whole for own in assignment.priorities.get(q, ()))
+    return frozenset((*whole, *parts))
 
 
 def taken_window(pace: MeanDuration, capacity: int) -> int:
@@ -87,6 +90,7 @@ def taken_calls(
     calls, unbound, queues = [], [], triage.queues()
     for held in taken:
         queue = held.queue if held.queue in queues else held.place.socket  # its plug was removed
+        queue = part if (part := priority_queue(queue, held.message.priority)) in queues else queue
         found = triage.sort([local_delivery(Outgoing(queue=queue, message=held.message))], {}, now)
         for call in found.calls.values():
             call.tags, call.place, call.has_expired = [], held.place, held.has_expired

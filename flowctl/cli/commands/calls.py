@@ -68,6 +68,18 @@ Key = Annotated[
     str,
     typer.Option("--key", help="Idempotency key: if it is already on record, nothing runs again."),
 ]
+Priority = Annotated[
+    str,
+    typer.Option(
+        "--priority",
+        metavar="high|normal|low",
+        help="Priority of the call and of the later calls of its run (default: that of the socket).",
+    ),
+]
+Expires = Annotated[
+    str | None,
+    typer.Option("--expires", help="Fail the call unless it starts within this time, such as 5m."),
+]
 
 
 @call_app.command(
@@ -86,6 +98,8 @@ def call(
     arg: Arguments = None,
     timeout: Timeout = "",
     key: Key = "",
+    priority: Priority = "",
+    expires: Expires = None,
     each: Each = False,
     is_async: Annotated[
         bool,
@@ -107,7 +121,7 @@ def call(
     limit = seconds(timeout)
     if is_timed and (each or is_async or canvases.parse_canvas(socket)):
         raise InvalidInput("--timing needs one socket and one call to wait for")
-    options = SendOptions(key=key)
+    options = SendOptions(key=key).with_urgency(priority, expires)
     if each:
         if arg:
             raise InvalidInput("--each cannot be combined with --arg")
@@ -272,7 +286,9 @@ def _write(session: Session, result: Value) -> None:
 
 @send_app.command(
     name="send",
-    epilog=("flowctl send price.total '{\"id\": 7}'\nflowctl send price.total - --each"),
+    epilog=(
+        "flowctl send price.total '{\"id\": 7}'\nflowctl send price.total - --each --priority low"
+    ),
 )
 def send(
     ctx: typer.Context,
@@ -286,6 +302,8 @@ def send(
     delay: Annotated[
         str, typer.Option("--delay", help="Delay the delivery, for example by 30s.")
     ] = "",
+    priority: Priority = "",
+    expires: Expires = None,
     broadcast: Annotated[
         bool,
         typer.Option("--broadcast", help="Send to every socket that runs function/MODULE.TASK."),
@@ -307,6 +325,7 @@ def send(
         raise InvalidInput("a broadcast takes no --key", remedy="send to each socket")
     with session.control() as control, item_writer("sent", session.flags) as show:
         options = SendOptions(key=key, delay=seconds(delay), run_id=new_id() if broadcast else "")
+        options = options.with_urgency(priority, expires)
         sender = Sender(control, socket, canvas, show, options, broadcast)
         if is_streamed:
             send_lines(sender, data, form)

@@ -32,6 +32,8 @@ def child_message(
     # Another network could have a plug, or a generator, of the same name.
     is_link = leaves_network(plug.spec)
     name = f"{plug.network}/{plug.name}" if is_link else plug.name
+    if is_link and plug.spec.priority and not message.priority:  # it has no queue with this default
+        message = msgspec.structs.replace(message, priority=plug.spec.priority)
     return message.child(
         child_call_id(message.id, name, index),
         value,

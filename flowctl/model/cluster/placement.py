@@ -32,6 +32,8 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """The IDs of the sockets whose values the inbound plugs gather, by name."""
     queues: dict[str, str] = {}
     """The queues of all sockets of the network, by name: functions may send to them."""
+    priorities: dict[str, tuple[str, ...]] = {}
+    """The priorities that have a separate queue, by the queue of a socket or inbound plug."""
     secrets: tuple[Secret, ...] = ()
     """The secrets of the processor that have a value."""
     workers: int = 1

@@ -140,6 +140,14 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             "Pass on each value of the generator when it is yielded, not when the call ends."
         ),
     ] = False
+    priority: Annotated[
+        str,
+        RecipeKey(
+            "Priority of calls that have none; later calls of their runs inherit it.",
+            "priority",
+            "normal",
+        ),
+    ] = ""
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -148,7 +156,7 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
-        if self.batch or self.stream or self.join.field or self.has_partitions:
+        if self.batch or self.stream or self.priority or self.join.field or self.has_partitions:
             return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
 
@@ -207,6 +215,14 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
     delay: Annotated[
         Delay, RecipeKey("Time that messages wait before their delivery.", default="none")
     ] = Delay()
+    priority: Annotated[
+        str,
+        RecipeKey(
+            "Priority of values that have none; later calls of their runs inherit it.",
+            "priority",
+            "that of the target",
+        ),
+    ] = ""
     allow_cycle: Annotated[bool, RecipeKey("Allow the plug to close a cycle."), CommandOption()] = (
         False
     )
@@ -481,6 +497,10 @@ class Socket(Record, frozen=True, kw_only=True):
     timed_at: datetime
     """Start of its schedule; the intervals of `every` begin here."""
     task: Task | None = None
+
+    def default_priority(self, inbound: Plug | None) -> str:
+        """Return the priority of messages that have none, in its queue or that of one of its plugs."""
+        return (inbound.spec.priority if inbound else "") or self.spec.priority
 
 
 class Plug(Record, frozen=True, kw_only=True):

@@ -367,6 +367,7 @@ CONCURRENCY = Plain(
 JSON = Anything()
 RETRIES = whole(0, 1000)
 RETRY = Plain("a number of retries", _attempts, RETRIES.json)
+PRIORITY = choice("high", "normal", "low")
 JOIN_MODE = choice("zip", "latest")
 RUN_OR_FIELD = Plain("run, or a path into the values such as order_id", _run_or_field)
 DELAY = Plain(DURATION.expects, lambda word: {"duration": DURATION.convert(word)}, _NUMERIC)

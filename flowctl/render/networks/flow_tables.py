@@ -262,6 +262,7 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         else "none",
         "retries": str(spec.retry.max) if spec.retry else "",
         "rate": f"{spec.rate.calls:g} in {duration(spec.rate.per)}" if spec.rate else "",
+        "priority": spec.priority,
         "batch": f"{spec.batch.size} within {duration(spec.batch.wait)}" if spec.batch else "",
         "stream": "yes" if spec.stream else "",
     }

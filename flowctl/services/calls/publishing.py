@@ -9,16 +9,17 @@ from contextlib import suppress
 from itertools import islice
 
 from flowctl.broker.properties import encode_all, to_properties
-from flowctl.clock import time_left, until_deadline
+from flowctl.clock import time_left, until_deadline, within
 from flowctl.errors import (
     BrokerDenied,
     BrokerUnavailable,
+    Denied,
     PublishFailed,
     StateDenied,
     Unavailable,
 )
 from flowctl.model.calls.messages import Message, Outgoing
-from flowctl.model.cluster.access import DAEMONS, LIMITED, Right
+from flowctl.model.cluster.access import DAEMONS, LIMITED, Right, Role
 from flowctl.model.networks.flow import Socket
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
@@ -33,6 +34,7 @@ PUBLISH_TIMEOUT = 60.0
 """Seconds until a batch must be confirmed if the caller set no deadline."""
 GRACE = 1.0
 """Seconds more for the broker to report why it confirmed nothing in time."""
+_NOTE_TIMEOUT = 2.0
 _REFUSED = ("full", "refused")
 _CREATION_PAUSES = Backoff(0.05, 1.2, factor=4.0)
 """Seconds before each further attempt at a queue without a limit that refuses messages."""
@@ -56,6 +58,7 @@ def publish(
         PublishFailed: the queue refused some; `accepted` names those that it took.
     """
     control.may_send(socket.network, socket.name)
+    _prepare_urgency(control, socket, made)
     outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
     if delay:
         _set_timers(control, outgoing)
@@ -81,6 +84,20 @@ def publish(
         unpublished = reasons.keys() | {sent.message.id for sent in left}
         accepted = tuple(message.id for message in made if message.id not in unpublished)
         raise PublishFailed(reasons, accepted=accepted)
+
+
+def _prepare_urgency(control: Control, socket: Socket, made: Sequence[Message]) -> None:
+    """Let the scheduler look for expired messages; refuse a priority to an account that reaches only plain queues."""
+    if not (made and (made[0].priority or made[0].expires)):
+        return
+    # Messages are accepted while the database is unavailable; workers check the expiry in any case.
+    with suppress(Unavailable), within(_NOTE_TIMEOUT):
+        own = control.store.accounts.cached
+        if made[0].priority and own and own.role is Role.CALLER:
+            remedy = "set `priority` on the socket, or call it over HTTP"
+            raise Denied(f"{own.name} is a caller, and cannot set a priority", remedy=remedy)
+        if made[0].expires:
+            control.store.queue_traits.note_expiring(socket.queue)
 
 
 def _is_refused(reasons: Mapping[str, str]) -> bool:

@@ -313,7 +313,9 @@ class Requester(ProcessBound):
             times.confirmed = self._control.clock.monotonic()
         return pending
 
-    def send_each(self, socket: Socket, payloads: Sequence[Payload]) -> list[PendingCall]:
+    def send_each(
+        self, socket: Socket, payloads: Sequence[Payload], options: SendOptions = DEFAULT_OPTIONS
+    ) -> list[PendingCall]:
         """Send each payload as a separate call, and return the pending calls.
 
         Raises:
@@ -321,9 +323,9 @@ class Requester(ProcessBound):
         """
         if isinstance(socket, EntrySocket):
             calls.refuse_unrecorded(self._control, socket)
-            sent = calls.send(self._control, socket, payloads)
+            sent = calls.send(self._control, socket, payloads, options)
             return [PendingNetwork([call_id], socket=socket) for call_id in sent]
-        messages = calls.messages(self._control, socket, payloads, reply_to=self._listen())
+        messages = calls.messages(self._control, socket, payloads, options, reply_to=self._listen())
         pending_calls = [
             PendingCall([message.id], expects_reply=True, socket=socket) for message in messages
         ]

@@ -19,7 +19,6 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
 from flowctl.model.networks.flow import Plug, Socket, Topology
-from flowctl.model.networks.limits import QueueLimits
 from flowctl.model.networks.naming import DEAD, dead_queue, nearest, target_place, with_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log
@@ -43,28 +42,19 @@ PAGE = 500
 def socket_specs(socket: Socket) -> list[QueueSpec]:
     """Return how the queue of a socket and its dead letters are declared."""
     dead = dead_queue(socket.queue)
-    return [_spec(socket.queue, socket.spec.queue, dead), QueueSpec(name=dead)]
+    return [QueueSpec.of(socket.queue, socket.spec.queue, dead), QueueSpec(name=dead)]
 
 
 def plug_spec(plug: Plug) -> QueueSpec:
     """Return how the queue of a plug is declared; expired messages go to the dead letters of the target."""
     dead = dead_queue(".".join(target_place(plug.network, plug.spec)))
-    return _spec(plug.queue, plug.spec.queue, dead)
+    return QueueSpec.of(plug.queue, plug.spec.queue, dead)
 
 
 def specs_of(sockets: Iterable[Socket], plugs: Iterable[Plug]) -> list[QueueSpec]:
     """Return how all queues of these sockets and plugs are declared."""
     found = [spec for socket in sockets for spec in socket_specs(socket)]
     return found + [plug_spec(plug) for plug in with_queue(plugs)]
-
-
-def _spec(name: str, limits: QueueLimits, dead: str) -> QueueSpec:
-    return QueueSpec(
-        name=name,
-        ttl=limits.ttl,
-        max_length=limits.max_length,
-        dead_letter=dead if limits.ttl else "",
-    )
 
 
 def of_topology(topology: Topology) -> list[str]:

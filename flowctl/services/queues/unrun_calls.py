@@ -11,6 +11,8 @@ from collections.abc import Iterable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
+
 from flowctl.broker.replies import reply_message
 from flowctl.errors import BrokerUnavailable, PublishFailed, StateDenied
 from flowctl.failpoints import reach
@@ -20,7 +22,7 @@ from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
 from flowctl.model.networks.flow import PlugKind, Socket, Track
 from flowctl.model.networks.gather_paths import gathering_plugs
-from flowctl.model.networks.naming import DEAD, TRASH, parked_queue, with_queue
+from flowctl.model.networks.naming import DEAD, TRASH, dead_queue, parked_queue, with_queue
 from flowctl.planning.unrun_calls import Destination, UnrunCall, timed_out
 from flowctl.services.control import Control
 from flowctl.services.queues.cancelled_runs import cancelled_ids
@@ -91,6 +93,16 @@ def end_values(control: Control, socket: Socket, calls: Sequence[str]) -> Conseq
         needed=required_inputs(socket, destinations.plugs), at=control.clock.now(),
     )  # fmt: skip
     return control.store.traffic.unrun_calls.end_values(calls, end)
+
+
+def expire(control: Control, queue: str, messages: Sequence[Message]) -> None:
+    """Make dead letters of expired messages in the queue of a socket, as a broker does after a `ttl`."""
+    dead = dead_queue(queue)
+    letters = [replace(late, reason="expired", origin=queue, expires=None) for late in messages]
+    control.broker.publish([Outgoing(queue=dead, message=letter) for letter in letters])
+    end_expired(control, dead, [letters])
+    for letter in letters:
+        control.broker.remove(queue, letter.id)
 
 
 def _end(

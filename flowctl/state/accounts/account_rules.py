@@ -283,6 +283,12 @@ RULES: dict[str, Rule] = {
         reads="operate",
         payloads=("message",),
     ),
+    # The first sender of a priority or an expiry adds a row.
+    "queue_trait": Rule(
+        _begins("queue"),
+        {"send": "INSERT", "operate": "INSERT", "develop": "INSERT, DELETE", "agent": "INSERT"}
+        | {"scheduler": "INSERT, DELETE"},
+    ),
     # People end held calls and decide about them; only workers add some, or let them run.
     "held_call": Rule(
         _begins("socket"),
@@ -492,6 +498,7 @@ _allow_callers("call", f"network || '/' || socket = ANY ({_SOCKETS})")
 _allow_callers("result")
 _allow_callers("stream_value")
 _allow_callers("dropped")
+_allow_callers("queue_trait", f"regexp_replace(queue, '[.]', '/') = ANY ({_SOCKETS})")
 _allow_callers(
     "timer",
     f"regexp_replace(queue, '[.]', '/') = ANY ({_SOCKETS})",

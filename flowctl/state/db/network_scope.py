@@ -74,7 +74,7 @@ CONDITIONS: Mapping[str, Condition] = {
         _equals("network"),
     ),
     **dict.fromkeys(("slot", "gathering", "firing", "fire", "held_call"), _begins("socket", ".")),
-    **dict.fromkeys(("outbox", "timer"), _begins("queue", ".")),
+    **dict.fromkeys(("outbox", "timer", "queue_trait"), _begins("queue", ".")),
     "call_owner": _owner,
     **dict.fromkeys(("alert", "event"), _with_hosts),
     "trash": _begins("origin", "."),

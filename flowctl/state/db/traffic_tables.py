@@ -109,6 +109,16 @@ class TimerRow(Table):
         primary_key = CompositeKey("message_id", "attempt", "queue")
 
 
+class QueueTraitRow(Table):
+    """What senders have used in a queue: a priority, or `expires`."""
+
+    queue = TextField()
+    trait = TextField()
+
+    class Meta:
+        primary_key = CompositeKey("queue", "trait")
+
+
 class HeldCallRow(Table):
     """Calls that wait for their partition, their turn or a decision: the fields of `HeldCall`, and their place."""
 

@@ -24,6 +24,7 @@ from flowctl.state.db.tables import (
     WorkerRow,
 )
 from flowctl.state.networks import flow_queries, network_links
+from flowctl.state.networks.queue_traits import priorities
 
 
 def assignments(database: Database, deployments: Sequence[Deployment]) -> list[Assignment]:
@@ -59,13 +60,14 @@ def _of_network(
     secrets = _secrets(database, network, processors)
     commits = _running_commits(database, network, processors)
     queues = select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network)
-    made, all_queues = [], dict(queues)
+    made, all_queues, divided = [], dict(queues), priorities(database)
     for deployment in deployments:
         own = {socket.name for socket in sockets if socket.processor == deployment.processor}
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in own)
         inbound = tuple(plug for plug in plugs if plug.spec.target in own)
         gathers = {plug.spec.gather for plug in inbound}
         ends = {target_place(network, plug.spec) for plug in outbound}
+        consumed = {all_queues[name] for name in own} | {plug.queue for plug in inbound}
         made.append(
             Assignment(
                 deployment=deployment,
@@ -83,6 +85,7 @@ def _of_network(
                 ),
                 generators={name: id_ for name, id_ in generators.items() if name in gathers},
                 queues=all_queues,
+                priorities={queue: divided[queue] for queue in consumed & divided.keys()},
                 secrets=tuple(
                     secret
                     for secret in secrets

@@ -68,6 +68,7 @@ def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[C
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     ignore: Any = lambda *_: None  # noqa: E731
     callbacks = CommitterCallbacks(
+        counted=lambda _filled: None,
         resume=lambda _stream, _portions: None,
         hold=lambda _queue: None,
         run_taken=lambda _calls: None,

@@ -49,6 +49,7 @@ def keeper(
     control: Any = SimpleNamespace(clock=SystemClock(), store=store, broker=Broker())
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     answers = CommitterCallbacks(
+        counted=lambda _filled: None,
         resume=lambda _stream, _portions: None,
         hold=lambda _queue: None,
         run_taken=lambda _calls: None,
