@@ -27,7 +27,7 @@ from schedulerd.fleet.planner import Planner, PlannerRun
 from schedulerd.flow_cache import FlowCache
 from schedulerd.monitoring.alerts import AlertMonitor
 from schedulerd.monitoring.event_adaptors import Adaptors
-from schedulerd.monitoring.retention import CautiousClock, retire
+from schedulerd.monitoring.retention import CautiousClock, ValueCollector, retire
 from schedulerd.monitoring.stats import Sampler
 from schedulerd.policy import Policy
 from schedulerd.queues import outbox, unrun_calls
@@ -260,6 +260,7 @@ class Daemon:
         # Also while another scheduler leads: this one must know the time from before a jump.
         cautious.clock.now()
         self._timer.every(policy.retire_every, cautious.clock.now, thread=OLD)
+        values = ValueCollector(cautious)
         tasks: tuple[tuple[str, float, str, Callable[[LeaderTasks], int]], ...] = (
             (PROMPT, 2.0, "outbox", self._publish_unsent),
             (PROMPT, 5.0, "claims", lambda leader: leader.claims.reissue(now())),
@@ -269,6 +270,7 @@ class Daemon:
             (SLOW, policy.sample_every, "stats", lambda leader: leader.sampler.run(now())),
             (SLOW, policy.alerts_every, "alerts", lambda leader: leader.alert_monitor.run(now())),
             (OLD, policy.retire_every, "retention", lambda _: retire(cautious, policy)),
+            (OLD, policy.values_every, "large values", lambda _: values.run()),
         )
         # Polling without adaptors would be a tenth of the cost of an idle scheduler
         if control.settings.adaptors:

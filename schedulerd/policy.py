@@ -26,8 +26,12 @@ class Policy:
     alerts_every: Annotated[float, "interval of evaluating the alert rules"] = 5.0
     queues_every: Annotated[float, "interval of checking that all queues exist"] = 30.0
     retire_every: Annotated[float, "interval of deleting expired records"] = 60.0
+    values_every: Annotated[float, "interval of searching for unused large values"] = 300.0
     keep_calls: Annotated[float, "retention of calls"] = AGES["calls"]
     keep_events: Annotated[float, "retention of events"] = AGES["events"]
     keep_samples: Annotated[float, "retention of metrics"] = AGES["samples"]
     keep_trash: Annotated[float, "retention of purged messages"] = AGES["trash"]
     keep_journal: Annotated[float, "retention of the change history"] = AGES["journal"]
+    keep_values: Annotated[float, "retention of large values that nothing refers to"] = AGES[
+        "values"
+    ]

@@ -78,7 +78,7 @@ EVERYWHERE = {
         library add {new} shop/rates; library delete {new} -y
         secret reencrypt
     """,
-    Right.ADMINISTER: "secret new-key",
+    Right.ADMINISTER: "secret new-key; store set default",
 }
 """Commands for accounts that are not limited to networks: hosts, keys and the library belong to none."""
 OWNER = "db init; db migrate; db load -; db drop -y; backup /tmp/refused.backup"

@@ -102,7 +102,7 @@ def run_command(
         # SELinux would refuse the connection to the worker, and files that have no label for containers.
         "--security-opt=label=disable",
         *(f"--volume={volume}" for volume in container.volumes),
-        *(_mount(source, target) for target, source in (mounts or {}).items()),
+        *(mount_option(source, target) for target, source in (mounts or {}).items()),
         *([f"--network={container.network}"] if container.network else []),
         *([f"--user={container.user}"] if container.user else []),
         *(f"--entrypoint={words[0]}", image, *words[1:]),
@@ -137,9 +137,10 @@ def run_for_build(
         raise
 
 
-def _mount(source: str, target: str) -> str:
-    """Return the option that mounts a folder read-only; its value is a line of CSV."""
-    fields = ("type=bind", f"source={source}", f"target={target}", "readonly")
+def mount_option(source: str, target: str, *, is_writable: bool = False) -> str:
+    """Return the option that mounts a folder; its value is a line of CSV."""
+    fields = ["type=bind", f"source={source}", f"target={target}"]
+    fields += [] if is_writable else ["readonly"]
     quoted = (
         '"' + field.replace('"', '""') + '"' if {",", '"'} & {*field} else field for field in fields
     )

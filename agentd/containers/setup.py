@@ -14,6 +14,7 @@ from agentd.containers.engine import (
     OWNER_LABEL,
     WORKER_LABEL,
     gpu_options,
+    mount_option,
     run_command,
 )
 from agentd.containers.launch import ContainedExecutor
@@ -27,6 +28,8 @@ from flowctl.model.networks.flow import ProcessorSpec, SourceKind
 
 SCRATCH = "/tmp"
 """The folder in the container for the module of code from a recipe."""
+VALUES = f"{MOUNT}/values"
+"""The folder in the container for the files of large values."""
 
 
 def check_environment(spec: ProcessorSpec, identity: Identity) -> None:
@@ -50,7 +53,7 @@ def python_command(spec: ProcessorSpec, identity: Identity) -> list[str]:
 
 
 def launcher(
-    spec: ProcessorSpec, identity: Identity, scratch: Path, env: Mapping[str, str]
+    spec: ProcessorSpec, identity: Identity, scratch: Path, values: Path, env: Mapping[str, str]
 ) -> Callable[[int], ContainedExecutor]:
     """Return a function that starts an executor in a container, given the descriptor of its permits."""
     python = python_command(spec, identity)
@@ -78,6 +81,7 @@ def launcher(
             mounts=mounts | {f"{MOUNT}/start": str(folder)},
             options=[
                 *("--detach", "--log-driver=none", *gpus),
+                mount_option(str(values), VALUES, is_writable=True),
                 *(interpreter.without_preload(identity.preload) if python else ()),
                 f"--label={OWNER_LABEL}={Path(identity.status).parent}",
                 f"--label={WORKER_LABEL}={identity.token}",

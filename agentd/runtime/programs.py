@@ -19,7 +19,7 @@ from typing import Any, TypeVar
 from .failures import excerpt
 from .interrupts import GRACE, interrupts
 from .piping import Program
-from .values import JSON, Fault, Outcome, encode, parse, read_value, write_value
+from .values import JSON, LARGE, MARK, Fault, Outcome, encode, parse, read_value, write_value
 from .wire import Wire
 
 PROTOCOL = "FLOWCTL_ANSWERS"
@@ -53,6 +53,7 @@ class Command:
         self._python = setup.get("python") or [sys.executable]
         """The command that starts this interpreter."""
         self._limit = int(setup.get("frame_cap") or 0)
+        self._values = setup.get("values")
         self._ids = itertools.count(1) if protocol == "ids" else None
         self._program: Program | None = None
         self._served = 0
@@ -66,12 +67,14 @@ class Command:
 
     def run(self, wire: Wire, call: dict[str, Any], body: bytes) -> Outcome:
         """Send one call to the program and return its answer."""
-        value = read_value(call.get("content_type", JSON), body)
-        if isinstance(value, bytes):
-            raise Fault("malformed", "a command takes JSON or text, not bytes")
+        call["values"] = self._values
+        value = _json_input(call, body)
         try:
             if self._ids is None:
-                return Outcome(JSON, self._request(_line(value), self._read_answer))
+                line = self._request(_line(value), self._read_answer)
+                if len(line) > LARGE:
+                    return Outcome(*write_value(parse(line.decode()), self._limit, call))
+                return Outcome(JSON, line)
             name = f"{call['id']}.{next(self._ids)}"
             question = _line({"id": name, "input": value})
             answer = self._request(question, lambda program: self._find_answer(program, name))
@@ -83,7 +86,7 @@ class Command:
             raise
         if "error" in answer:
             raise Fault("command", str(answer["error"]))
-        return Outcome(*write_value(answer.get("result"), self._limit))
+        return Outcome(*write_value(answer.get("result"), self._limit, call))
 
     def stop(self) -> None:
         """Close the input of the program, and wait for its end."""
@@ -204,6 +207,18 @@ def _is_answer(line: Any, name: str) -> bool:
 def _is_unclear_answer(program: Program) -> bool:
     """Return whether a line whose event came late is the answer: the program wants the next call."""
     return program.is_unclear and not program.text and program.waits_for_input()
+
+
+def _json_input(call: dict[str, Any], body: bytes) -> Any:
+    value = read_value(call.get("content_type", JSON), body, call)
+    if isinstance(value, bytes):
+        raise Fault("malformed", "a command takes JSON or text, not bytes")
+    try:
+        if MARK in body:
+            encode(value)
+    except TypeError as error:
+        raise Fault("malformed", f"a command takes JSON or text: {error}") from error
+    return value
 
 
 def _line(value: object) -> bytes:

@@ -1,4 +1,7 @@
-"""Inputs and results: JSON, text and bytes."""
+"""Inputs and results: JSON, text and bytes, and references to the files of large values.
+
+`call["values"]` is the folder of these files; workers of earlier releases name none.
+"""
 
 from __future__ import annotations
 
@@ -6,6 +9,8 @@ import json
 from typing import Any, NoReturn
 
 JSON, BYTES = "application/json", "application/octet-stream"
+MARK, LARGE = b'"$flowctl"', 1 << 20
+"""As in `flowctl.portable.references`, which is loaded only if a call needs it."""
 
 
 class Fault(Exception):
@@ -65,11 +70,11 @@ def parse(text: str) -> Any:
     return value if end == len(text) else _strict.decode(text)
 
 
-def read_value(content_type: str, body: bytes) -> Any:
+def read_value(content_type: str, body: bytes, call: dict[str, Any]) -> Any:
     """Return the value in a body: JSON, text as a string, anything else as bytes."""
     try:
         if content_type == JSON or _is_json(content_type):
-            return parse(body.decode())
+            return _read_references(body, call) if MARK in body else parse(body.decode())
         return body.decode() if content_type.startswith("text/") else body
     except RecursionError as error:
         raise Fault("malformed", "the input is nested too deeply") from error
@@ -78,14 +83,29 @@ def read_value(content_type: str, body: bytes) -> Any:
         raise Fault("malformed", f"the input is not valid {kind}: {error}") from error
 
 
+def _read_references(body: bytes, call: dict[str, Any]) -> Any:
+    """Return a value with references; `send_outcome` deletes the files that the function got."""
+    from flowctl.portable.references import id_prefix
+    from flowctl.portable.value_files import FETCHED, ValueReader
+
+    folder = call.get("values") or None
+    if "reader" not in call:
+        prefix = id_prefix(call["id"])
+        call["reader"] = ValueReader(lambda name: f"{folder}/{name}{FETCHED}", folder, prefix)
+    try:
+        return call["reader"].load(body)
+    except (ValueError, LookupError, EOFError, OSError) as error:
+        raise Fault("value", f"the input cannot be read: {error}") from error
+
+
 def read_input(call: dict[str, Any], body: bytes) -> Any:
     """Return the input of a call: a value, or the concatenated values of a join."""
     if "parts" not in call:
-        return read_value(call.get("content_type", JSON), body)
+        return read_value(call.get("content_type", JSON), body, call)
     values: dict[str, Any] = {}
     start = 0
     for name, content_type, size in call["parts"]:
-        values[name] = read_value(content_type, body[start : start + size])
+        values[name] = read_value(content_type, body[start : start + size], call)
         start += size
     return values if call.get("named") else list(values.values())
 
@@ -95,7 +115,7 @@ def _is_json(content_type: str) -> bool:
     return bare in ("", JSON) or bare.endswith("+json")
 
 
-def write_value(value: Any, limit: int) -> tuple[str, bytes]:
+def write_value(value: Any, limit: int, call: dict[str, Any]) -> tuple[str, bytes]:
     """Return content type and body of a result."""
     content_type = JSON
     try:
@@ -103,12 +123,34 @@ def write_value(value: Any, limit: int) -> tuple[str, bytes]:
             body = b"%d" % value
         elif value is None or type(value) is bool:
             body = _CONSTANTS[value]
-        elif isinstance(value, (bytes, bytearray, memoryview)):
+        elif isinstance(value, (bytes, bytearray, memoryview)) and (
+            memoryview(value).nbytes <= LARGE or not call.get("values")
+        ):
             content_type, body = BYTES, bytes(value)
         else:
-            body = encode(value).encode()
+            body = write_json(value, call)
     except (TypeError, ValueError, RecursionError, OverflowError) as error:
         raise Fault("result", f"the result cannot be sent as JSON: {error}") from error
+    except OSError as error:
+        raise Fault("value", f"the result cannot be written on this host: {error}") from error
     if 0 < limit < len(body):
         raise Fault("TooLarge", f"the result has {len(body)} bytes, the limit is {limit}")
     return content_type, body
+
+
+def has_files(body: bytes) -> bool:
+    """Return whether a body from `write_value` refers to a file."""
+    return MARK in body and body.count(MARK) > body.count(MARK + b':""')
+
+
+def write_json(value: Any, call: dict[str, Any]) -> bytes:
+    """Return a value as JSON; what is large, or not JSON, is written to files and replaced by references."""
+    try:
+        body: bytes | None = encode(value).encode()
+    except TypeError:
+        body = None
+    if body and len(body) <= LARGE:
+        return body
+    from flowctl.portable.value_files import ValueWriter
+
+    return ValueWriter(call.get("values") or "", call["id"]).dump(value, body)

@@ -98,6 +98,7 @@ COMMANDS = {
         ("service", "service", "Manage the daemons as systemd services."),
         ("serve", "serve", "Serve the HTTP API."),
         ("secret", "secret", "Manage the secrets that functions receive."),
+        ("store", "store", "Choose where large values are stored."),
         ("token", "tokens", "Manage the tokens of the HTTP API."),
         ("user", "users", "Manage the accounts of people and daemons."),
         ("whoami", "users:whoami_app", "Show your account, its rights and the context."),

@@ -103,11 +103,12 @@ def run_local(
         results, _ = local.execute(
             control, imported_code.in_place(recipe), given, timeout=timeout, serve=_serve
         )
-    return LocalRun(
-        results={
-            socket: [value_of(result) for result in found]
+        values = {
+            socket: [value_of(result, control) for result in found]
             for socket, found in results.results.items()
-        },
+        }
+    return LocalRun(
+        results=values,
         calls=results.count.calls,
         failures=results.failures,
         waiting=results.count.waiting,

@@ -53,6 +53,11 @@ class ClientSession(ProcessBound):
         return self._control
 
     @property
+    def control_if_open(self) -> Control | None:
+        """The same, or None: a known result can be read after the flow was closed, unless it is large."""
+        return self._control
+
+    @property
     def requester(self) -> Requester:
         """The receiver of replies to calls.
 

@@ -1,7 +1,8 @@
 """Python values as the bodies of messages, and the bodies of results as Python values.
 
 None, booleans, numbers, text, lists and dictionaries with text as keys are sent as JSON; a tuple
-becomes a list. Bytes are sent unchanged. Values that JSON would change are refused.
+becomes a list. Bytes, files, arrays and tables are sent in their own formats, also as parts
+of a value. Values that JSON would change are refused.
 """
 
 from __future__ import annotations
@@ -11,11 +12,13 @@ from typing import Any
 
 from flowctl.errors import InvalidInput, Malformed
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, Value
+from flowctl.portable.references import MARK
 from flowctl.services.calls import json_text
+from flowctl.services.control import Control
 
-_REMEDY = "send JSON values or bytes"
+_REMEDY = "send JSON values, bytes, files, numpy arrays, or pandas, polars or Arrow tables"
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
@@ -37,24 +40,38 @@ def payload(value: object, argument: str = "") -> Payload:
     if isinstance(value, bytes | bytearray | memoryview):
         return Payload(body=bytes(value), content_type=BYTES, argument=argument)
     try:
-        body = _encode(value).encode()
+        body, has_objects = _check(value)
     except RecursionError as error:
         raise json_text.too_deep() from error
     except (TypeError, ValueError) as error:
         raise InvalidInput(f"this value cannot be sent: {error}", remedy=_REMEDY) from error
     json_text.refuse_deep(body)
     _refuse_keys(value)
+    if has_objects:
+        return ObjectPayload(b"", argument=argument, value=value)
     return Payload(body=body, argument=argument)
 
 
 def arguments(values: dict[str, Any]) -> Payload:
     """Return the body of a message for the checked arguments of a task, which never start a join."""
     try:
-        body = _encode(values).encode()
+        body, has_objects = _check(values)
     except ValueError as error:  # half a surrogate, or an integer with too many digits
         raise InvalidInput(f"these arguments cannot be sent: {error}") from error
     json_text.refuse_deep(body)
+    if has_objects:
+        return ObjectPayload(b"", ARGUMENTS, value=values)
     return Payload(body=body, content_type=ARGUMENTS)
+
+
+def _check(value: object) -> tuple[bytes, bool]:
+    """Return a value as JSON, and whether it has other parts, in whose place the JSON has a name."""
+    try:
+        return _encode(value).encode(), False
+    except TypeError:
+        from flowctl.portable.value_files import require_format  # its imports take time
+
+        return json.dumps(value, allow_nan=False, default=require_format).encode(), True
 
 
 def _refuse_keys(value: object) -> None:
@@ -71,8 +88,8 @@ def _refuse_keys(value: object) -> None:
             waiting.extend(item)
 
 
-def value_of(result: Value) -> Any:
-    """Return the Python value of a result: decoded JSON, text or bytes.
+def value_of(result: Value, control: Control | None = None) -> Any:
+    """Return the Python value of a result: decoded JSON, text or bytes. `control` reads large values.
 
     >>> value_of(Value(b'{"b": 1.5}')), value_of(Value(b"hi", "text/plain"))
     ({'b': 1.5}, 'hi')
@@ -82,7 +99,11 @@ def value_of(result: Value) -> Any:
     body, content_type = result.body, result.content_type
     if content_type == JSON:
         try:
-            return json.loads(body)
+            if MARK not in body:
+                return json.loads(body)
+            from flowctl.services.values.payloads import python_value  # its imports take time
+
+            return python_value(control, body)
         except RecursionError as error:
             raise Malformed(
                 "the result is nested too deeply for Python", remedy="read it with flowctl result"

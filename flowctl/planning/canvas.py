@@ -26,6 +26,7 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, Value
+from flowctl.portable.references import KEY, split_list, whole_reference
 
 _EMPTY = b"[]"
 
@@ -146,11 +147,7 @@ def _send(program: Node, path: Path, step: Step, value: Value) -> Move:
     keep = tolerant_pattern(program, path) is not None
     if not step.args and not step.named:
         return Send(path, step, value, keep)
-    given = b"null" if step.args else _as_json(value)
-    if given is None:
-        return _failure_move(
-            program, path, _unfit(value, "cannot be combined with bound arguments")
-        )
+    given = b"null" if step.args else as_json(value)
     body = b'{"input":%b,"args":%b,"named":%b}' % (
         given, step.args.encode() or _EMPTY, step.named.encode() or b"{}",
     )  # fmt: skip
@@ -164,6 +161,9 @@ def _parts(node: Node, value: Value) -> list[Value] | Failure:
     if isinstance(node, Parallel | Funnel):
         return [value] * len(node.branches)
     assert isinstance(node, Segment)
+    whole = whole_reference(value.body) if value.content_type == JSON else None
+    if whole and (chunks := split_list(whole, node.size)) is not None:
+        return [Value(msgspec.json.encode(chunk)) for chunk in chunks]
     try:
         items = _ITEMS.decode(value.body if value.content_type == JSON else b"")
     except (msgspec.DecodeError, RecursionError):
@@ -193,10 +193,8 @@ def _up(program: Node, path: Path, value: Value, tasks: list[_Task]) -> Iterator
         tasks.append(((*above, index + 1), value, False))
     elif _is_last(node, index):
         tasks.append((above, value, True))
-    elif (body := _as_json(value)) is not None:
-        yield Arrive(above, index, Value(body))
     else:
-        yield _failure_move(program, path, _unfit(value, "cannot be in a list"))
+        yield Arrive(above, index, Value(as_json(value)))
 
 
 def _is_last(node: Node, index: int) -> bool:
@@ -211,16 +209,15 @@ def _failure_move(program: Node, path: Path, failure: Failure) -> Move:
     return Arrive(tolerant, path[len(tolerant)], Value(msgspec.json.encode(failure)))
 
 
-def _as_json(value: Value) -> bytes | None:
+def as_json(value: Value) -> bytes:
+    """Return a value as a part of a JSON text; bytes become a reference that contains them."""
     if value.content_type == JSON:
         return value.body
     if value.content_type.startswith("text/"):
         return msgspec.json.encode(value.body.decode(errors="replace"))
-    return None
-
-
-def _unfit(value: Value, why: str) -> Failure:
-    return Failure(type="result", message=f"{value.content_type} {why}, only JSON and text can")
+    return msgspec.json.encode(
+        {KEY: "", "type": "bytes", "size": len(value.body), "data": value.body}
+    )
 
 
 def _list(bodies: Iterable[bytes]) -> bytes:

@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import SchemaMismatch
-from flowctl.state.db import canvas_tables, tables, traffic_tables
+from flowctl.state.db import canvas_tables, tables, traffic_tables, value_tables
 from flowctl.state.db.database import (
     SCHEMA_VERSION,
     Repository,
@@ -41,7 +41,7 @@ _FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?FUNCTION (\w+\([^)]*\))")
 
 ALL: tuple[type[Table], ...] = tuple(
     table
-    for module in (tables, canvas_tables, traffic_tables)
+    for module in (tables, canvas_tables, traffic_tables, value_tables)
     for name, table in vars(module).items()
     if name.endswith("Row")
 )
@@ -161,8 +161,9 @@ class Schema(Repository):
 
     @snapshot
     def dump(self) -> dict[str, list[dict[str, Any]]]:
-        """Return a consistent snapshot of all tables."""
-        return {table_name(table): self._rows(table) for table in ALL}
+        """Return a consistent snapshot of all tables, without the content of large values."""
+        chunks = value_tables.ValueChunkRow
+        return {table_name(table): [] if table is chunks else self._rows(table) for table in ALL}
 
     def _rows(self, table: type[Table]) -> list[dict[str, Any]]:
         cursor = self.database.execute(f'SELECT * FROM "{table_name(table)}"')
@@ -236,6 +237,7 @@ def _statements(migration: str, driver: Driver) -> list[str]:
     lines = (_FOLDER / migration).read_text().splitlines()
     text = "\n".join(line for line in lines if not line.startswith("--"))
     words = driver.words | {"fresh": ""}
+    words |= {f"{name}_refers": value_tables.contains(driver, name) for name in ("input", "body")}
     if driver.has_procedures:
         from flowctl.state.db import postgres_commit
 

@@ -6,13 +6,16 @@ import logging
 from datetime import datetime, timedelta
 
 from flowctl.clock import Clock
-from flowctl.model.cluster.retention import AGES
+from flowctl.model.cluster.retention import AGES, VALUES
 from flowctl.services.control import Control
 from flowctl.services.records import retention
+from flowctl.services.values.collection import LEAST_AGE
 from schedulerd.policy import Policy
 
 MAX_TIME_SHARE = 0.5
 """Maximum share of the time between two runs: deletion must keep up with new calls."""
+SEARCH_SHARE = 0.05
+"""Maximum share of the time for searches of unused values: RabbitMQ delivers nothing from a queue that is read."""
 JUMP = timedelta(hours=1)
 DOUBT = 86_400.0
 """Seconds for which a jump of the clock by more than `JUMP` is taken for an error."""
@@ -52,6 +55,24 @@ def retire(control: Control, policy: Policy) -> int:
     """Delete expired records and return the number; the rest is deleted next time."""
     deadline = control.clock.monotonic() + MAX_TIME_SHARE * policy.retire_every
     configured = {kind: getattr(policy, f"keep_{kind}") for kind in AGES}
-    held = retention.follow(control, configured)
+    held = [age for age in retention.follow(control, configured) if age.kind != VALUES]
     found = retention.collect(control, held, deadline=deadline, with_cancellations=True)
     return sum(collected.count for collected in found)
+
+
+class ValueCollector:
+    """Deletes unused large values; less often if that takes long, as with long queues."""
+
+    def __init__(self, control: Control) -> None:
+        self._control, self._due = control, 0.0
+
+    def run(self) -> int:
+        """Return the number of deleted values."""
+        control, now = self._control, self._control.clock.monotonic
+        if (began := now()) < self._due:
+            return 0
+        ages = [age for age in retention.ages(control) if age.kind == VALUES]
+        try:
+            return retention.collect(control, ages)[0].count
+        finally:
+            self._due = began + max(0.0, now() - began - LEAST_AGE) / SEARCH_SHARE

@@ -14,7 +14,6 @@ from typing import IO, Any
 import pytest
 
 from flowctl.cli.frame.sending import BATCH
-from flowctl.model.calls.values import MAX_SENT
 from tests.cluster import TIMEOUT
 from tests.command import ROOT, Command
 
@@ -67,15 +66,8 @@ def test_lines_of_a_pipe_are_sent_as_they_arrive(shop: Command) -> None:
     assert at_once.out.encode().split() == [*ids, *out.split()]
 
 
-@pytest.mark.parametrize(
-    ("last", "reason"),
-    [(b"bad", b"not JSON"), (b'"%s"' % (MAX_SENT * b"x"), b"16 MiB")],
-    ids=["bad", "large"],
-)
-def test_a_bad_line_late_in_a_file_changes_nothing(
-    shop: Command, tmp_path: Path, last: bytes, reason: bytes
-) -> None:
-    (file := tmp_path / "lines").write_bytes(b"1\n" * (BATCH + 1) + last)
+def test_a_bad_line_late_in_a_file_changes_nothing(shop: Command, tmp_path: Path) -> None:
+    (file := tmp_path / "lines").write_bytes(b"1\n" * (BATCH + 1) + b"bad")
     with (
         file.open("rb") as stream,
         start_command(shop, "send", "a.file", "-", "--each", stdin=stream) as process,
@@ -83,7 +75,7 @@ def test_a_bad_line_late_in_a_file_changes_nothing(
         out, err = process.communicate(timeout=TIMEOUT)
     assert (process.returncode, out, count_queued(shop, "file")) == (2, b"", 0)
     assert b"line %d" % (BATCH + 2) in err
-    assert reason in err
+    assert b"not JSON" in err
 
 
 def test_several_batches_are_one_document_with_different_keyed_calls(shop: Command) -> None:
@@ -94,9 +86,7 @@ def test_several_batches_are_one_document_with_different_keyed_calls(shop: Comma
     shop.ok("queue", "purge", "a.long", "-y")
 
 
-def test_a_value_that_is_too_large_or_too_deep_names_the_limit(shop: Command) -> None:
-    large = shop("send", "a.large", "-", "--bytes", stdin="x" * (MAX_SENT + 1))
-    assert f"the limit is {MAX_SENT >> 20} MiB" in large.err
+def test_a_value_that_is_too_deep_names_the_limit(shop: Command) -> None:
     deep = shop("send", "a.large", "[" * 5000 + "]" * 5000)
     assert "nested more than 250 levels" in deep.err
     assert count_queued(shop, "large") == 0

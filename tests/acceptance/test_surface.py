@@ -133,6 +133,8 @@ db check
 service status
 token add reader
 token ls
+store set database
+store ls
 alerts set rules.toml
 """
 """Commands that print data, in an order in which each can succeed. LAST is the last ID that was printed."""

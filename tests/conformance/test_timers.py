@@ -16,7 +16,6 @@ from flowctl.broker.connect import open_broker
 from flowctl.config.settings import load
 from flowctl.errors import BrokerUnavailable, PublishFailed, Refused
 from flowctl.model.calls.messages import SendOptions
-from flowctl.model.calls.values import MAX_SENT
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Socket
@@ -186,7 +185,7 @@ def test_delayed_messages_are_counted_and_listed_after_ready_ones(
 def test_a_message_that_no_broker_takes_is_refused_when_it_is_sent(
     control: Control, save: Socket
 ) -> None:
-    payloads = [calls.json_payload("1"), calls.bytes_payload(b"x" * 4 * MAX_SENT + b"x")]
+    payloads = [calls.json_payload("1"), calls.json_payload("2", argument="x" * 200_000)]
     with pytest.raises(PublishFailed, match="too large"):
         calls.send(control, save, payloads, SendOptions(delay=60))
     assert counts(control, SAVE) == (0, 0)

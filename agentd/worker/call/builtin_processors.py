@@ -92,14 +92,12 @@ def _violations(item: ActiveCall, arguments: Sequence[Argument]) -> list[Violati
 
 def _values(item: ActiveCall, arguments: Sequence[Argument]) -> Mapping[str, Any]:
     """Return the values of an input by argument name; the whole input has an empty name."""
+    assert not isinstance(item.fetched, Failure)
+    bodies = item.fetched or [part.body for part in item.input_parts()]
     if item.parts:
-        start, values = 0, {}
-        for name, content_type, size in item.parts:
-            if content_type == JSON:
-                values[name] = decoding.json_value(item.input.body[start : start + size])
-            start += size
-        return values
-    value = decoding.json_value(item.input.body)
+        found = zip(item.parts, bodies, strict=True)
+        return {name: decoding.json_value(body) for (name, kind, _), body in found if kind == JSON}
+    value = decoding.json_value(bodies[0])
     return input_checks.values_by_name(
         item.route.socket.spec, arguments, value, is_named=item.named
     )

@@ -31,10 +31,11 @@ from flowctl.model.calls.canvas import (
 )
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.messages import Failure, Message, run_attributes
-from flowctl.model.calls.values import JSON, Value
+from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Argument
 from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.nodes import ProcessorType
+from flowctl.planning.canvas import as_json
 from flowctl.recipe.syntax.expression import read
 
 NOT_PASSED = Failure(type="rejected", message="the gate did not let it pass")
@@ -139,12 +140,7 @@ def _step(finished: Finished, message: Message) -> Finished:
 
 def _list(outputs: Sequence[Value]) -> Value:
     """Return the values of a generator as one list, since a step has one result."""
-    return Value(b"[" + b",".join(_json(output) for output in outputs) + b"]")
-
-
-def _json(output: Value) -> bytes:
-    is_json = output.content_type == JSON
-    return output.body if is_json else msgspec.json.encode(output.body.decode(errors="replace"))
+    return Value(b"[" + b",".join(map(as_json, outputs)) + b"]")
 
 
 def bind(item: ActiveCall, arguments: Sequence[Argument]) -> None:

@@ -38,7 +38,7 @@ def gc(
         typer.Argument(
             metavar="[KIND]...",
             help="calls, events, samples (metrics), trash (purged messages), journal (changes), "
-            "images (container images unused for two hours); default: all.",
+            "values (large values that nothing refers to), images (container images unused for two hours); default: all.",
         ),
     ] = None,
     older_than: Annotated[
@@ -62,7 +62,7 @@ def gc(
     ] = False,
     yes: Yes = False,
 ) -> None:
-    """Remove expired records and unused container images now.
+    """Remove expired records, unused large values and unused container images now.
 
     The scheduler removes records every minute, and agents remove images after a week without use.
     A SQLite file shrinks. Postgres uses the space for new records; VACUUM FULL returns it to the disk.

@@ -5,12 +5,14 @@ from __future__ import annotations
 from msgspec import Struct
 
 DAY = 86400.0
+VALUES = "values"
 AGES = {
     "calls": 7 * DAY,
     "events": 7 * DAY,
     "samples": DAY,
     "trash": DAY,
     "journal": 90 * DAY,
+    VALUES: 600.0,  # last, as the others refer to them; counted from the last reference
 }
 """Default retention of each kind of record, in seconds."""
 OF_NETWORKS = ("calls", "events", "journal")

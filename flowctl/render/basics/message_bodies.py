@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
+
 import msgspec
 
-from flowctl.model.calls.values import Value
-from flowctl.text.formatting import printable
+from flowctl.model.calls.values import TEXT, Value
+from flowctl.portable.references import Reference, references_in, substitute, whole_reference
+from flowctl.text.formatting import printable, size
 
 MOST = 64 * 1024
 """Bytes of a body that are shown."""
@@ -27,6 +30,7 @@ def pretty(value: Value, *, most: int = MOST) -> str:
     >>> print(pretty(Value(bytes(range(4)), "application/octet-stream")))
     00000000  00 01 02 03                                      |....|
     """
+    value = with_descriptions(value)
     shown, left = value.body[:most], len(value.body) - most
     more = f"\n... {left:,} bytes more" if left > 0 else ""
     text = _text(shown, whole=left <= 0)
@@ -35,6 +39,29 @@ def pretty(value: Value, *, most: int = MOST) -> str:
     if left <= 0 and not value.content_type.startswith("text/"):
         text = _indent_json(text)
     return "\n".join(printable(line.expandtabs(4)) for line in text.split("\n")) + more
+
+
+def describe(reference: Reference) -> str:
+    """Return the type, shape and size of the value of a reference.
+
+    >>> describe({"type": "numpy.ndarray", "shape": [1000, 3], "dtype": "float64", "size": 24128})
+    '<numpy.ndarray float64 1000x3, 23.6 KiB>'
+    """
+    shape = reference.get("shape")
+    extent = "x".join(map(str, shape)) if isinstance(shape, list) else ""
+    words = (reference["type"], reference.get("name"), reference.get("dtype"), extent)
+    text = " ".join(str(word)[:80] for word in words if word)
+    return printable(f"<{text}, {size(reference['size'])}>")
+
+
+def with_descriptions(value: Value) -> Value:
+    """Return a value to show: a reference is replaced by its description."""
+    if not references_in(value.body):
+        return value
+    if whole := whole_reference(value.body):
+        return Value(describe(whole).encode(), TEXT)
+    shown = json.dumps(substitute(value.body, describe), ensure_ascii=False)
+    return Value(shown.encode(errors="replace"), value.content_type)
 
 
 def hex_dump(body: bytes) -> str:

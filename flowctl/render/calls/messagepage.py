@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from datetime import datetime
 
 from flowctl.model.calls.messages import Failure, Message
+from flowctl.portable.references import full_size
 from flowctl.render.basics.lines import Line
 from flowctl.render.calls.callpage import detail_lines, failure_section, section, value_lines
 from flowctl.text.formatting import age, clock_time, printable, size
@@ -19,7 +20,7 @@ def message_lines(
     return [
         *(failure_section(reason, failure) if reason else ()),
         *section(
-            f"{'Input' if reason else 'Body'}, {size(len(message.body))} of {printable(message.content_type)}"
+            f"{'Input' if reason else 'Body'}, {size(full_size(message.body))} of {printable(message.content_type)}"
         ),
         *value_lines(message),
         *_details(message, queue, now, reason),

@@ -1,4 +1,4 @@
-"""The table of records that retention removes."""
+"""The tables of records that retention removes, and of the stores of large values."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from flowctl.model.cluster.retention import Collected
+from flowctl.model.cluster.stored_values import StoreUsage
 from flowctl.render.basics.table import Field, Table, build
-from flowctl.text.formatting import duration
+from flowctl.text.formatting import duration, size
 
 _KIND = Field("kind")
 _AGE = Field("older_than", show=lambda value, _now: duration(value))
@@ -19,3 +20,14 @@ def collection_table(values: Iterable[Collected], now: datetime, *, is_done: boo
     count = Field("count", right=True, title="REMOVED" if is_done else "TO REMOVE")
     fields = (_KIND, _AGE, _WHO, count)
     return build("records", fields, values, now, name=lambda row: str(row.kind))
+
+
+def stores_table(values: Iterable[StoreUsage], now: datetime) -> Table:
+    """Return the number and size of the values in each store."""
+    fields = (
+        Field("store"),
+        Field("is_current", show=lambda value, _now: "yes" if value else "no", title="CURRENT"),
+        Field("values", right=True),
+        Field("size", show=lambda value, _now: size(value), right=True),
+    )
+    return build("stores", fields, values, now, name=lambda row: str(row.store))

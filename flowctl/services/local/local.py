@@ -28,6 +28,7 @@ from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs, read, w
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.planning.schedule import due_text
 from flowctl.services.calls import replays
+from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.local import run_recipe
 from flowctl.services.local.run_recipe import RunResults
@@ -113,7 +114,7 @@ def _begin(
         schedule = socket.spec.schedule
         due = due_text(schedule, control.clock.now()) if schedule else ""
         options = SendOptions(run_id=run_id, due=due)
-        for payload in feed.payloads:
+        for payload in sendable(control, spec.name, feed.payloads):
             message = Message.first(
                 CallId(new_id()),
                 payload,

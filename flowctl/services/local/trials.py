@@ -29,6 +29,7 @@ from flowctl.services.local import local, run_recipe
 from flowctl.services.local.local import Capture
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.queues import queues
+from flowctl.services.values.payloads import self_contained
 
 TIME_LIMIT = 60.0
 """Seconds that a trial run may take."""
@@ -119,6 +120,7 @@ def input_of(control: Control, name: str) -> SocketInputs:
     """
     found = queued.find(control, name)
     given = found.given or replays.read_input(control, found.call)
+    given = self_contained(control, given)  # the trial has another store
     return SocketInputs(socket=found.call.socket, payloads=(_payload(found.call, given),))
 
 

@@ -22,6 +22,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Generator, Iterator, Mapping
 from contextlib import closing, contextmanager
 from datetime import timedelta
+from functools import partial
 from typing import Any, BinaryIO
 
 from msgspec import Struct, structs
@@ -31,10 +32,11 @@ from flowctl.broker.base import QueueSpec
 from flowctl.errors import InvalidInput, Refused, Unavailable
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.messages import Outgoing
-from flowctl.model.networks.naming import DEAD, TRASH
 from flowctl.services.control import Control, current_user
 from flowctl.services.maintenance.held_messages import WorkerSurvey
 from flowctl.services.queues import orphaned_queues, queues
+from flowctl.services.values import collection
+from flowctl.services.values.transfers import chunks_for_dump
 from flowctl.services.waiting import ConditionState, until
 from flowctl.state.backup.dump_format import DumpReader, Header, TableHeader
 from flowctl.state.backup.dumps import Loaded
@@ -93,7 +95,8 @@ def write(control: Control, put: Callable[[bytes], object], report: Progress) ->
     ):
         _read_queues(control, messages, report)
         check()
-        return control.store.dumps.back_up(put_counted, messages, __version__)
+        read_value = partial(chunks_for_dump, control)
+        return control.store.dumps.back_up(put_counted, messages, __version__, read_value)
 
 
 @contextmanager
@@ -127,7 +130,7 @@ def _sent_messages_kept(control: Control) -> Iterator[Callable[[], None]]:
 
 
 def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> None:
-    names = _queues(control)
+    names = queues.every_queue(control)
     _copy(control, names, messages, report)
     if control.settings.broker.startswith("embedded:"):
         return  # its file also contains what workers have received
@@ -141,15 +144,6 @@ def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> 
     workers.complete(names, lambda some: _copy(control, some, messages, report), messages.contains)
     workers.end()
     _wait_for_calls(control, messages, report)
-
-
-def _queues(control: Control) -> list[str]:
-    """Return all queues, in the order in which users move messages: from dead letters, to the trash."""
-    known = {row.name for row in queues.rows_of(control)}
-    known |= {row.name for row in orphaned_queues.rows(control, "", known)}
-    known |= control.broker.depth([name + orphaned_queues.ASIDE for name in known]).keys()
-    known |= {trash.queue for trash in control.store.journal.trash()}
-    return sorted(known, key=lambda name: (TRASH in name, not name.endswith(DEAD), name))
 
 
 def _copy(
@@ -202,9 +196,11 @@ def restore(
     """
     control.may_write()
     former: list[str] = []
+    is_current = replace and len(set(control.store.schema())) == 1
+    values = control.store.values.list_values() if is_current else []
     if control.store.schema()[0]:
         _refuse_daemons(control)
-        former = _queues(control) if replace else []
+        former = queues.every_queue(control) if replace else []
 
     def check() -> None:
         if not replace and (left := _count_waiting(control)):
@@ -218,7 +214,8 @@ def restore(
         loaded = control.store.dumps.restore(counted, name, replace=replace, check=check)
     if replace:
         # After the database: until then, the former messages can still be needed.
-        control.broker.clear({*former, *_queues(control)})
+        control.broker.clear({*former, *queues.every_queue(control)})
+        collection.delete_contents(control, values)
     _declare(control)
     return loaded
 
@@ -243,7 +240,7 @@ def content(control: Control) -> str:
     networks = plural(len(control.store.flows.networks()), "network")
     calls = plural(control.store.traffic.calls.count(CallFilter()), "call")
     messages = _count_waiting(control).total() + sum(
-        control.store.timers.counts(_queues(control)).values()
+        control.store.timers.counts(queues.every_queue(control)).values()
     )
     return f"{networks}, {calls} and {plural(messages, 'message')}"
 
@@ -251,7 +248,9 @@ def content(control: Control) -> str:
 def _count_waiting(control: Control) -> Counter[str]:
     """Return the number of messages in each queue of the broker."""
     found: Counter[str] = Counter()
-    control.broker.export(_queues(control), lambda some: found.update(copy.queue for copy in some))
+    control.broker.export(
+        queues.every_queue(control), lambda some: found.update(copy.queue for copy in some)
+    )
     return found
 
 
@@ -269,7 +268,7 @@ def _declare(control: Control) -> None:
     specs = queues.specs_of(flows.sockets(), flows.plugs())
     known = {spec.name for spec in specs}
     queues.declare(control, specs)
-    others = [QueueSpec(name=name) for name in _queues(control) if name not in known]
+    others = [QueueSpec(name=name) for name in queues.every_queue(control) if name not in known]
     queues.declare(control, others)
 
 

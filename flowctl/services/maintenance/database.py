@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 from flowctl.services.control import Control
@@ -53,8 +54,12 @@ def dump(control: Control) -> dict[str, Any]:
 
 def write_dump(control: Control, write: Callable[[bytes], object]) -> int:
     """Write a dump that `load_dump` reads, and return the number of its rows."""
+    from flowctl.services.values.transfers import (
+        chunks_for_dump,  # every client imports this module
+    )
+
     control.store.check_schema()
-    return control.store.dumps.dump(write)
+    return control.store.dumps.dump(write, partial(chunks_for_dump, control))
 
 
 def load_dump(control: Control, lines: Iterator[str], name: str) -> dict[str, int]:

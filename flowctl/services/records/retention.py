@@ -13,12 +13,13 @@ from math import inf
 from flowctl.errors import BrokerUnavailable, InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.retention import AGES, OF_NETWORKS, Age, Collected
+from flowctl.model.cluster.retention import AGES, OF_NETWORKS, VALUES, Age, Collected
 from flowctl.model.networks.naming import nearest
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.queues import orphaned_queues, trash
 from flowctl.services.records import call_changes
+from flowctl.services.values import collection
 from flowctl.text.formatting import duration
 
 BATCH = 500
@@ -85,7 +86,12 @@ def survey(control: Control, ages: Sequence[Age], network: str = "") -> list[Col
     """Return the records that would be deleted now."""
     now = control.clock.now()
     return [
-        _collection_row(age, control.store.retention.older(age.kind, _before(now, age), network))
+        _collection_row(
+            age,
+            collection.count_unused(control)
+            if age.kind == VALUES
+            else control.store.retention.older(age.kind, _before(now, age), network),
+        )
         for age in ages
     ]
 
@@ -135,7 +141,13 @@ def collect_now(control: Control, selected: Sequence[Age], network: str = "") ->
         elif age.kind == "trash":
             thrown = control.store.journal.trash(_before(now, age))
             change_log.check_locks(control, (f"queue/{item.origin}" for item in thrown))
-    found = collect(control, selected, network)
+    found = collect(control, [age for age in selected if age.kind != VALUES], network)
+    # For a user, all unused values go at once: their retention time only spreads the work of the scheduler.
+    found += [
+        _collection_row(age, collection.collect_now(control))
+        for age in selected
+        if age.kind == VALUES
+    ]
     if counts := ", ".join(f"{part.kind}: {part.count:,}" for part in found if part.count):
         result = f"old records deleted ({counts})"
         change_log.note(control, "gc", "flowctl gc", (), result, network=network)
@@ -166,6 +178,8 @@ def _remove(control: Control, kind: str, before: datetime, network: str) -> int:
         return _remove_events(control, before, network)
     if kind == "samples":
         return store.scheduling.expire(before)
+    if kind == VALUES:
+        return collection.collect(control, before)
     if kind == "trash":
         return trash.expire(control, before)
     if count := store.journal.expire(before, network):

@@ -11,8 +11,19 @@ from flowctl.model.networks.flow import Network, Processor
 from flowctl.model.networks.naming import nearest
 from flowctl.model.networks.secret import Secret, SecretKey
 from flowctl.state.db.database import Repository, reading, writing
-from flowctl.state.db.rows import bump_revision, delete, exactly, find, insert, load, update, within
+from flowctl.state.db.rows import (
+    bump_revision,
+    delete,
+    exactly,
+    find,
+    insert,
+    load,
+    select,
+    update,
+    within,
+)
 from flowctl.state.db.tables import NetworkRow, ProcessorRow, SecretKeyRow, SecretRow
+from flowctl.state.db.value_tables import ValueStoreRow
 
 
 class Secrets(Repository):
@@ -70,6 +81,10 @@ class Secrets(Repository):
             place = exactly(SecretRow, network=secret.network, name=secret.name)
             values = {"key_id": secret.key_id, "encrypted": secret.encrypted}
             update(self.database, SecretRow, place, **values)
+        fields = (ValueStoreRow.url, ValueStoreRow.credentials)
+        for url, old in select(self.database, fields, ValueStoreRow.credentials.is_null(False)):
+            place = exactly(ValueStoreRow, url=url)
+            update(self.database, ValueStoreRow, place, credentials=encrypt_again(old))
         return changed
 
     @writing

@@ -90,7 +90,7 @@ def test_a_container_with_volumes_starts_when_it_is_needed(
     for volumes in ((), (f"{tmp_path}:/data",)):
         container = Container(image="python:3", volumes=volumes)
         spec = make_assignment(container=container).processor.spec
-        setup.launcher(spec, identity, tmp_path, {})(-1)
+        setup.launcher(spec, identity, tmp_path, tmp_path, {})(-1)
     assert prepared == [True, False]
 
 

@@ -20,7 +20,14 @@ def flowctl(tmp_path_factory: pytest.TempPathFactory) -> Command:
 def test_retention_ages_are_set_shown_and_reset(flowctl: Command) -> None:
     assert "calls: kept for 14d" in flowctl.ok("gc", "--keep", "calls=14d").err
     items = json.loads(flowctl.ok("gc", "--dry-run", "-o", "json").out)["items"]
-    assert [item["kind"] for item in items] == ["calls", "events", "samples", "trash", "journal"]
+    assert [item["kind"] for item in items] == [
+        "calls",
+        "events",
+        "samples",
+        "trash",
+        "journal",
+        "values",
+    ]
     assert items[0]["older_than"] == 14 * 86400
     assert "@" in items[0]["who"]
     flowctl.ok("gc", "--keep", "calls=")

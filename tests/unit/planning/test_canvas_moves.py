@@ -111,14 +111,14 @@ def test_bound_values_are_sent_with_the_input() -> None:
     assert json.loads(move.value.body)["input"] is None
 
 
-def test_non_json_values_pass_through_pipelines_but_not_into_lists() -> None:
+def test_non_json_values_pass_through_pipelines_and_into_lists() -> None:
     picture = Value(b"\x89", "image/png")
     (move,) = complete_child(pipeline(step(), step()), (0,), picture)
     assert isinstance(move, Send)
     assert move.value == picture
     (move,) = complete_child(parallel(step()), (0,), picture)
-    assert isinstance(move, Break)
-    assert move.failure.message == "image/png cannot be in a list, only JSON and text can"
+    assert isinstance(move, Arrive)
+    assert move.value.body == b'{"$flowctl":"","type":"bytes","size":1,"data":"iQ=="}'
     (move,) = complete_child(parallel(step()), (0,), Value(b'say "hi"', "text/plain"))
     assert move == Arrive((), 0, Value(b'"say \\"hi\\""'))
 

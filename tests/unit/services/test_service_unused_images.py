@@ -107,7 +107,7 @@ def test_agents_that_do_not_know_the_request_are_named(control: Control) -> None
 
 def test_gc_shows_how_many_images_were_removed(control: Control) -> None:
     flowctl = Command(control.settings.paths.data.parent)
-    records = ["calls", "events", "samples", "trash", "journal"]
+    records = ["calls", "events", "samples", "trash", "journal", "values"]
     assert [row["kind"] for row in flowctl.ok("gc", "-o", "json").json["items"]] == records
     requests: Requests = []
     with agent(control, "h1", ["a", "b"], requests):

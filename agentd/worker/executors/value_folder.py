@@ -1,0 +1,158 @@
+"""The folder through which a worker and its executors pass large values as files.
+
+Executors write `ID.out` and read `ID.in` in `shared`. They may be less trusted than the worker, which
+therefore only renames files into and out of that folder, and works on them in `private`.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import stat
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from msgspec import structs
+
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import CallEnd
+from flowctl.errors import Malformed, NotFound, TooLarge
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.values import JSON, MAX_RESULT, Value
+from flowctl.portable.references import MARK, id_prefix, ids_in, new_value_id, references_in
+from flowctl.portable.value_files import FETCHED, WRITTEN, ValueReader
+from flowctl.portable.value_formats import FORMATS
+from flowctl.services.control import Control
+from flowctl.services.values import payloads, transfers
+from flowctl.services.values.stores import current_store
+
+
+class ValueFolder:
+    """Its methods block, and raise the errors of `transfers`; with `may_link`, executors get no copies."""
+
+    def __init__(self, control: Control, network: str, shared: Path, *, may_link: bool) -> None:
+        self._control, self._network, self._may_link = control, network, may_link
+        self._shared, self._private = shared, shared.with_name("private")
+
+    def fetch(self, value_id: str) -> None:
+        """Put a stored value where executors find it."""
+        path = self._private / f"{new_value_id()}{FETCHED}"
+        try:
+            transfers.get(self._control, value_id, path, may_link=self._may_link)
+            if not path.stat().st_mode & stat.S_IROTH:
+                path.chmod(0o444)
+            path.replace(self._shared / f"{value_id}{FETCHED}")
+        finally:
+            path.unlink(missing_ok=True)
+        self._control.store.values.share([value_id], self._network)
+
+    def checked_input(self, call: ActiveCall) -> Sequence[bytes]:
+        """Return the JSON of each part of a fetched input, if its socket has schemas to check it against.
+
+        Raises:
+            TooLarge, Malformed: it cannot be checked.
+        """
+        if not call.route.socket.spec.schemas:
+            return ()
+        reader = ValueReader(lambda value_id: f"{self._shared}/{value_id}{FETCHED}")
+        bodies = [part.body if part.content_type == JSON else b"" for part in call.input_parts()]
+        found = (reference for body in bodies for reference in references_in(body))
+        if sum(item["size"] for item in found if item["type"] not in FORMATS) > MAX_RESULT:
+            raise TooLarge(f"a schema checks at most {MAX_RESULT >> 20} MiB of JSON")
+        try:
+            return [
+                json.dumps(reader.load_json(body)).encode() if MARK in body else body
+                for body in bodies
+            ]
+        except (ValueError, LookupError, OSError, RecursionError) as error:
+            raise Malformed(f"the input cannot be read: {error}") from error
+
+    def store(self, ids: Iterable[str]) -> None:
+        """Store the files that an executor wrote for these values; others were only passed on."""
+        for value_id in ids:
+            if path := self._take(f"{value_id}{WRITTEN}"):
+                url = current_store(self._control)
+                transfers.put(self._control, url, self._network, path, may_link=self._may_link)
+                path.unlink()
+
+    def store_outcome(self, outcome: CallEnd) -> None:
+        """Store the values of an outcome. While older agents run, what a message can carry stays in it."""
+        self.store(ids := ids_of(outcome))
+        if not ids or not transfers.has_older_agents(self._control):
+            return
+        control, plain = self._control, payloads.for_older_workers
+        outcome.result = plain(control, outcome.result)
+        outcome.outputs = outcome.outputs and [plain(control, item) for item in outcome.outputs]
+        texts = (plain(control, Value(s.arguments.encode(), ARGUMENTS)) for s in outcome.sends)
+        outcome.sends = tuple(
+            structs.replace(send, arguments=text.body.decode())
+            for send, text in zip(outcome.sends, texts, strict=True)
+        )
+
+    def prepare(self, call: ActiveCall) -> None:
+        """Fetch the values of a call in this thread, for a local run."""
+        try:
+            for value_id in ids_in(call.input.body):
+                self.fetch(value_id)
+            call.fetched = self.checked_input(call)
+        except (NotFound, Malformed, TooLarge) as error:
+            call.fetched = Failure(type="value", message=error.message)
+
+    def finish(self, call: ActiveCall, outcome: CallEnd) -> None:
+        """Store the values of an outcome in this thread, and delete the files of its call."""
+        while call.stream and call.stream.unstored:
+            self.store([call.stream.unstored.pop()])
+        self.store(ids_of(outcome))
+        if outcome.failure or call.fetched is not None:
+            delete(self.withdraw(ids_in(call.input.body), [call.message.id]))
+
+    def _take(self, name: str) -> Path | None:
+        """Return the file of an executor in the private folder, where an earlier attempt may have left it."""
+        path = self._private / name
+        with suppress(FileNotFoundError):
+            (self._shared / name).rename(path)
+            found = path.lstat()
+            if not stat.S_ISREG(found.st_mode) or found.st_nlink != 1:
+                _remove(path)  # a link would let code store the files of the worker's user
+        return path if path.exists() else None
+
+    def withdraw(self, ids: Iterable[str] = (), calls: Iterable[str] = ()) -> list[Path]:
+        """Take fetched values, and all that calls left, from the executors; return what `delete` gets.
+
+        This is fast, whereas deleting a large file is not.
+        """
+        names = [f"{value_id}{FETCHED}" for value_id in ids]
+        with suppress(OSError):
+            if prefixes := tuple(map(id_prefix, calls)):
+                found = os.listdir(self._shared)  # noqa: PTH208 - only names are needed
+                names += [n for n in found if n.startswith(prefixes) and not n.endswith(FETCHED)]
+        paths = []
+        for name in names:
+            with suppress(OSError):
+                paths.append((self._shared / name).rename(self._private / new_value_id()))
+        return paths
+
+
+def delete(paths: Iterable[Path]) -> None:
+    """Delete files and folders."""
+    for path in paths:
+        _remove(path)
+
+
+def _remove(path: Path) -> None:
+    try:
+        path.unlink(missing_ok=True)
+    except OSError:
+        shutil.rmtree(path, ignore_errors=True)
+
+
+def ids_of(outcome: CallEnd) -> list[str]:
+    """Return the stored values that an outcome records or sends."""
+    if outcome.failure:
+        return []
+    bodies = [outcome.result.body, *(output.body for output in outcome.outputs or ())]
+    bodies += [send.arguments.encode() for send in outcome.sends]
+    return list(dict.fromkeys(value_id for body in bodies for value_id in ids_in(body)))

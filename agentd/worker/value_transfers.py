@@ -1,0 +1,232 @@
+"""Fetches the large inputs of calls and stores their large outputs, in threads that start when needed.
+
+Calls keep their order: an outcome is passed on when its values, and those of all before it, are stored. While
+the store is full or unreachable they wait, and their messages stay unacknowledged.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections import deque
+from collections.abc import Callable, Collection, Iterable, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors.executor import EndedCall
+from agentd.worker.executors.value_folder import ValueFolder, delete, ids_of
+from agentd.worker.inbox import Inbox
+from flowctl.errors import FlowError, Malformed, NotFound, TooLarge
+from flowctl.failpoints import reach
+from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.messages import Failure
+from flowctl.portable.references import MARK, full_size, ids_in
+from flowctl.services.control import Control
+from flowctl.services.values.transfers import RENEWAL
+from flowctl.system.backoff import Backoff
+from flowctl.system.polling import poll
+
+log = logging.getLogger(__name__)
+
+_THREADS = 3
+"""For each direction."""
+_RETRIES = Backoff(0.2, 5.0)
+_KEPT = 64 << 20
+"""Bytes of an input up to which its values stay for a moment: the next call may need them, too."""
+
+
+class ValueTransfers:
+    """Used in the main thread; `report` gets why transfers wait, or an empty text."""
+
+    def __init__(
+        self,
+        control: Control,
+        inbox: Inbox,
+        folder: Callable[[], ValueFolder],
+        report: Callable[[str], None],
+    ) -> None:
+        self._control, self._inbox, self._folder, self._report = control, inbox, folder, report
+        self._fetching, self._storing = ThreadPoolExecutor(_THREADS), ThreadPoolExecutor(_THREADS)
+        self._background = ThreadPoolExecutor(1)
+        self._stopping = threading.Event()
+        self._files: dict[str, Future[None]] = {}
+        """The values that are fetched, or being fetched."""
+        self.users: dict[int, tuple[ActiveCall, set[str]]] = {}
+        """The calls that have values, by their identity, with the IDs of these."""
+        self._requested: set[int] = set()
+        self._queue: deque[tuple[Future[Any] | None, Callable[[], None] | None]] = deque()
+        """What follows when a transfer, and all before it, are complete."""
+        self._streamed: set[tuple[int, str]] = set()
+        """The values of streams that are being stored."""
+        self._recent: set[str] = set()
+        """The values of the calls that were released since the last renewal."""
+        self._renewal: Future[None] | None = None
+        self._renew_at = 0.0
+        self._troubles: dict[int, str] = {}
+        """Why each thread waits."""
+
+    def fetch(self, calls: Iterable[ActiveCall]) -> None:
+        """Set `fetched` of these calls when executors can read their values, and wake the worker."""
+        for call in calls:
+            is_known = id(call) in self._requested or call.input.content_type == BOUND
+            if is_known or not call.needs_values:
+                continue
+            self._requested.add(id(call))
+            ids = self._use(call, ids_in(call.input.body))
+            for value_id in ids:
+                if value_id not in self._files or _has_failed(self._files[value_id]):
+                    work = partial(self._persist, ValueFolder.fetch, value_id)
+                    self._files[value_id] = self._fetching.submit(work)
+            self._fetching.submit(self._complete, call, [self._files[name] for name in ids])
+
+    def _complete(self, call: ActiveCall, files: Sequence[Future[None]]) -> None:
+        fetched: Sequence[bytes] | Failure
+        try:
+            for file in files:
+                file.result()
+            fetched = self._persist(ValueFolder.checked_input, call)
+        except Exception as error:  # noqa: BLE001 - else the call would wait forever
+            fetched = _failure(error)
+        self._inbox.post(partial(setattr, call, "fetched", fetched))
+
+    def pass_on(
+        self, ended: Sequence[EndedCall], then: Callable[[Sequence[EndedCall]], None]
+    ) -> None:
+        """Call `then` with outcomes when their values are stored."""
+        writers = []
+        for call, outcome in ended:
+            if (MARK in outcome.result.body or outcome.outputs or outcome.sends) and (
+                ids := ids_of(outcome)
+            ):
+                self._use(call, ids)
+                self._after(self._storing.submit(self._store, outcome), None)
+            if outcome.failure or (self.users and id(call) in self.users):
+                writers.append(call.message.id)
+        if not (writers or self._queue):
+            then(ended)
+            return
+        # What they left is deleted before the commit: a retry writes files with the same prefix.
+        self._queue.append((None, partial(self._delete, set(), writers)))
+        self._queue.append((None, partial(then, ended)))
+        self._continue()
+
+    def pass_on_yielded(self, call: ActiveCall, then: Callable[[], None]) -> None:
+        """Call `then` when the values that a stream has yielded so far are stored."""
+        assert call.stream is not None
+        unstored = call.stream.unstored
+        if not unstored:
+            then()
+            return
+        self._use(call, ())
+        ids = {name for name in unstored if (id(call), name) not in self._streamed}
+        if not ids:
+            return  # `then` follows an earlier value that is being stored
+
+        def stored() -> None:
+            unstored[:] = [name for name in unstored if name not in ids]
+            self._streamed -= {(id(call), name) for name in ids}
+            self._recent |= ids
+            then()
+
+        self._streamed |= {(id(call), name) for name in ids}
+        self._after(self._storing.submit(self._persist, ValueFolder.store, ids), stored)
+
+    def _store(self, outcome: CallEnd) -> None:
+        try:
+            self._persist(ValueFolder.store_outcome, outcome)
+            reach("value.stored")
+        except Exception as error:  # noqa: BLE001 - else its message would refer to nothing
+            outcome.failure = _failure(error)
+
+    def _after(self, transfer: Future[Any], then: Callable[[], None] | None) -> None:
+        self._queue.append((transfer, then))
+        transfer.add_done_callback(lambda _: self._inbox.post(self._continue))
+
+    def _continue(self) -> None:
+        while self._queue and ((first := self._queue[0][0]) is None or first.done()):
+            if then := self._queue.popleft()[1]:
+                then()
+
+    def _persist(self, act: Callable[[ValueFolder, Any], Any], argument: Any) -> Any:
+        """Repeat a transfer until the store can be used."""
+        thread = threading.get_ident()
+        try:
+            for _ in poll(_RETRIES, stop=self._stopping):
+                try:
+                    return act(self._folder(), argument)
+                except (NotFound, Malformed, TooLarge):
+                    raise
+                except OSError as error:
+                    self._set_trouble(thread, f"calls with large values wait: {error}")
+                except FlowError as error:
+                    remedy = f"; {error.remedy}" if error.remedy else ""
+                    self._set_trouble(
+                        thread, f"calls with large values wait: {error.message}{remedy}"
+                    )
+        finally:
+            self._set_trouble(thread, "")
+        raise InterruptedError("the worker has stopped")
+
+    def _set_trouble(self, thread: int, why: str) -> None:
+        if self._troubles.get(thread, "") != why:
+            self._troubles[thread] = why
+            self._inbox.post(lambda: self._report(max(self._troubles.copy().values())))
+
+    def _use(self, call: ActiveCall, ids: Collection[str]) -> Collection[str]:
+        self.users.setdefault(id(call), (call, set()))[1].update(ids)
+        return ids
+
+    def release(self, calls: Sequence[ActiveCall]) -> None:
+        """Delete the files that only these calls needed."""
+        large = set[str]()
+        for call in calls:
+            if user := self.users.pop(id(call), None):
+                self._requested.discard(id(call))
+                self._recent |= user[1]
+                large |= user[1] if full_size(call.input.body) > _KEPT else set()
+        if large:
+            self._delete(large, ())
+
+    def tick(self, now: float, held: Iterable[ActiveCall]) -> None:
+        """Report the values that this worker holds, and delete the files that no call has needed lately."""
+        if now < self._renew_at or (self._renewal and not self._renewal.done()):
+            return
+        self._renew_at = now + RENEWAL / 2
+        recent, self._recent = self._recent, set()
+        if unused := self._files.keys() - recent:
+            self._delete(unused, ())
+        recent.update(name for _, name in self._streamed)
+        recent.update(*(ids for _, ids in self.users.values()))
+        recent.update(*(ids_in(call.input.body) for call in held if MARK in call.input.body))
+        if recent:
+            self._renewal = self._background.submit(self._control.store.values.mark_used, recent)
+
+    def _delete(self, ids: set[str], calls: Sequence[str]) -> None:
+        ids = ids.difference(*(used for _, used in self.users.values()))
+        ids = {name for name in ids if name in self._files and self._files[name].done()}
+        for value_id in ids:
+            del self._files[value_id]
+        with suppress(FlowError, OSError):
+            if (ids or calls) and (paths := self._folder().withdraw(ids, calls)):
+                self._background.submit(delete, paths)
+
+    def close(self) -> None:
+        """Give up the transfers that wait; their messages are delivered again."""
+        self._queue.clear()
+        self._stopping.set()
+        for pool in (self._fetching, self._storing, self._background):
+            pool.shutdown(wait=False, cancel_futures=True)
+
+
+def _has_failed(transfer: Future[None]) -> bool:
+    return transfer.done() and transfer.exception() is not None
+
+
+def _failure(error: Exception) -> Failure:
+    if not isinstance(error, FlowError | OSError):
+        log.error("a transfer failed", exc_info=error)
+    return Failure(type="value", message=getattr(error, "message", None) or str(error))

@@ -1,0 +1,50 @@
+"""`store`: where large values are kept."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import show_done, show_table
+from flowctl.cli.frame.session import session_of
+from flowctl.render.cluster.retention import stores_table
+from flowctl.services.values import configuration
+
+app = command_app(group=True)
+
+
+@app.command(name="ls", epilog="flowctl store ls")
+def ls(ctx: typer.Context) -> None:
+    """List the store that gets large values, and earlier ones that still have some."""
+    session = session_of(ctx)
+    with session.control() as control:
+        show_table(stores_table(configuration.usage(control), control.clock.now()), session.flags)
+
+
+@app.command(
+    name="set",
+    epilog="flowctl store set /mnt/shared/values\n"
+    "flowctl store set 's3://bucket/flowctl?endpoint=https://minio.example.com'",
+)
+def set_store(
+    ctx: typer.Context,
+    store: Annotated[
+        str,
+        typer.Argument(
+            metavar="STORE",
+            help="A directory that all hosts have at this path; s3://BUCKET/PREFIX, with the options "
+            "endpoint and region; database; or default (the home directory if embedded, else the database).",
+        ),
+    ],
+) -> None:
+    """Choose where the whole cluster stores new large values.
+
+    The store is tested first. Earlier values stay readable where they are. The credentials of a bucket are
+    read from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and stored as a secret.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        place = configuration.set_store(control, store)
+    show_done(session.flags, "store", place, f"large values are stored in {place}", {"done": "set"})

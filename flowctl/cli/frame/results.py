@@ -1,0 +1,60 @@
+"""Writes the result of a call; what it refers to is read from the store of large values."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable
+
+from flowctl.cli.frame.flags import Flags, OutputFormat
+from flowctl.cli.frame.output import emit, emit_json, print_message, show_document, show_rows
+from flowctl.model.calls.values import JSON, Value
+from flowctl.portable.references import MARK, whole_reference
+from flowctl.render.basics.message_bodies import with_descriptions
+from flowctl.render.calls.call_tables import body_value
+from flowctl.services.control import Control
+from flowctl.text.formatting import harmless
+
+
+def write_result(control: Control, result: Value, flags: Flags) -> None:
+    """Write a result: text, bytes, files, arrays and tables unmodified, JSON in the output format."""
+    if flags.output in (OutputFormat.YAML, OutputFormat.JSON):
+        show_document(body_value(whole_result(control, result)), flags)
+    elif flags.output is OutputFormat.CSV:
+        value = body_value(whole_result(control, result))
+        show_rows(value if isinstance(value, list) else [value], flags)
+    elif sys.stdout.isatty():
+        shown = with_descriptions(result)
+        emit(harmless(shown.body.decode(errors="replace")).rstrip("\n") + "\n")
+        if shown is not result:
+            print_message(flags, "redirect the output to a file or a pipe to get the whole value")
+    elif result.content_type != JSON:
+        _write_bytes([result.body])
+    elif whole_reference(result.body):
+        _write_stored(control, result)
+    else:
+        emit_json(whole_result(control, result).body.decode(errors="replace").rstrip("\n") + "\n")
+
+
+def whole_result(control: Control, result: Value) -> Value:
+    """Return a result with the stored values that it refers to."""
+    if MARK not in result.body:
+        return result
+    from flowctl.services.values.payloads import self_contained  # its imports take time
+
+    return self_contained(control, result)
+
+
+def _write_stored(control: Control, result: Value) -> None:
+    from flowctl.services.values.payloads import content  # its imports take time
+
+    content_type, chunks = content(control, result)
+    if content_type == JSON:
+        emit_json(b"".join(chunks).decode(errors="replace") + "\n")
+    else:
+        _write_bytes(chunks)
+
+
+def _write_bytes(chunks: Iterable[bytes]) -> None:
+    sys.stdout.flush()
+    sys.stdout.buffer.writelines(chunks)
+    sys.stdout.buffer.flush()

@@ -1,0 +1,111 @@
+"""References: JSON objects that stand for a value that is large, or that JSON cannot carry.
+
+`{"$flowctl": ID, "type": "numpy", "size": 8000128, "shape": [1000, 1000], "dtype": "float64"}` names a stored
+value. A small one has an empty ID, and its bytes as base64 in `data`. As references are JSON, joins, canvases,
+arguments and failures contain them like any other value.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from typing import Any, Callable, Dict
+
+KEY = "$flowctl"
+MARK = b'"$flowctl"'
+"""A body without these bytes contains no reference."""
+LARGE = 1 << 20
+"""Bytes of a value above which it is stored, and its message has only a reference."""
+
+Reference = Dict[str, Any]
+_ID = r"[0-9a-f]{32}"
+_STORED = rb'"\$flowctl": ?"(%b)"' % _ID.encode()
+
+
+def new_value_id(owner: str = "") -> str:
+    """Return a random ID; those of one owner, such as a call, have the same `id_prefix`."""
+    return id_prefix(owner) + os.urandom(11).hex()
+
+
+def id_prefix(owner: str) -> str:
+    """Return the beginning of the IDs of an owner."""
+    import hashlib  # takes time to load
+
+    return hashlib.blake2b(owner.encode(errors="replace"), digest_size=5).hexdigest()
+
+
+def ids_in(body: bytes) -> list[str]:
+    """Return the IDs of the stored values that a body refers to, each once."""
+    if MARK not in body:
+        return []
+    return [found.decode() for found in dict.fromkeys(re.findall(_STORED, body))]
+
+
+def is_reference(value: Any) -> bool:
+    """Return whether a JSON value is a reference."""
+    if type(value) is not dict or type(value.get(KEY)) is not str:
+        return False
+    has_content = re.fullmatch(_ID, value[KEY]) if value[KEY] else type(value.get("data")) is str
+    return bool(has_content) and type(value.get("type")) is str and type(value.get("size")) is int
+
+
+def substitute(body: bytes | str, replace: Callable[[Reference], Any]) -> Any:
+    """Return the value of a JSON text, with the result of `replace` for each reference."""
+    return json.loads(body, object_hook=lambda item: replace(item) if is_reference(item) else item)
+
+
+def whole_reference(body: bytes) -> Reference | None:
+    """Return the reference that a JSON text consists of, if it does."""
+    try:
+        value = json.loads(body) if MARK in body[:20] else None
+    except (ValueError, RecursionError):
+        return None
+    return value if is_reference(value) else None
+
+
+def references_in(body: bytes) -> list[Reference]:
+    """Return the references in a body; none if it is not JSON."""
+    found: list[Reference] = []
+    try:
+        if MARK in body:
+            substitute(body, found.append)
+    except (ValueError, RecursionError):
+        return []
+    return found
+
+
+def full_size(body: bytes) -> int:
+    """Return the bytes of a body together with those of the stored values that it refers to."""
+    if MARK not in body:
+        return len(body)
+    stored: dict[str, int] = {item[KEY]: item["size"] for item in references_in(body) if item[KEY]}
+    return sum(stored.values()) + (0 if stored and whole_reference(body) else len(body))
+
+
+def split_list(reference: Reference, size: int) -> list[Reference] | None:
+    """Return references to the chunks of a stored list; None if it is no list.
+
+    >>> [part["items"] for part in split_list({"type": "list", "shape": [5], "size": 50}, 2)]
+    [[0, 2], [2, 4], [4, 5]]
+    """
+    shape, items = reference.get("shape"), reference.get("items", [0])
+    if reference["type"] != "list" or not (_are_counts(shape) and _are_counts(items)):
+        return None
+    count, first = reference["shape"][0], items[0]
+    if count > reference["size"]:
+        return None
+    spans = ((start, min(size, count - start)) for start in range(0, count, size))
+    return [
+        {
+            **reference,
+            "size": reference["size"] * length // count,
+            "shape": [length],
+            "items": [first + start, first + start + length],
+        }
+        for start, length in spans
+    ]
+
+
+def _are_counts(value: Any) -> bool:
+    return type(value) is list and bool(value) and all(type(n) is int and n >= 0 for n in value)

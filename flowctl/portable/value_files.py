@@ -1,0 +1,221 @@
+"""Python values as JSON with references, and the files that these refer to."""
+
+from __future__ import annotations
+
+import base64
+import functools
+import io
+import json
+import os
+import re
+import shutil
+import tempfile
+from array import array
+from contextlib import suppress
+from typing import IO, Any, Callable, Iterator
+
+from flowctl.portable.references import (
+    KEY,
+    LARGE,
+    MARK,
+    Reference,
+    ids_in,
+    new_value_id,
+    substitute,
+)
+from flowctl.portable.value_formats import FORMATS, Source, type_name
+
+WRITTEN, FETCHED = ".out", ".in"
+"""The suffixes of files: a value that is to be stored, and one that was fetched for a call."""
+SMALL = 32 << 10
+"""Bytes up to which a part of a value stays in its message, which can then still be recorded."""
+_MOST_MEMBERS, _MOST_STORED_MEMBERS = 1000, 64
+"""Limits for a large object whose small members stay in its message."""
+_COMPACT: dict[str, Any] = {"allow_nan": False, "ensure_ascii": False, "separators": (",", ":")}
+
+
+class ValueWriter:
+    """Writes one value; without a folder, all of it is in the body. Files are named by their ID."""
+
+    def __init__(self, folder: str = "", owner: str = "") -> None:
+        self._folder, self._owner = folder, owner
+        self._encode = json.JSONEncoder(default=self._reference, **_COMPACT).encode
+        self._parts: dict[int, Reference] = {}
+        """By the identity of the object, which is written once however often it is encoded."""
+        self._paths: list[str] = []
+
+    def dump(self, value: Any, body: bytes | None = None) -> bytes:
+        """Return the JSON of a value, which is at most `LARGE`; `body` is its plain JSON, if that is known.
+
+        Raises:
+            TypeError, ValueError: it cannot be sent. No file is left.
+            OSError: a file cannot be read or written.
+        """
+        try:
+            body = body or self._encode(value).encode()
+            if len(body) <= LARGE or not self._folder:
+                return body
+            return self._encode(self._shrink(value, body, 0)).encode()
+        except BaseException:
+            for path in self._paths:
+                with suppress(OSError):
+                    os.unlink(path)
+            raise
+
+    def _shrink(self, value: Any, body: bytes, depth: int) -> Any:
+        """Store large JSON. Small members of an object stay, for the cockpit and for keys such as `limit`."""
+        if isinstance(value, dict) and len(value) <= _MOST_MEMBERS and depth < 3:
+            texts = {key: self._encode(item).encode() for key, item in value.items()}
+            large = {key: text for key, text in texts.items() if len(text) > SMALL}
+            rest = len(body) - sum(map(len, large.values()))
+            if 0 < len(large) <= _MOST_STORED_MEMBERS and rest <= LARGE // 4 >> 4 * depth:
+                stored = {key: self._shrink(value[key], large[key], depth + 1) for key in large}
+                return {**value, **stored}
+        kind = {b"[": "list", b"{": "dict", b'"': "str"}.get(body[:1], "json")
+        value_id, file = self._create()
+        with file:
+            file.write(body)
+        reference = {KEY: value_id, "type": kind, "size": len(body), "shape": [len(value)]}
+        inside = [{KEY: other} for other in ids_in(body)]
+        return {**reference, "inside": inside} if inside else reference
+
+    def _reference(self, value: Any) -> Reference:
+        if id(value) not in self._parts:
+            self._parts[id(value)] = self._write(value)
+        return self._parts[id(value)]
+
+    def _write(self, value: Any) -> Reference:
+        kind = require_format(value)
+        is_small = not self._folder or _is_small(value)
+        value_id, file = ("", io.BytesIO()) if is_small else self._create()
+        with file:
+            try:
+                facts = FORMATS[kind].write(value, file)
+            except (ImportError, RuntimeError) as error:  # such as a type that Arrow lacks
+                raise ValueError(f"a {kind} cannot be written: {error}") from error
+            size = file.seek(0, os.SEEK_END)
+            if value_id and size > SMALL:
+                return {KEY: value_id, "type": kind, "size": size, **facts}
+            file.seek(0)
+            data = base64.b64encode(file.read()).decode()
+        if value_id:
+            os.unlink(self._paths.pop())
+        return {KEY: "", "type": kind, "size": size, **facts, "data": data}
+
+    def _create(self) -> tuple[str, IO[bytes]]:
+        value_id = new_value_id(self._owner)
+        self._paths.append(os.path.join(self._folder, value_id + WRITTEN))
+        file = open(self._paths[-1], "xb+")  # noqa: SIM115
+        os.fchmod(file.fileno(), 0o444)  # the worker may be another user
+        return value_id, file
+
+
+def require_format(value: Any) -> str:
+    """Return the type of a value that is not JSON; raises TypeError if it has no format."""
+    if kind := type_name(type(value)):
+        return kind
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
+def _is_small(value: Any) -> bool:
+    """Return whether a value is known to need no file."""
+    if isinstance(value, (bytes, bytearray)):
+        return len(value) <= SMALL
+    return type(value).__name__ == "ndarray" and value.nbytes <= SMALL - 256
+
+
+class ValueReader:
+    """Replaces references by their values. `find` returns the path of a stored value, given its ID.
+
+    Files that the receiver gets are put below `folder`, by default that for temporary files.
+    """
+
+    def __init__(
+        self, find: Callable[[str], str], folder: str | None = None, prefix: str = ""
+    ) -> None:
+        self._find, self._folder, self._prefix = find, folder, prefix or "flowctl-"
+        self._folders: list[str] = []
+        self._files: list[Any] = []
+
+    def load(self, body: bytes) -> Any:
+        """Return the value of a JSON text.
+
+        Raises:
+            ValueError: it is damaged, or the library of a value is not installed.
+            OSError: a file cannot be read.
+        """
+        return substitute(body, self._value)
+
+    def load_json(self, body: bytes, *, with_data: bool = False) -> Any:
+        """Return JSON values; what is not JSON remains a reference, which contains its bytes if `with_data`."""
+
+        def replace(reference: Reference) -> Any:
+            if reference["type"] not in FORMATS:
+                return _parse(self._json(reference), replace)
+            if not (with_data and reference[KEY]):
+                return reference
+            with open(self._find(reference[KEY]), "rb") as file:
+                return {**reference, KEY: "", "data": base64.b64encode(file.read()).decode()}
+
+        return substitute(body, replace)
+
+    def source(self, reference: Reference) -> Source:
+        """Return the content of a value, or its path."""
+        value_id = reference[KEY]
+        return self._find(value_id) if value_id else base64.b64decode(reference["data"])
+
+    def close(self) -> None:
+        """Close and delete the files that `load` returned."""
+        while self._files:
+            self._files.pop().close()
+        while self._folders:
+            shutil.rmtree(self._folders.pop(), ignore_errors=True)
+
+    def _value(self, reference: Reference) -> Any:
+        kind = reference["type"]
+        if kind not in FORMATS:
+            return _parse(self._json(reference), self._value)
+        try:
+            value = FORMATS[kind].read(self.source(reference), reference, self._new_folder)
+        except ImportError as error:
+            raise ValueError(f"the package {error.name} is needed to read a {kind}") from error
+        if kind == "open file":
+            self._files.append(value)
+        return value
+
+    def _json(self, reference: Reference) -> bytes:
+        source = self.source(reference)
+        if isinstance(source, bytes):
+            return source
+        with open(source, "rb") as file:
+            if "items" not in reference:
+                return file.read()
+            start, end = (_offsets(source)[index] for index in reference["items"])
+            file.seek(start)
+            return b"[" + file.read(end - start).rstrip(b", \t\r\n") + b"]"
+
+    def _new_folder(self) -> str:
+        self._folders.append(tempfile.mkdtemp(prefix=self._prefix, dir=self._folder))
+        return self._folders[-1]
+
+
+def _parse(body: bytes, replace: Callable[[Reference], Any]) -> Any:
+    return substitute(body, replace) if MARK in body else json.loads(body)
+
+
+@functools.lru_cache(maxsize=1)
+def _offsets(path: str) -> array[int]:
+    """Return where each item of a stored list begins, and where the last one ends; for its chunks."""
+    with open(path, encoding="latin-1", newline="") as file:  # one character for each byte
+        return array("Q", _boundaries(file.read()))
+
+
+def _boundaries(text: str) -> Iterator[int]:
+    scan, gap = json.JSONDecoder().raw_decode, re.compile(r"[,\s]*").match
+    position = 1
+    while True:
+        position = gap(text, position).end()  # type: ignore[union-attr]
+        yield position
+        if text[position] == "]":
+            return
+        position = scan(text, position)[1]

@@ -1,0 +1,198 @@
+"""The file formats of values that JSON cannot carry: bytes, files, `.npy` and Arrow IPC. Nothing is pickled.
+
+A library is imported only to read one of its values.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+import shutil
+import sys
+import typing
+from importlib import import_module
+from pathlib import Path
+from typing import IO, Any, Callable, Dict, NamedTuple, Union
+
+_Facts = Dict[str, Any]
+Source = Union[str, bytes]
+"""The path of a file, or its content."""
+_BLOCK = 1 << 20
+_BYTES, _ARROW = "application/octet-stream", "application/vnd.apache.arrow.file"
+
+
+class Format(NamedTuple):
+    """How the values of one type are written and read."""
+
+    write: Callable[[Any, IO[bytes]], _Facts]
+    """Returns what the reference states about the value, such as its shape."""
+    read: Callable[[Source, _Facts, Callable[[], str]], Any]
+    """The last argument returns a new folder for a file that the receiver gets."""
+    content_type: str = _BYTES
+
+
+def type_name(cls: Any) -> str:
+    """Return the key in `FORMATS` for the values of a class; empty if there is none."""
+    if cls in (typing.IO, typing.BinaryIO, typing.TextIO):
+        return "open file"
+    if not isinstance(cls, type):
+        return ""
+    for name, bases in _BUILT_IN.items():
+        if issubclass(cls, bases):
+            return name
+    for name in FORMATS:
+        module, _, attribute = name.partition(".")
+        if attribute and issubclass(cls, getattr(sys.modules.get(module), attribute, ())):
+            return name
+    return "open file" if cls.__name__ == "_TemporaryFileWrapper" else ""
+
+
+_BUILT_IN: dict[str, tuple[type, ...]] = {
+    "bytes": (bytes, bytearray, memoryview),
+    "file": (Path,),
+    "open file": (io.IOBase,),
+}
+
+
+def open_source(source: Source) -> IO[bytes]:
+    """Open a source for reading."""
+    return io.BytesIO(source) if isinstance(source, bytes) else open(source, "rb")
+
+
+def _write_bytes(value: Any, file: IO[bytes]) -> _Facts:
+    file.write(value if memoryview(value).c_contiguous else bytes(value))
+    return {}
+
+
+def _read_bytes(source: Source, *_: Any) -> bytes:
+    with open_source(source) as file:
+        return file.read()
+
+
+def _write_path(path: Path, file: IO[bytes]) -> _Facts:
+    if not path.is_file():
+        raise ValueError(
+            f"{path} is not a file; a Path sends the content of a file, and str(path) its name"
+        )
+    with path.open("rb") as content:
+        shutil.copyfileobj(content, file, _BLOCK)
+    return {"name": path.name}
+
+
+def _read_path(source: Source, facts: _Facts, new_folder: Callable[[], str]) -> Path:
+    """Return a copy, as the receiver may change it."""
+    name = os.path.basename(str(facts.get("name")))
+    path = Path(new_folder(), "file" if name in ("", ".", "..") else name)
+    if isinstance(source, bytes):
+        path.write_bytes(source)
+    else:
+        shutil.copyfile(source, path)
+    return path
+
+
+def _write_open(value: Any, file: IO[bytes]) -> _Facts:
+    if value.closed:
+        raise ValueError("the file is closed; return it while it is open, or return its Path")
+    is_text = isinstance(value.read(0), str)
+    while block := value.read(_BLOCK):
+        file.write(block.encode() if is_text else block)
+    name = getattr(value, "name", None)
+    return {"text": is_text, **({"name": os.path.basename(name)} if type(name) is str else {})}
+
+
+def _read_open(source: Source, facts: _Facts, _: Any) -> Any:
+    file = open_source(source)
+    return io.TextIOWrapper(file, "utf-8", newline="") if facts.get("text") else file
+
+
+def _write_array(array: Any, file: IO[bytes]) -> _Facts:
+    if array.dtype.hasobject:
+        raise ValueError("an array of Python objects would need pickle; use astype() or tolist()")
+    if hasattr(array, "mask"):
+        raise ValueError("a masked array would lose its mask; send its data and its mask")
+    numpy = import_module("numpy")
+    numpy.lib.format.write_array(file, numpy.asarray(array), allow_pickle=False)
+    return {"shape": list(array.shape), "dtype": str(array.dtype)[:60]}
+
+
+def _read_array(source: Source, *_: Any) -> Any:
+    numpy = import_module("numpy")
+    if isinstance(source, bytes):
+        return numpy.load(io.BytesIO(source), allow_pickle=False)
+    # Copy-on-write: nothing is copied, and changes stay in this process.
+    return numpy.asarray(numpy.load(source, mmap_mode="c", allow_pickle=False))
+
+
+def _write_arrow(table: Any, file: IO[bytes]) -> _Facts:
+    with import_module("pyarrow.ipc").new_file(file, table.schema) as writer:
+        writer.write(table)
+    return {"shape": [table.num_rows, table.num_columns]}
+
+
+def _open_arrow(source: Source) -> Any:
+    arrow = import_module("pyarrow")
+    if [int(part) for part in re.findall(r"\d+", arrow.__version__)[:3]] < [14, 0, 1]:
+        raise ValueError("pyarrow before 14.0.1 runs pickle when it reads a file; upgrade it")
+    opened = arrow.BufferReader(source) if isinstance(source, bytes) else arrow.memory_map(source)
+    return import_module("pyarrow.ipc").open_file(opened)
+
+
+def _write_table(table: Any, file: IO[bytes]) -> _Facts:
+    return _write_arrow(table.unify_dictionaries(), file)  # a file has one for each column
+
+
+def _write_pandas(frame: Any, file: IO[bytes]) -> _Facts:
+    table = import_module("pyarrow").Table.from_pandas(frame)
+    return {**_write_table(table, file), "shape": list(frame.shape)}
+
+
+def _read_pandas(source: Source, *_: Any) -> Any:
+    import_module("pandas")
+    # A copy: some columns would be read-only views of the file.
+    return _open_arrow(source).read_all().to_pandas().copy()
+
+
+def _write_pandas_series(series: Any, file: IO[bytes]) -> _Facts:
+    _write_pandas(series.to_frame("values" if series.name is None else series.name), file)
+    return {"shape": [len(series)], "dtype": str(series.dtype), "unnamed": series.name is None}
+
+
+def _read_pandas_series(source: Source, facts: _Facts, _: Any) -> Any:
+    series = _read_pandas(source).iloc[:, 0]
+    return series.rename(None) if facts.get("unnamed") else series
+
+
+def _write_polars(frame: Any, file: IO[bytes]) -> _Facts:
+    frame.write_ipc(file)
+    return {"shape": list(frame.shape)}
+
+
+def _read_polars(source: Source, *_: Any) -> Any:
+    return import_module("polars").read_ipc(source)
+
+
+def _write_polars_series(series: Any, file: IO[bytes]) -> _Facts:
+    _write_polars(series.to_frame(), file)
+    return {"shape": [len(series)], "dtype": str(series.dtype)[:60]}
+
+
+FORMATS = {
+    "bytes": Format(_write_bytes, _read_bytes),
+    "file": Format(_write_path, _read_path),
+    "open file": Format(_write_open, _read_open),
+    "numpy.ndarray": Format(_write_array, _read_array, "application/x-npy"),
+    "pandas.DataFrame": Format(_write_pandas, _read_pandas, _ARROW),
+    "pandas.Series": Format(_write_pandas_series, _read_pandas_series, _ARROW),
+    "polars.DataFrame": Format(_write_polars, _read_polars, _ARROW),
+    "polars.Series": Format(
+        _write_polars_series, lambda source, *_: _read_polars(source).to_series(), _ARROW
+    ),
+    "pyarrow.Table": Format(
+        _write_table, lambda source, *_: _open_arrow(source).read_all(), _ARROW
+    ),
+    "pyarrow.RecordBatch": Format(
+        _write_arrow, lambda source, *_: _open_arrow(source).get_batch(0), _ARROW
+    ),
+}
+"""By the `type` of a reference. Other types are stored as JSON: `list`, `dict`, `str` and `json`."""

@@ -1,0 +1,128 @@
+"""Deletes the stored values that nothing refers to.
+
+A search reads all payloads of the database, then all queues, then the database again, in the order in which
+messages move. Workers and senders report the values that they hold every two seconds. A value is deleted
+when searches have missed it for a while, and nobody has reported it meanwhile.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
+
+from flowctl.errors import BrokerUnavailable, FlowError
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.access import DAEMONS, Right
+from flowctl.model.cluster.stored_values import DATABASE, StoredValue
+from flowctl.portable.references import ids_in
+from flowctl.services.control import Control
+from flowctl.services.queues import queues
+from flowctl.services.values.stores import open_value_store, store_errors
+from flowctl.services.values.transfers import RENEWAL
+from flowctl.system.polling import poll
+
+LEAST_AGE = 2.5 * RENEWAL
+"""Seconds between the two searches that precede a deletion at least."""
+
+log = logging.getLogger(__name__)
+
+
+def _find_unused(control: Control) -> tuple[list[StoredValue], list[StoredValue]]:
+    """Return the values that a search misses, and those that it finds; queues are read only if needed."""
+    values = control.store.values
+    stored = values.list_values()
+    missing = {value.id for value in stored} - values.referenced() if stored else set()
+
+    def take(copies: list[Outgoing]) -> None:
+        missing.difference_update(*(ids_in(copy.message.body) for copy in copies))
+
+    if missing:
+        control.broker.export(queues.every_queue(control), take)
+    if missing:
+        missing -= values.referenced()
+    unused = [value for value in stored if value.id in missing]
+    return unused, [value for value in stored if value.id not in missing]
+
+
+def count_unused(control: Control) -> int:
+    """Return how many values are unused now; for accounts that cannot search, as of the last search."""
+    if _may_search(control):
+        with suppress(BrokerUnavailable):
+            return len(_find_unused(control)[0])
+    return sum(bool(value.unused_since) for value in control.store.values.list_values())
+
+
+def _may_search(control: Control) -> bool:
+    """Return whether all references can be read: a backup holds the messages that it reads."""
+    if not control.store.values.usage() or control.limits() or control.store.values.is_backed_up():
+        return False
+    account = control.store.accounts.cached
+    if (
+        account
+        and account.role not in DAEMONS
+        and (account.hides_payloads or not account.may(Right.ADMINISTER, ""))
+    ):
+        return False
+    return not getattr(control.broker, "is_requested", False)
+
+
+def collect(control: Control, before: datetime) -> int:
+    """Delete the values that have been unused since a time, and return their number."""
+    if not _may_search(control):
+        return 0
+    before = min(before, control.clock.now() - timedelta(seconds=LEAST_AGE))
+    unused = _search(control)
+    if not any(value.unused_since and value.unused_since <= before for value in unused):
+        return 0
+    # Workers report the messages that they received during the search; other readers return theirs.
+    _pause(control)
+    deleted, failures = 0, dict[str, FlowError]()
+    for value in _search(control):
+        if value.store not in failures and value.unused_since:
+            try:
+                deleted += _delete_if_unused(control, value, before)
+            except FlowError as error:
+                failures[value.store] = error
+                log.warning("unused values stay: %s; %s", error.message, error.remedy)
+    return deleted
+
+
+def collect_now(control: Control) -> int:
+    """Delete all values that are unused now, and return their number; this takes some seconds if there are any."""
+    if not (_may_search(control) and _search(control)):
+        return 0
+    _pause(control)
+    return collect(control, control.clock.now())
+
+
+def delete_contents(control: Control, former: Sequence[StoredValue]) -> None:
+    """Delete what stores outside of the database hold of values whose rows are gone."""
+    for value in former:
+        if value.store != DATABASE:
+            with suppress(FlowError, OSError):
+                open_value_store(control, value.store).delete(value)
+
+
+def _search(control: Control) -> list[StoredValue]:
+    unused, used = _find_unused(control)
+    if found_again := [value.id for value in used if value.unused_since]:
+        control.store.values.mark_used(found_again)
+    if new := [value.id for value in unused if not value.unused_since]:
+        control.store.values.mark_unused(new, control.clock.now())
+    return unused
+
+
+def _pause(control: Control) -> None:
+    for _ in poll(LEAST_AGE, attempts=2, clock=control.clock):
+        pass
+
+
+def _delete_if_unused(control: Control, value: StoredValue, before: datetime) -> bool:
+    with store_errors(control, value.store):
+        store = open_value_store(control, value.store)
+        if is_unused := control.store.values.begin_deletion(value.id, before):
+            store.delete(value)
+            control.store.values.discard(value.id)
+    return is_unused

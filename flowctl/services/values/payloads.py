@@ -1,0 +1,151 @@
+"""The large values of senders: stores what they send, and reads the results that they receive."""
+
+from __future__ import annotations
+
+import base64
+import json
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import cache
+from pathlib import Path
+from typing import Any, TypeVar
+
+from msgspec import structs
+
+from flowctl.errors import InvalidInput, Malformed, Misconfigured, Refused
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.messages import ObjectPayload, Payload
+from flowctl.model.calls.values import BYTES, JSON, MAX_SENT, Value
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.stored_values import DATABASE
+from flowctl.portable.references import (
+    KEY,
+    LARGE,
+    MARK,
+    full_size,
+    ids_in,
+    references_in,
+    whole_reference,
+)
+from flowctl.portable.value_files import FETCHED, ValueReader, ValueWriter
+from flowctl.portable.value_formats import FORMATS
+from flowctl.services.control import Control
+from flowctl.services.values import transfers
+from flowctl.services.values.stores import current_store, open_value_store
+
+V = TypeVar("V", bound=Value)
+_encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
+
+
+def store_payloads(control: Control, network: str, payloads: Sequence[Payload]) -> list[Payload]:
+    """Return payloads for messages: what is large is stored, and replaced by a reference.
+
+    Raises:
+        InvalidInput: a value cannot be sent; nothing was stored.
+        Unavailable: the store is full or unreachable.
+    """
+    is_needed = cache(lambda: not transfers.has_older_agents(control))
+    with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
+        written = [
+            _write(item, folder)
+            if isinstance(item, ObjectPayload)
+            or len(item.body) > MAX_SENT
+            or (len(item.body) > LARGE and is_needed())
+            else item
+            for item in payloads
+        ]
+        if files := sorted(Path(folder).iterdir()):
+            control.may_write(Right.SEND, network)
+            url = _reachable_store(control)
+            with transfers.renewing(control, lambda: [file.stem for file in files]):
+                for file in files:
+                    transfers.put(control, url, network, file)
+    return written
+
+
+def _write(payload: Payload, folder: str) -> Payload:
+    writer, kind = ValueWriter(folder), payload.content_type
+    try:
+        if isinstance(payload, ObjectPayload):
+            body = writer.dump(payload.value)
+        elif kind in (JSON, ARGUMENTS):
+            body = writer.dump(json.loads(payload.body), payload.body)
+        else:
+            body = writer.dump(payload.body.decode() if kind.startswith("text/") else payload.body)
+    except (TypeError, ValueError, OSError) as error:
+        raise InvalidInput(f"this value cannot be sent: {error}") from error
+    return Payload(body, ARGUMENTS if kind == ARGUMENTS else JSON, argument=payload.argument)
+
+
+def _reachable_store(control: Control) -> str:
+    """Return the current store, or the database if this machine lacks the directory or the credentials."""
+    url = current_store(control)
+    try:
+        open_value_store(control, url)
+    except Misconfigured:
+        return DATABASE
+    return url
+
+
+@contextmanager
+def _reader(control: Control | None) -> Iterator[ValueReader]:
+    with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
+
+        @cache
+        def fetch(value_id: str) -> str:
+            if control is None:
+                raise Refused(
+                    "this flow is not open", remedy="read a large result inside of `with Flow(...)`"
+                )
+            transfers.get(control, value_id, path := Path(folder, value_id + FETCHED))
+            return str(path)
+
+        try:
+            yield ValueReader(fetch)
+        except (ValueError, LookupError, EOFError, OSError) as error:
+            raise Malformed(f"the value cannot be read: {error}") from error
+
+
+def python_value(control: Control | None, body: bytes) -> Any:
+    """Return the value of JSON with references; a file is in a new temporary folder."""
+    with _reader(control) as reader:
+        return reader.load(body)
+
+
+def self_contained(control: Control, value: Value) -> Value:
+    """Return a value that refers to no stored one: bytes, or JSON whose references have their data."""
+    if value.content_type not in (JSON, ARGUMENTS) or not ids_in(value.body):
+        return value
+    whole = whole_reference(value.body)
+    if whole and whole["type"] == "bytes":
+        return Value(b"".join(content(control, value)[1]), BYTES)
+    with _reader(control) as reader:
+        body = _encode(reader.load_json(value.body, with_data=True)).encode()
+    return Value(body, value.content_type)
+
+
+def for_older_workers(control: Control, value: V) -> V:
+    """Return JSON or bytes as earlier releases sent them, if a message can carry them."""
+    kinds = {reference["type"] for reference in references_in(value.body)}
+    is_plain = kinds and not kinds & (FORMATS.keys() - {"bytes"})
+    is_sendable = is_plain and full_size(value.body) <= MAX_SENT
+    plain = self_contained(control, value) if is_sendable else value
+    if len(plain.body) > MAX_SENT:
+        return value
+    return structs.replace(value, body=plain.body, content_type=plain.content_type)
+
+
+def content(control: Control, value: Value) -> tuple[str, Iterator[bytes]]:
+    """Return the content type and the bytes of a result for a pipe or an HTTP response.
+
+    A value that is one file, array or table is that file; any other is its `self_contained` form.
+    """
+    whole = whole_reference(value.body) if value.content_type == JSON else None
+    if whole is None or "inside" in whole or "items" in whole:
+        plain = self_contained(control, value) if MARK in value.body else value
+        return plain.content_type, iter([plain.body])
+    kind = FORMATS[whole["type"]].content_type if whole["type"] in FORMATS else JSON
+    if not whole[KEY]:
+        return kind, iter([base64.b64decode(whole["data"])])
+    return kind, transfers.chunks(control, transfers.find(control, whole[KEY]))

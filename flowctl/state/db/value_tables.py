@@ -1,0 +1,48 @@
+"""Tables of stored values."""
+
+from __future__ import annotations
+
+from peewee import BigIntegerField, BooleanField, CompositeKey, TextField
+
+from flowctl.model.networks.secret import Secret
+from flowctl.portable.references import MARK
+from flowctl.state.db.drivers import Driver
+from flowctl.state.db.fields import BytesColumn, JsonColumn, TimeColumn
+from flowctl.state.db.tables import Table
+
+
+class StoredValueRow(Table):
+    """Values that messages refer to; `networks` has the IDs of those whose accounts may read one."""
+
+    id = TextField(primary_key=True)
+    store = TextField()
+    size = BigIntegerField()
+    networks = TextField()
+    is_complete = BooleanField()
+    unused_since = TimeColumn(null=True)
+
+
+class ValueChunkRow(Table):
+    """The content of values whose store is the database."""
+
+    value_id = TextField()
+    position = BigIntegerField()
+    content = BytesColumn()
+
+    class Meta:
+        primary_key = CompositeKey("value_id", "position")
+
+
+class ValueStoreRow(Table):
+    """Configured stores."""
+
+    url = TextField(primary_key=True)
+    credentials = JsonColumn(Secret, null=True)
+    set_at = TimeColumn()
+
+
+def contains(driver: Driver, column: str, text: str = MARK.decode()) -> str:
+    """Return the SQL condition that a column of text or bytes contains a text; two indexes have it."""
+    if driver.has_procedures:
+        return f"position('{text}' IN {column}) > 0"
+    return f"instr({column}, '{text}') > 0"

@@ -1,0 +1,193 @@
+"""Stored values: their rows, their content if the database is their store, and what refers to them."""
+
+from __future__ import annotations
+
+import re
+from base64 import b64decode, b64encode
+from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime
+from pathlib import Path
+
+from msgspec import structs
+from peewee import SQL, fn
+
+from flowctl.model.cluster.stored_values import StoredValue, StoreSetting, StoreUsage
+from flowctl.portable.references import MARK, ids_in
+from flowctl.state.accounts.account_rules import RULES
+from flowctl.state.db.bulk_sql import chunks, delete_keys
+from flowctl.state.db.database import Repository, idempotent_writing, reading, snapshot, writing
+from flowctl.state.db.rows import count, delete, insert, load, select, server_time, update
+from flowctl.state.db.tables import NetworkRow, table_name
+from flowctl.state.db.traffic_tables import LeaseRow
+from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow, ValueStoreRow, contains
+from flowctl.state.schema import ALL
+
+_INDEXED = {"call": "input", "result": "body", "stream_value": "body"}
+"""Records are many, so an index selects those with references."""
+_IN_BASE64 = [b64encode(MARK[skip:][: (len(MARK) - skip) // 3 * 3]).decode() for skip in range(3)]
+"""A stored message has its body as base64, which contains one of these texts if it has a reference."""
+_BODY = re.compile(rb'"body":"([A-Za-z0-9+/]+)')
+
+
+class StoredValues(Repository):
+    """Stored values and their stores."""
+
+    @property
+    def home(self) -> Path:
+        """The folder of the store `home`, beside the SQLite file."""
+        return Path(self.database.driver.place).with_name("values")
+
+    @reading
+    def settings(self) -> list[StoreSetting]:
+        """Return the configured stores, the current one first."""
+        return load(self.database, StoreSetting, ValueStoreRow, order=[ValueStoreRow.set_at.desc()])
+
+    @writing
+    def configure(self, setting: StoreSetting) -> None:
+        """Make a store the current one."""
+        delete(self.database, ValueStoreRow, ValueStoreRow.url == setting.url)
+        insert(self.database, ValueStoreRow, [structs.asdict(setting)])
+
+    @reading
+    def usage(self) -> list[StoreUsage]:
+        """Return the number and size of the values in each store that has any."""
+        row = StoredValueRow
+        query = row.select(row.store, fn.COUNT(SQL("*")), fn.SUM(row.size)).group_by(row.store)
+        return [
+            StoreUsage(store=store, values=values, size=int(size))
+            for store, values, size in sorted(self.database.rows(query))
+        ]
+
+    @reading
+    def find(self, ids: Sequence[str]) -> dict[str, StoredValue]:
+        """Return those of these values that exist."""
+        return {
+            value.id: value
+            for some in chunks(ids)
+            for value in self._load(StoredValueRow.id.in_(some))
+        }
+
+    @reading
+    def list_values(self) -> list[StoredValue]:
+        """Return all values."""
+        return self._load()
+
+    def _load(self, *where: object) -> list[StoredValue]:
+        return load(self.database, StoredValue, StoredValueRow, *where, order=[StoredValueRow.id])
+
+    @idempotent_writing
+    def begin(self, value: StoredValue, network: str) -> None:
+        """Record a value before its content is written; this replaces an incomplete one."""
+        self.discard(value.id)
+        row = structs.asdict(value) | {"networks": self._network_id(network)}
+        insert(self.database, StoredValueRow, [row])
+
+    @idempotent_writing
+    def complete(self, value_id: str) -> bool:
+        """Record that the content of a value is written; False if it was collected meanwhile."""
+        where = [StoredValueRow.id == value_id]
+        update(self.database, StoredValueRow, where, is_complete=True, unused_since=None)
+        return bool(count(self.database, StoredValueRow, *where))
+
+    @idempotent_writing
+    def discard(self, value_id: str) -> None:
+        """Delete an incomplete value with its chunks."""
+        is_incomplete = StoredValueRow.id == value_id, ~StoredValueRow.is_complete
+        if count(self.database, StoredValueRow, *is_incomplete):
+            delete_keys(self.database, "value_chunk", "value_id", [value_id])
+            delete(self.database, StoredValueRow, *is_incomplete)
+
+    @idempotent_writing
+    def share(self, ids: Sequence[str], network: str) -> None:
+        """Let the accounts of a network read values that have reached it."""
+        own, networks = self._network_id(network), StoredValueRow.networks
+        for some in chunks(ids):
+            where = [StoredValueRow.id.in_(some), ~networks.contains(own)]
+            self.database.change(StoredValueRow.update(networks=networks.concat(own)).where(*where))
+
+    def _network_id(self, name: str) -> str:
+        rows = select(self.database, [NetworkRow.id], NetworkRow.name == name)
+        return f"{rows[0][0]} " if rows else ""
+
+    @idempotent_writing
+    def add_chunk(self, value_id: str, position: int, content: bytes) -> None:
+        """Write a part of the content of a value."""
+        marks = ", ".join([self.database.driver.parameter] * 3)
+        sql = f"INSERT INTO value_chunk VALUES ({marks}) ON CONFLICT DO NOTHING"
+        self.database.execute(sql, (value_id, position, content))
+
+    @reading
+    def chunk(self, value_id: str, position: int) -> bytes:
+        """Return a part of the content of a value; empty after the last one."""
+        where = ValueChunkRow.value_id == value_id, ValueChunkRow.position == position
+        rows = select(self.database, [ValueChunkRow.content], *where)
+        return rows[0][0] if rows else b""
+
+    @idempotent_writing
+    def delete_chunks(self, value_id: str, below: int) -> None:
+        """Delete the first parts of the content of a value."""
+        where = ValueChunkRow.value_id == value_id, ValueChunkRow.position < below
+        delete(self.database, ValueChunkRow, *where)
+
+    @idempotent_writing
+    def mark_used(self, ids: Collection[str]) -> None:
+        """Record that something refers to these values."""
+        for some in chunks(sorted(ids)):
+            where = [StoredValueRow.id.in_(some), StoredValueRow.unused_since.is_null(False)]
+            update(self.database, StoredValueRow, where, unused_since=None)
+
+    @idempotent_writing
+    def mark_unused(self, ids: Collection[str], now: datetime) -> None:
+        """Record that no reference to these values was found; an earlier time stays."""
+        for some in chunks(sorted(ids)):
+            where = [StoredValueRow.id.in_(some), StoredValueRow.unused_since.is_null()]
+            update(self.database, StoredValueRow, where, unused_since=now)
+
+    @idempotent_writing
+    def begin_deletion(self, value_id: str, before: datetime) -> bool:
+        """Make a value incomplete if it has been unused since `before`; return whether it has."""
+        where = [StoredValueRow.id == value_id, StoredValueRow.unused_since <= before]
+        return bool(update(self.database, StoredValueRow, where, is_complete=False))
+
+    @reading
+    def is_backed_up(self) -> bool:
+        """Return whether a backup is being made."""
+        is_valid = LeaseRow.expires_at > server_time(self.database)
+        return bool(count(self.database, LeaseRow, LeaseRow.name == "backup", is_valid))
+
+    @snapshot
+    def referenced(self) -> set[str]:
+        """Return the IDs in all payloads of the database.
+
+        These are the columns that the rules of accounts hide, so a new table needs no code here.
+        """
+        found: set[str] = set()
+        for table in map(table_name, ALL):
+            if table in _INDEXED:
+                found.update(self._ids(table, _INDEXED[table], [MARK.decode()]))
+            elif table != "value_chunk":
+                for column in RULES[table].payloads:
+                    found.update(self._ids(table, column, [MARK.decode(), *_IN_BASE64]))
+        return found
+
+    def _ids(self, table: str, column: str, signs: Sequence[str]) -> Iterator[str]:
+        driver = self.database.driver
+        where = " OR ".join(contains(driver, column, sign) for sign in signs)
+        query = f'SELECT {column} FROM "{table}" WHERE {where}'
+        for page in driver.pages(self.database.cursor(), query, 200):
+            for (payload,) in page:
+                text = payload.encode() if isinstance(payload, str) else bytes(payload)
+                yield from ids_in(text)
+                for body in _BODY.findall(text):
+                    if len(body) % 4 != 1:  # else it is no base64, but a user's text
+                        yield from ids_in(b64decode(body + b"=="))
+
+    @reading
+    def results_with_references(self, run_id: str) -> dict[str, bytes]:
+        """Return the results of a run that contain references, by their call."""
+        sql = (
+            "SELECT call_id, body FROM result JOIN call ON call.id = call_id"
+            f" WHERE run_id = {self.database.driver.parameter}"
+            f" AND {contains(self.database.driver, 'body')}"
+        )
+        return {name: bytes(body) for name, body in self.database.execute(sql, [run_id]).fetchall()}
