@@ -23,6 +23,8 @@ POINTS = (
     "worker.held",  # calls are stored for their partitions, their deliveries are not acknowledged
     "worker.taken",  # held calls have their lease, nothing ran
     "worker.claimed",  # a long call is held by a lease, its delivery is not acknowledged
+    "value.stored",  # the large values of an outcome are stored, nothing is recorded
+    "value.written",  # a large value is in its store, its row is not complete
     "scheduler.fired",  # a scheduled call is in the outbox, not published
     "scheduler.placed",  # a placement is stored, agents are not notified
     "scheduler.answering",  # a request for messages is carried out, not answered

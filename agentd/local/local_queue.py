@@ -10,7 +10,7 @@ import heapq
 from bisect import insort
 from collections import deque
 from collections.abc import Iterable, Sequence
-from itertools import count
+from itertools import count, starmap
 from math import inf
 from typing import NamedTuple
 
@@ -187,9 +187,11 @@ class LocalQueue:
         """Do what the committer of a worker does; return the calls that continue their admission."""
         now = self._control.clock.now()
         self._ended += unrun_commits(decisions.skipped, decisions.refused, now)
-        self._ended += (commit_of(call, outcome) for call, outcome in decisions.ended)
+        self._ended += starmap(self._commit_of, decisions.ended)
         self._calls += len(decisions.ended)
         calls = [*decisions.lookups, *decisions.starts]  # no message is delivered twice here
+        for call in decisions.fetches[:1]:
+            self._runners[call.route.queue].values.prepare(call)
         for call, held in decisions.holds:
             if held.reason is HoldReason.APPROVAL:
                 self._control.store.traffic.held.hold([held])
@@ -227,7 +229,7 @@ class LocalQueue:
         self._calls += 1
         socket = call.route.socket
         if socket.spec.batch is None:
-            self._ended.append(commit_of(call, self._run(call)))
+            self._ended.append(self._commit_of(call, self._run(call)))
             return True
         batch = self._batches.setdefault(socket.queue, OpenBatch(socket.spec.batch))
         batch.add(call)
@@ -242,7 +244,7 @@ class LocalQueue:
                 member.start(clock.monotonic(), clock.now())
         batch = batch_of(members)
         ended, halves = divide(batch, self._run(batch), clock)
-        self._ended += (commit_of(call, outcome) for call, outcome in ended)
+        self._ended += starmap(self._commit_of, ended)
         for half in halves:
             self._run_batch(half)
 
@@ -255,6 +257,10 @@ class LocalQueue:
             ]
             self._control.store.traffic.recorder.begin(records)
         return self._runners[call.route.queue].run(call)
+
+    def _commit_of(self, call: ActiveCall, outcome: CallEnd) -> Commit:
+        self._runners[call.route.queue].values.finish(call, outcome)
+        return commit_of(call, outcome)
 
     def _commit(self) -> None:
         for commit in self._ended:

@@ -17,6 +17,8 @@ from math import ceil, inf
 from pathlib import Path
 from typing import Any
 
+from msgspec import structs
+
 from agentd.environments import build
 from agentd.execution.frames import Frame, Kind
 from agentd.execution.identity import Identity
@@ -35,9 +37,10 @@ from agentd.runtime.wire import Wire
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.executor import call_head
-from agentd.worker.executors.executor_setup import scratch_of, setup_of, tasks_of
+from agentd.worker.executors.executor_setup import scratch_of, setup_of, tasks_of, value_folder
 from agentd.worker.executors.interruption import Interruption
 from agentd.worker.executors.outcomes import from_timeout, handle_frame, take_output
+from agentd.worker.executors.value_folder import ValueFolder
 from agentd.worker.intake.triage import Triage
 from flowctl.errors import Refused
 from flowctl.model.cluster.fleet import Deployment
@@ -111,6 +114,7 @@ class ProcessorRunner:
     context: ProcessorContext | None
     source: Python | Command | ContainedCode
     control: Control
+    values: ValueFolder
     tasks: tuple[Task, ...] = ()
     post_mortem: bool = False
     screen: PassthroughConsole = field(default_factory=PassthroughConsole)
@@ -280,10 +284,16 @@ def _runner(
         context=context,
         source=source,
         control=control,
+        values=value_folder(control, _as_own_user(assignment), identity),
         tasks=tasks,
         post_mortem=order.post_mortem,
         screen=RecordingConsole() if order.capture else PassthroughConsole(),
     )
+
+
+def _as_own_user(assignment: Assignment) -> Assignment:
+    spec = structs.replace(assignment.processor.spec, run_as="")
+    return structs.replace(assignment, processor=structs.replace(assignment.processor, spec=spec))
 
 
 def _installed(

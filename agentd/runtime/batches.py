@@ -36,7 +36,7 @@ class _Member(Wire):
         self.args: list[Any] = []
         self.kwargs: dict[str, Any] = {}
         self.offered: dict[str, Any] = {}
-        head["wire"] = self
+        head["wire"], head["values"] = self, batch["values"]
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
         """Keep a frame; events are sent at once."""

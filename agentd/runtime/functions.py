@@ -46,6 +46,7 @@ class Python:
         """The dispatcher that must be installed while calls run."""
         self._overrides: dict[str, str] = setup.get("overrides") or {}
         self._limit = int(setup.get("frame_cap") or 0)
+        self._values = setup.get("values")
         self._name, _, self._class = str(setup.get("module") or "").partition(":")
         self._texts: dict[str, Any] = {}
         """The entries of `linecache` for code without a file."""
@@ -107,7 +108,7 @@ class Python:
 
         Every kind of executor runs its calls by this method, also several at once: it keeps no state of a call.
         """
-        call["wire"] = wire
+        call["wire"], call["values"] = wire, self._values
         if "tests" in call:
             return self._test(call, body)
         if "batch" in call:
@@ -115,7 +116,7 @@ class Python:
             return task.start(call, body, self._limit)  # type: ignore[no-any-return]
         result, offered = self._call(call["task"], call, body)
         if not offered and type(result) in PLAIN and "credits" not in call:
-            content_type, body = write_value(result, self._limit)
+            content_type, body = write_value(result, self._limit, call)
             return Outcome(content_type, body)
         emitter = Emitter(wire, call, offered, self._limit)
         if inspect.isgenerator(result):
@@ -141,7 +142,7 @@ class Python:
             if self._wait(answer) if inspect.isawaitable(answer) else answer:
                 routes.append(name)
         if "parts" in call:
-            return Outcome(*write_value(read_input(call, body), self._limit), False, routes)
+            return Outcome(*write_value(read_input(call, body), self._limit, call), False, routes)
         return Outcome(call.get("content_type", JSON), body, False, routes)
 
     def stop(self) -> None:

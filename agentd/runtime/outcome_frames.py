@@ -13,6 +13,8 @@ def send_outcome(
     wire: Wire, call: dict[str, Any], outcome: Outcome | dict[str, Any], duration: float
 ) -> None:
     """Send the result of a call, or its failure as `failure_of` returns it."""
+    if "reader" in call:
+        call.pop("reader").close()
     if isinstance(outcome, dict):
         wire.send(FAILED, encode(dict(outcome, id=call["id"], duration=round(duration, 6))))
         return

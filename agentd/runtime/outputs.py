@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from typing import Any
 
-from .values import Fault, Outcome, encode, write_value
+from .values import LARGE, Fault, Outcome, encode, has_files, write_value
 from .wire import YIELD, Wire
 
 PLAIN = frozenset({type(None), bool, int, float, str, list, dict, tuple})
@@ -81,7 +81,7 @@ class Emitter:
         self._wire, self._id, self._limit = wire, call["id"], cap
         self._known, self._routes = call.get("plugs") or (), call.get("routes") or ()
         self._targets = call.get("targets") or ()
-        self._offered = offered
+        self._offered, self._call = offered, call
         self._is_stream = "credits" in call
         self._credits = Credits(wire, call["credits"]) if call.get("credits") else None
 
@@ -130,7 +130,7 @@ class Emitter:
             result, routes = result.result, list(result.plugs)
         for name in routes or ():
             self._check(name)
-        content_type, body = write_value(result, self._limit)
+        content_type, body = write_value(result, self._limit, self._call)
         return Outcome(content_type, body, generator, routes)
 
     def _empty(self) -> list[str] | None:
@@ -158,9 +158,9 @@ class Emitter:
     def _send(self, value: Any, plug: str | None) -> None:
         if plug is not None:
             self._check(plug)
-        content_type, body = write_value(value, self._limit)
+        content_type, body = write_value(value, self._limit, self._call)
         head = {"id": self._id, "plug": plug, "content_type": content_type}
-        if self._credits and self._credits.spend(len(body)):
+        if self._credits and self._credits.spend(len(body) + LARGE * has_files(body)):
             head["credit"] = 1
         self._wire.send(YIELD, encode(head), body)
 

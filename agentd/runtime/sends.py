@@ -9,7 +9,7 @@ from typing import Any, NoReturn
 from flowctl.portable import sending
 
 from .running_call import own_call
-from .values import encode
+from .values import write_json
 
 MOST_SENDS, MOST_BYTES, LARGEST = 10_000, 64 << 20, 16 << 20
 """Limits: the number and the bytes of the messages of one call, and the bytes of one message."""
@@ -70,8 +70,8 @@ class Sends(sending.Dispatcher):
         socket, delay = self._socket(request.task), to_delay(request.delay)
         lifetime = 0.0 if request.expires is None else to_lifetime(request.expires, delay)
         priority = sending.to_priority(request.priority)
-        body = encode(request.arguments)
-        size, key = len(body.encode()), request.key
+        written = write_json(request.arguments, call)
+        body, size, key = written.decode(), len(written), request.key
         if size > LARGEST:
             raise ValueError(
                 f"{request.task.name}(): the arguments have {size:,} bytes, the limit is "

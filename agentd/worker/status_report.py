@@ -87,6 +87,8 @@ class StatusReporter:
         """The full queue that outputs wait for; empty if there is none."""
         self._long = ""
         """The long queue that streams wait for; empty if there is none."""
+        self._store_trouble = ""
+        """Why large values cannot be stored or fetched."""
         self._warning = ""
         """Why further executors cannot start while others serve."""
         self.is_idle = False
@@ -119,6 +121,12 @@ class StatusReporter:
     def hold_streams(self, queue: str) -> None:
         """Set the long queue that streams wait for; empty if there is none."""
         self._long = queue
+
+    def wait_for_store(self, why: str) -> None:
+        """Set why calls wait for the store of large values; empty if they do not."""
+        if why != self._store_trouble:
+            self._store_trouble = why
+            log.warning("%s", why or "the value store is available again")
 
     def write(self, view: WorkerSnapshot) -> None:
         """Write the file."""
@@ -170,6 +178,8 @@ class StatusReporter:
             log.warning("%s cannot be written: %s", self._path, error.strerror)
 
     def _wait_reason(self, view: WorkerSnapshot | None = None) -> str:
+        if self._store_trouble:
+            return self._store_trouble
         if self._full:
             return f"queue {self._full} is full: calls wait for it"
         if view and view.blocked_at:

@@ -22,7 +22,12 @@ from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
-from agentd.worker.executors.executor_setup import make_executor, needs_new_executors, tasks_of
+from agentd.worker.executors.executor_setup import (
+    make_executor,
+    needs_new_executors,
+    tasks_of,
+    value_folder,
+)
 from agentd.worker.executors.loaded_files import LoadedCode
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
@@ -39,6 +44,7 @@ from agentd.worker.intake.partition_demand import (
 from agentd.worker.intake.triage import Key, Triage, key_of
 from agentd.worker.shutdown import Shutdown
 from agentd.worker.status_report import StatusReporter, is_paused, snapshot
+from agentd.worker.value_transfers import ValueTransfers
 from agentd.worker.wakeup import Wakeup
 from flowctl.broker.base import Broken, Delivery
 from flowctl.errors import Misconfigured
@@ -90,11 +96,21 @@ class Worker:
         self._triage = Triage(identity, self._clock, control.has_accounts)
         self._admission = Admission(self._executors, self._clock)
         self._long_calls = LongCalls(identity.worker, self._clock)
+        self._connect(control)
+
+    def _connect(self, control: Control) -> None:
+        """Create the parts that use the broker, the database or the store of values."""
         self._consumer = self._make_consumer(control)
         self._handover = Handover(control, self._consumer, self._in_flight.values())
         self._watcher = self._make_watcher(control)
         self._idle = IdleTimer(self._clock, has_agent=lambda: self._watcher.may_end)
         self._committer = self._make_committer(control)
+        self._values = ValueTransfers(
+            control,
+            self._inbox,
+            lambda: value_folder(control, self._latest_assignment(), self._identity),
+            self._reporter.wait_for_store,
+        )
 
     def _make_consumer(self, control: Control) -> Consumer:
         run, now = self._inbox.run, self._clock.monotonic
@@ -334,6 +350,8 @@ class Worker:
         self._carry_out(decisions)
         if self._admission.backlogs.is_used:
             self._committer.count_ready(self._admission.backlogs.to_count(self._admission.now))
+        if decisions.fetches:
+            self._values.fetch(decisions.fetches)
         if has_started and self._idle.begin():
             self._set_prefetch()
 
@@ -368,6 +386,8 @@ class Worker:
                 item.move(_RELEASED)
             if self._in_flight.get(key := key_of(item.message)) is item:
                 del self._in_flight[key]
+        if self._values.users:
+            self._values.release(items)
         # Duplicates that arrived since the acknowledgement.
         if late := [tag for item in items if item.tags for tag in item.take_tags()]:
             self._consumer.ack(late)
@@ -379,6 +399,9 @@ class Worker:
     # Callbacks of the executor manager
 
     def _on_ended(self, ended: Sequence[EndedCall]) -> None:
+        self._values.pass_on(ended, self._commit)
+
+    def _commit(self, ended: Sequence[EndedCall]) -> None:
         failures = [outcome for _, outcome in ended if outcome.failure]
         self._reporter.count(len(ended), failed=len(failures))
         commits = [commit_of(item, outcome) for item, outcome in ended]
@@ -391,7 +414,7 @@ class Worker:
             self._set_prefetch()
 
     def _on_yielded(self, item: ActiveCall) -> None:
-        self._committer.stream(item)
+        self._values.pass_on_yielded(item, partial(self._committer.stream, item))
 
     def _on_returned(self, items: Sequence[ActiveCall]) -> None:
         self._admission.put_back(items)
@@ -428,6 +451,7 @@ class Worker:
         self._executors.maintain(self._timeout())
         self._set_prefetch()
         self._record_running(now)
+        self._values.tick(now, self._in_flight.values())
         self._report()
         if not self.shutdown.has_begun:
             self._end_if_idle(now)
@@ -526,6 +550,7 @@ class Worker:
     def _close(self) -> None:
         self._set_prefetch()
         self._executors.close()
+        self._values.close()
         self._committer.stop(COMMIT_SECONDS)
         self._consumer.close()
         self._reporter.end(self._clock.monotonic())

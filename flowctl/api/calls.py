@@ -6,9 +6,10 @@ import asyncio
 import re
 from collections.abc import Sequence
 from functools import lru_cache, partial
+from itertools import chain
 
 from starlette.requests import Request
-from starlette.responses import Response
+from starlette.responses import Response, StreamingResponse
 
 from flowctl.api import inputs
 from flowctl.api.access import Limits, body_of, call_id_of, check, check_socket, token_of
@@ -25,6 +26,7 @@ from flowctl.model.calls.values import NULL
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
+from flowctl.portable.references import MARK
 from flowctl.services.calls import calls, cancellations, http_bodies, queued
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
@@ -32,6 +34,7 @@ from flowctl.services.calls.results import RecordedCall
 from flowctl.services.calls.streams import StreamReader, is_stream
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
+from flowctl.services.values.payloads import content
 
 _WAIT = re.compile(r"(?:^|,)\s*wait\s*=\s*(\d+)", re.IGNORECASE)
 _ASYNC = re.compile(r"(?:^|,)\s*respond-async\s*(?:,|;|$)", re.IGNORECASE)
@@ -146,7 +149,7 @@ class CallHandlers:
             return response_of(TimedOut(f"no result {error.message}", remedy=remedy), call_id)
         except Unavailable as error:
             return response_of(error, call_id)
-        return _result(answer)
+        return await self._result(answer)
 
     async def result(self, request: Request) -> Response:
         """Return the result of a call, 202 if it has none yet, or 404 once it is clear that none will come."""
@@ -170,7 +173,17 @@ class CallHandlers:
             return RecordedCall(call.id).poll(control)
 
         answer = await asyncio.to_thread(look)
-        return _result(answer) if answer else _accepted_response(call_id)
+        return await self._result(answer) if answer else _accepted_response(call_id)
+
+    async def _result(self, answer: Answer) -> Response:
+        """Return a result; a large one is passed on from its store, as a file if it is one."""
+        calls.refuse_failed(answer)
+        headers, result = {"Flowctl-Call": answer.id}, answer.result or NULL
+        if MARK not in result.body:
+            return Response(result.body, headers=headers, media_type=result.content_type)
+        kind, chunks = await asyncio.to_thread(content, self._session.control, result)
+        first = await asyncio.to_thread(next, chunks, b"")  # its errors still decide the status
+        return StreamingResponse(chain([first], chunks), headers=headers, media_type=kind)
 
     async def values(self, request: Request) -> Response:
         """Return the values of a stream as server-sent events; `Last-Event-ID` continues after one."""
@@ -223,10 +236,3 @@ def _accepted_response(call_id: CallId) -> Response:
     place = result_address(call_id)
     headers = {"Location": place, "Flowctl-Call": call_id, "Retry-After": "1"}
     return json_response({"call": call_id, "result": place}, status=202, headers=headers)
-
-
-def _result(answer: Answer) -> Response:
-    calls.refuse_failed(answer)
-    headers = {"Flowctl-Call": answer.id}
-    result = answer.result or NULL
-    return Response(result.body, headers=headers, media_type=result.content_type)

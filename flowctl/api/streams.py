@@ -21,10 +21,12 @@ from flowctl.errors import CallFailed, FlowError, InvalidInput, Unavailable
 from flowctl.model.calls.call_events import Mark, parse_mark
 from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.cluster.event_documents import EventDocument
+from flowctl.portable.references import MARK
 from flowctl.services.calls import calls
 from flowctl.services.calls.streams import StreamReader
 from flowctl.services.control import Control
 from flowctl.services.monitoring import stream
+from flowctl.services.values.payloads import self_contained
 
 _PAUSE = 0.25
 _SIGN = 15.0
@@ -108,18 +110,30 @@ class Streams:
                     yield b": no values\n\n"
                 elif values := page.result():
                     page, start = None, reader.position - len(values)
-                    yield b"".join(_event(value, at) for at, value in enumerate(values, start))
+                    async for events in self._value_events(values, start):
+                        yield events
                 else:
                     answer = await asyncio.to_thread(reader.outcome)
                     calls.refuse_failed(answer)
-                    yield _event(answer.result or NULL, END, END)
+                    yield _event(await self._whole(answer.result or NULL), END, END)
                     return
         except FlowError as error:
             name = "failed" if isinstance(error, CallFailed) else "problem"
             yield _event(Value(bytes(response_of(error).body)), None, name)
         finally:
-            for task in filter(None, (ending, page)):
-                task.cancel()
+            ending.cancel()
+            (page or ending).cancel()
+
+    async def _value_events(self, values: Sequence[Value], start: int) -> AsyncIterator[bytes]:
+        """Yield the events of a page at once, or one by one if there are large values."""
+        if not any(MARK in value.body for value in values):
+            yield b"".join(_event(value, at) for at, value in enumerate(values, start))
+            return
+        for at, value in enumerate(values, start):
+            yield _event(await self._whole(value), at)
+
+    async def _whole(self, value: Value) -> Value:
+        return await asyncio.to_thread(self_contained, self._session.control, value)
 
     async def events(self, request: Request) -> Response:
         """Stream events as they happen; `Last-Event-ID` continues after an event."""

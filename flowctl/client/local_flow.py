@@ -15,7 +15,6 @@ from typing import Any, Self, TypeVar
 
 from msgspec.structs import replace
 
-from flowctl import decoding
 from flowctl.client.durations import Duration, delay_seconds, options_of, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.local import read_one
@@ -27,6 +26,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
+from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, alone
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, Socket, Track
@@ -154,7 +154,7 @@ class LocalFlow:
             {name: converters[name].load(value) for name, value in values.items()}
             for sent in self._queue.sent or ()
             if sent.queue == queue and sent.message.content_type == ARGUMENTS
-            for values in [decoding.decode(sent.message.body, dict[str, Any])]
+            for values in [value_of(Value(sent.message.body), self._control)]
         ]
 
     def results(self, task: Task[..., R] | str) -> list[R]:
@@ -162,7 +162,7 @@ class LocalFlow:
         socket = self._socket(task)
         ids = [call.id for call in self._calls(CallStatus.FINISHED, socket.network, socket.name)]
         answers = outcomes.outcomes(self._control, ids)
-        values = [value_of(result) for id_ in ids if (result := answers[id_].result)]
+        values = [value_of(result, self._control) for id_ in ids if (result := answers[id_].result)]
         return values if isinstance(task, str) else list(map(task.signature.result.load, values))
 
     def failures(self) -> list[Call]:

@@ -29,7 +29,7 @@ from flowctl.client.values import payload
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.canvas import Funnel, Node, Parallel, Pipeline, Segment, Step
-from flowctl.model.calls.messages import SendOptions
+from flowctl.model.calls.messages import ObjectPayload, SendOptions
 from flowctl.model.calls.values import JSON
 
 if TYPE_CHECKING:
@@ -290,8 +290,11 @@ def bind_socket(
 
 def _json(value: object) -> str:
     made = payload(value)
-    if made.content_type != JSON:
-        raise InvalidInput("bytes cannot be bound to a step", remedy="send them through it")
+    if made.content_type != JSON or isinstance(made, ObjectPayload):
+        raise InvalidInput(
+            "bytes, files, arrays and tables cannot be bound to a step",
+            remedy="send them through it",
+        )
     return made.body.decode()
 
 

@@ -73,7 +73,8 @@ class _Compiler:
             return _literal(parts)
         if origin is tuple and parts[-1:] == (...,):
             return _list(tuple, self.compile(parts[0], variables))
-        parts = () if origin is abc.Callable else parts  # refused by its name
+        if origin in (abc.Callable, typing.IO) or getattr(origin, "__name__", "") == "ndarray":
+            parts = ()  # a function is refused by its name
         return self._generic(origin, [self.compile(part, variables) for part in parts])
 
     def _generic(self, origin: Any, parts: list[Converter]) -> Converter:
@@ -92,6 +93,8 @@ class _Compiler:
     def _by_name(self, cls: Any, parts: list[Converter]) -> Converter:
         if isinstance(cls, type) and (found := scalar(cls)):
             return found
+        if kind := _format_of(cls):
+            return _unchanged(kind)
         name = getattr(cls, "__name__", repr(cls))
         key = cls, tuple(part.name for part in parts)
         if key in self._named:
@@ -105,6 +108,23 @@ class _Compiler:
         title = "_".join([name, *key[1]])
         made.append(inner._replace(name=name, schema=_defined(title, inner)))
         return made[0]
+
+
+def _format_of(cls: Any) -> str:
+    from flowctl.portable.value_formats import type_name  # its imports take time
+
+    return type_name(cls)
+
+
+def _unchanged(kind: str) -> Converter:
+    """Return the converter of arrays, tables or open files, which are sent in their own formats."""
+
+    def check(value: Any) -> Any:
+        if _format_of(type(value)) != kind:
+            raise expected(kind, value)
+        return value
+
+    return Converter(kind.rpartition(".")[2], check, check, lambda _: {"description": kind})
 
 
 def _later(name: str, made: list[Converter]) -> Converter:
@@ -151,6 +171,8 @@ def _plain(value: Any) -> Any:
             return typing.cast("Converter", scalar(cls)).dump(value)
     if is_numpy(value) and value.dtype.kind in "biuf":
         return _plain(value.item())
+    if _format_of(type(value)):
+        return value
     raise Mismatch(f"{type(value).__name__} is not JSON, so it needs an annotation with its type")
 
 

@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from flowctl.state.records.call_totals import CallTotals
     from flowctl.state.records.events import Events
     from flowctl.state.records.retention import Retention
+    from flowctl.state.records.stored_values import StoredValues
     from flowctl.state.renames.renaming import Renaming
     from flowctl.state.requests.requests import Requests
     from flowctl.state.requests.sent_messages import SentMessages
@@ -188,6 +189,8 @@ class Store:
     """New names for networks and processors."""
     retention: Retention = _repository("records.retention", "Retention")
     """Retention times."""
+    values: StoredValues = _repository("records.stored_values", "StoredValues")
+    """Large values that messages refer to, and their stores."""
     dumps: Dumps = _repository("backup.dumps", "Dumps")
     """Dumps of all tables."""
     sent_messages: SentMessages = _repository("requests.sent_messages", "SentMessages")

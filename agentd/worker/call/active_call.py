@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import datetime
 from enum import StrEnum
+from itertools import accumulate
 from math import inf
 
 from msgspec import Struct, field, structs
@@ -17,8 +18,10 @@ from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
 from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
-from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.values import NULL, Value
+from flowctl.model.networks.nodes import CANVASES, ProcessorType
+from flowctl.portable.references import ids_in
 
 DOUBTED_AFTER = 3
 """Redeliveries of a message after which its call is suspect."""
@@ -80,6 +83,8 @@ class ActiveCall(Struct):
     """The body is an object of argument names and values."""
     parts: tuple[tuple[str, str, int], ...] = ()
     """Name, content type and length of the values in the body, if a join contains bytes."""
+    fetched: Sequence[bytes] | Failure | None = None
+    """Set when executors can read the large values of its input: the JSON of its parts, if a schema needs it."""
     gathers: tuple[Gather, ...] | None = None
     """The scatters that its outputs belong to, if a gather ended some."""
     joined: tuple[Message, ...] = ()
@@ -154,6 +159,22 @@ class ActiveCall(Struct):
         if self.message.reply_to or self.message.canvas:
             return True
         return bool(self.joined) and any(message.reply_to for message in self.joined)
+
+    @property
+    def needs_values(self) -> bool:
+        """Whether stored values must be fetched before its start; not if it only passes them on."""
+        spec, kind = self.route.socket.spec, self.route.processor.spec.type
+        passes = kind in CANVASES or (kind is ProcessorType.GATE and not spec.task)
+        is_read = bool(spec.schemas) or not passes
+        return self.fetched is None and is_read and bool(ids_in(self.input.body))
+
+    def input_parts(self) -> list[Value]:
+        """Return the values of its `parts`, or else its whole input."""
+        body, ends = self.input.body, accumulate(size for _, _, size in self.parts)
+        found = zip(self.parts, ends, strict=True)
+        return [Value(body[end - size : end], kind) for (_, kind, size), end in found] or [
+            self.input
+        ]
 
     def time_limit(self, default: float) -> float:
         """Return the seconds that it may run, 0 for any: those of its socket, or else `default`."""

@@ -37,6 +37,7 @@ from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
 from flowctl.model.networks.naming import dead_queue, named_target, target_place
 from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
+from flowctl.portable.references import full_size
 
 MAX_HOPS = 1000
 EXPIRED = Failure(type="expired", message="it did not start before it expired")
@@ -373,7 +374,7 @@ def _call(
         outputs=outputs,
         failure=outcome.failure if outcome else None,
         output=outcome.printed if outcome else "",
-        size=len(outcome.result.body) if outcome and not outcome.failure else 0,
+        size=full_size(outcome.result.body) if outcome and not outcome.failure else 0,
     )
 
 

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from itertools import count
+from itertools import count, takewhile
 
 from agentd.worker.call.routing import CallOutput, CallRoute, accepts
 from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
 from flowctl.model.calls.plug_messages import ABSENT, absences, child_message, over_plug
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Plug, PlugKind
+from flowctl.portable.references import MARK, ids_in
 
 CREDITS = 4
 """Portions of values that an executor may send before the first of them has left."""
@@ -26,6 +27,8 @@ class Stream:
     def __init__(self) -> None:
         self.values: list[tuple[CallOutput, bool]] = []
         """Those that are not committed, and whether each ends a portion."""
+        self.unstored: list[str] = []
+        """The IDs of their large values that are not in the store yet; these hold back all later values."""
         self.position = 0
         """The position of the first of them."""
         self.left: int | None = None
@@ -62,12 +65,22 @@ class Stream:
                 self.send_credit()
             return
         self._added += 1
+        if MARK in value.body:
+            self.unstored += ids_in(value.body)
+            self.is_announced = False
         self.values.append((value, ends_portion))
         if ends_portion:
             self._portions, self._waits_since = self._portions + 1, now
         if self.announce and not self.is_announced:
             self.is_announced = True
             self.announce()
+
+    def stored_values(self) -> list[tuple[CallOutput, bool]]:
+        """Return the first values, as far as they may leave."""
+        values, waiting = self.values[:], set(self.unstored)  # in this order, for the other thread
+        if not waiting:
+            return values
+        return list(takewhile(lambda item: waiting.isdisjoint(ids_in(item[0].body)), values))
 
     def remove(self, count: int, plugs: Sequence[Plug]) -> None:
         """Remove the first values, which have left over these plugs."""

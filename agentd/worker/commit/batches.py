@@ -19,6 +19,7 @@ from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
+from flowctl.portable.references import full_size
 
 
 class Commit(Struct):
@@ -34,7 +35,7 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     jitter = random.random()  # jitter, not a secret
     finished = finish_call(item.route, item.message, outcome, item.received_at, jitter)
     finished.is_reported = item.is_recorded
-    finished.input_size = len(item.message.body)
+    finished.input_size = full_size(item.message.body)
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
         finished.given = item.stored_input()
     finished.events = (*item.emitted.give(), *finished.events)

@@ -111,7 +111,7 @@ def _take(calls: Sequence[ActiveCall], assignment: Assignment, now: datetime) ->
     for call in {id(call): call for call in calls}.values():
         assert call.stream is not None
         call.stream.is_announced = False  # first: a later value is announced again
-        if values := call.stream.values[:]:
+        if values := call.stream.stored_values():
             yield _Taken(
                 call, call.stream, values, StreamPlugs(assignment, call.route, call.message, now)
             )

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import os
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from agentd.containers.setup import SCRATCH, check_environment, launcher, python_command
+from agentd.containers.setup import SCRATCH, VALUES, check_environment, launcher, python_command
 from agentd.execution.frames import Kind
 from agentd.execution.identity import Identity
 from agentd.execution.launch import PROGRAM, spawn
@@ -21,14 +22,17 @@ from agentd.worker.executors.executor import Executor, ExecutorCallbacks
 from agentd.worker.executors.many_calls import ConcurrentExecutor
 from agentd.worker.executors.process import ExecutorProcess, Launch, ProcessOptions
 from agentd.worker.executors.serial import SerialExecutor
+from agentd.worker.executors.value_folder import ValueFolder
 from flowctl.clock import Clock
 from flowctl.model.calls.values import MAX_RESULT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, ProcessorSpec, SourceKind, Task
 from flowctl.model.networks.nodes import ProcessorType
+from flowctl.services.control import Control
 
 OUTPUT_CAP = 1024 * 1024
 """Maximum bytes of printed output that an executor sends for one call."""
+_VALUES = ".values/shared"
 
 
 def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
@@ -46,6 +50,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "python": python_command(spec, identity),
         "cwd": _folder(assignment, identity),
         "scratch": str(scratch_of(identity)),
+        "values": str(scratch_of(identity) / _VALUES),
         "paths": [*identity.paths, *filter(None, [identity.packages])],
         "packages": identity.packages,
         "tasks": tasks,
@@ -148,6 +153,7 @@ def start_process(
     process.number, process.since = number, now
     process.gpus, process.mask = gpus, Mask(variables.secrets)
     setup = setup_of(assignment, identity) | {"scratch": scratch}
+    setup["values"] = VALUES if options.image else str(_make_values(spec, identity, user))
     if spare:  # it was started before its folder existed
         setup["cwd"] = setup["cwd"] or scratch
     process.send(Kind.SETUP, setup)
@@ -162,9 +168,37 @@ def _launcher(
     scratch = _shared_scratch(user, identity) if user else scratch_of(identity)
     scratch.mkdir(exist_ok=True)
     if options.image:
-        return launcher(spec, identity, scratch, env), SCRATCH
+        return launcher(spec, identity, scratch, _make_values(spec, identity, None), env), SCRATCH
     launch = partial(spawn, options.python, env=env, cwd=scratch, family=identity.token, user=user)
     return lambda permits: launch(permits=permits), str(scratch)
+
+
+def value_folder(control: Control, assignment: Assignment, identity: Identity) -> ValueFolder:
+    """Return the folder for the large values of a processor's executors.
+
+    Raises:
+        Denied: this host does not allow the user that they run as.
+    """
+    spec = assignment.processor.spec
+    user = find_user(spec.run_as, identity.allowed_users)
+    shared = _make_values(spec, identity, user)
+    return ValueFolder(control, identity.network, shared, may_link=not (user or identity.image))
+
+
+def _make_values(spec: ProcessorSpec, identity: Identity, user: OsUser | None) -> Path:
+    """Create the folder that executors share with their worker, beside a private one."""
+    shared = scratch_of(identity) / _VALUES
+    if user:  # beside the folder of the user, who could replace one inside it
+        shared = make_scratch(user, identity.token).with_suffix(".values") / shared.name
+    if not shared.exists():
+        shared.with_name("private").mkdir(mode=0o700, parents=True, exist_ok=True)
+        shared.parent.chmod(0o711 if user else 0o700)
+        shared.mkdir(mode=0o700, exist_ok=True)
+        if user:
+            os.chown(shared, user.uid, user.gid)
+        elif spec.container.image:  # it may have any user; on the host, the parent protects it
+            shared.chmod(0o777)
+    return shared
 
 
 def _shared_scratch(user: OsUser, identity: Identity) -> Path:

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Collection, Sequence
 from enum import Enum, auto
-from itertools import chain
+from itertools import chain, islice
 from operator import attrgetter
 from typing import Protocol
 
@@ -37,10 +37,11 @@ from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
+from flowctl.portable.references import MARK
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2
-_SOON = 1e-6
+_SOON, _FETCHED_AHEAD = 1e-6, 8
 # To look up a member takes as long as a call of a function.
 _RECEIVED, _WAITING, _READY = CallState.RECEIVED, CallState.WAITING, CallState.READY
 
@@ -53,6 +54,8 @@ class Action(Enum):
     COUNT_START = auto()
     GIVE_BACK = auto()
     """Only for `START_RULES`: another worker may run the call."""
+    FETCH = auto()
+    """Only for `START_RULES`: the call keeps its place until its large values are on this host."""
     WAIT = auto()
     """Only for `START_RULES`: the call keeps its place, and those behind it wait, too."""
     HOLD = auto()
@@ -173,6 +176,11 @@ def check_input(call: ActiveCall, admission: Admission) -> Decision | None:
         if not admission.executors.has_loaded():  # the parameters of the task are not known
             return Action.WAIT
         bind(call, admission.arguments(call))
+    if MARK in call.input.body:
+        if call.needs_values:
+            return Action.FETCH
+        if isinstance(call.fetched, Failure):
+            return admission.fail(call.fetched)
     if call.route.socket.name in admission.builtin.concerns and (
         outcome := admission.builtin.answer(call, admission.arguments(call))
     ):
@@ -223,6 +231,8 @@ class Decisions(Struct):
     lookups: list[ActiveCall] = []
     starts: list[ActiveCall] = []
     stale: list[ActiveCall] = []
+    fetches: list[ActiveCall] = []
+    """The first waiting call, if it needs its large values, and some behind it."""
 
     def add(self, call: ActiveCall, decision: Decision) -> None:
         """Add a call, and move it to the state that follows from the decision."""
@@ -355,11 +365,13 @@ class Admission:
                 if (decision := rule(call, self)) is not None:
                     decisions.add(call, decision)
                     # It keeps its place while it is counted, so that no other takes the free executor.
-                    has_left = decision not in (Action.WAIT, Action.COUNT_START)
+                    has_left = decision not in (Action.WAIT, Action.COUNT_START, Action.FETCH)
                     break
             else:
                 has_left = take(call)
             if not has_left:
+                if decision is Action.FETCH:
+                    decisions.fetches += islice(waiting, _FETCHED_AHEAD)
                 return
             waiting.popleft()
             if self.socket_rates and self._holds(call, decision):

@@ -16,10 +16,8 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.line_input import open_input
 from flowctl.cli.frame.output import (
     emit,
-    emit_json,
     item_writer,
     print_message,
-    show_document,
     show_items,
     show_lines,
     show_object,
@@ -27,6 +25,7 @@ from flowctl.cli.frame.output import (
 )
 from flowctl.cli.frame.parameters import SocketName, Timeout
 from flowctl.cli.frame.payloads import Form, form_of, read_payloads
+from flowctl.cli.frame.results import whole_result, write_result
 from flowctl.cli.frame.sending import Sender, send_lines
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
@@ -34,7 +33,7 @@ from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.canvas import Node
 from flowctl.model.calls.messages import Payload, SendOptions
-from flowctl.model.calls.values import JSON, NULL, Value
+from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.syntax.times import seconds
@@ -46,7 +45,6 @@ from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
-from flowctl.text.formatting import harmless
 
 call_app = command_app()
 send_app = command_app()
@@ -149,7 +147,7 @@ def call(
             return
         answer = _await(session, control, pending, limit)
         with timing.show_times(control, times):
-            _print_answer(session, answer)
+            _print_answer(session, control, answer)
 
 
 def _call_canvas(
@@ -168,7 +166,7 @@ def _call_canvas(
             _show_roots(session, canvases.send(control, canvas, payloads, options, network=network))
             return
         (pending,) = Requester(control).send_canvases(canvas, payloads, options, network=network)
-        _print_answer(session, _await(session, control, pending, limit))
+        _print_answer(session, control, _await(session, control, pending, limit))
 
 
 def _refuse_arguments(payloads: list[Payload]) -> None:
@@ -242,10 +240,10 @@ def _print_stream(
             on_change = None
             for value in page:
                 if session.flags.output is OutputFormat.CSV:  # at the end, the columns are known
-                    rows.append(body_value(value))
+                    rows.append(body_value(whole_result(control, value)))
                 else:
                     emit("---\n" * (session.flags.output is OutputFormat.YAML))
-                    _write(session, value)
+                    write_result(control, value, session.flags)
             sys.stdout.flush()
     except TimedOut as error:
         raise piping.late(error, pending) from error
@@ -254,34 +252,17 @@ def _print_stream(
             show_rows(rows, session.flags)
     assert pending.answer is not None
     if not (piping.is_void(pending.answer) and (reader.position or not stall)):
-        _print_answer(session, pending.answer)
+        _print_answer(session, control, pending.answer)
 
 
-def _print_answer(session: Session, answer: Answer) -> None:
+def _print_answer(session: Session, control: Control, answer: Answer) -> None:
     try:
         calls.refuse_failed(answer)
     except CallFailed:
         if answer.failure and answer.failure.traceback:
             write_stderr(answer.failure.traceback.rstrip("\n") + "\n")
         raise
-    _write(session, answer.result or NULL)
-
-
-def _write(session: Session, result: Value) -> None:
-    """Write a result: text and bytes unmodified, JSON in the output format."""
-    if session.flags.output in (OutputFormat.YAML, OutputFormat.JSON):
-        show_document(body_value(result), session.flags)
-    elif session.flags.output is OutputFormat.CSV:
-        value = body_value(result)
-        show_rows(value if isinstance(value, list) else [value], session.flags)
-    elif sys.stdout.isatty():
-        emit(harmless(result.body.decode(errors="replace")).rstrip("\n") + "\n")
-    elif result.content_type == JSON:
-        emit_json(result.body.decode(errors="replace").rstrip("\n") + "\n")
-    else:
-        sys.stdout.flush()
-        sys.stdout.buffer.write(result.body)
-        sys.stdout.buffer.flush()
+    write_result(control, answer.result or NULL, session.flags)
 
 
 @send_app.command(
@@ -392,9 +373,9 @@ def trace(
     session = session_of(ctx)
     with session.control() as control:
         found = queued.run(control, name.removeprefix("run/").removeprefix("call/"))
-        again = replays.of_run(control, found)
+        again, values = replays.of_run(control, found), queued.large_results(control, found)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit(trace_text(found, ascii_only=ascii_only, again=again))
+        emit(trace_text(found, ascii_only=ascii_only, again=again, results=values))
     elif session.flags.output is OutputFormat.JSONL:
         show_lines(map(builtin, found), session.flags)
     elif session.flags.output is OutputFormat.CSV:

@@ -6,6 +6,7 @@ import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Annotated, Any
 
 import typer
@@ -24,12 +25,14 @@ from flowctl.cli.frame.output import (
 )
 from flowctl.cli.frame.parameters import Timeout
 from flowctl.cli.frame.progress import Progressing
+from flowctl.cli.frame.results import whole_result
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput
 from flowctl.model.local_run import Ending, SocketInputs
 from flowctl.model.synonyms import option
 from flowctl.recipe.syntax.times import seconds
+from flowctl.render.basics.message_bodies import with_descriptions
 from flowctl.render.basics.results import result_text
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value, failure_text
@@ -121,7 +124,7 @@ def run(
                 )
         else:
             results, ending = _run(session, control, found, given, slots, limit), None
-        _show(session, results)
+        _show(session, control, results)
         _report_local_run(session, ending)
     if results.count.failed:
         raise typer.Exit(exit_codes.FAILED)
@@ -189,13 +192,15 @@ def _control(session: Session, *, here: bool, keep: bool) -> Iterator[Control]:
             yield control
 
 
-def _show(session: Session, results: run_recipe.RunResults) -> None:
+def _show(session: Session, control: Control, results: run_recipe.RunResults) -> None:
+    is_table = session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE)
+    shown = with_descriptions if is_table else partial(whole_result, control)
     values = {
-        socket: [body_value(result) for result in found]
+        socket: [body_value(shown(result)) for result in found]
         for socket, found in results.results.items()
     }
     rows = [{"socket": name, "result": value} for name in values for value in values[name]]
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
+    if is_table:
         emit(_text(values))
     elif session.flags.output is OutputFormat.JSONL:
         emit_json("".join(map(json_line, rows)))

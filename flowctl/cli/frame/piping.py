@@ -11,11 +11,12 @@ from typing import Any, BinaryIO, Self
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.line_input import open_input
 from flowctl.cli.frame.output import emit_json, print_message, show_rows
+from flowctl.cli.frame.results import whole_result
 from flowctl.clock import within
 from flowctl.errors import CallFailed, InvalidInput, TimedOut
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Payload, SendOptions
-from flowctl.model.calls.values import JSON, MAX_SENT, NULL, Value
+from flowctl.model.calls.values import JSON, NULL, Value
 from flowctl.model.networks.flow import Socket
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
@@ -44,23 +45,13 @@ def payloads_of(stream: BinaryIO, form: Callable[[bytes], Payload]) -> Iterator[
     """Read the payload in each line of an input as it comes.
 
     Raises:
-        InvalidInput: a line cannot be read, or is too large; the message says which.
+        InvalidInput: a line cannot be read; the message says which.
     """
-
-    def parse_line(line: bytes) -> Payload:
-        payload = form(line)
-        if len(payload.body) > MAX_SENT:
-            raise InvalidInput(
-                f"{len(payload.body):,} bytes are over the limit of {MAX_SENT >> 20} MiB",
-                remedy="send a path or URL of the data instead",
-            )
-        return payload
-
     if form is calls.bytes_payload:
         lines = (line.rstrip(b"\r\n") for line in stream)
     else:
         lines = (line.encode() for line in lines_of(stream))
-    return calls.line_payloads(lines, parse_line)
+    return calls.line_payloads(lines, form)
 
 
 def target_of(control: Control, word: str) -> balancing.SendTarget:
@@ -191,14 +182,14 @@ class Results:
         reader = streams.StreamReader(control, ended)
         while may_be_stream and (page := reader.look()):
             for value in page:
-                self._print_value(value)
+                self._print_value(whole_result(control, value))
         try:
             calls.refuse_failed(answer)
         except CallFailed as error:
             print_message(self._flags, f"failed: {error.message}")
             return True
         if not (reader.position and is_void(answer)):
-            self._print_value(answer.result or NULL)
+            self._print_value(whole_result(control, answer.result or NULL))
         return False
 
     def _print_value(self, result: Value) -> None:

@@ -15,6 +15,7 @@ import msgspec
 from flowctl import decoding
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import JSON, Value
+from flowctl.portable.references import KEY
 from flowctl.regex import lazy_compile
 
 MAX_PATH = 200
@@ -118,7 +119,7 @@ def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:
             is_inside = _INDEX.fullmatch(step) and -len(level) <= int(step) < len(level)
             body = level[int(step)] if is_inside else None
         else:
-            body = level.get(step) if isinstance(level, dict) else None
+            body = level.get(step) if isinstance(level, dict) and KEY not in level else None
     found = None if body is None else _level(body)
     return None if isinstance(found, list | dict) else found
 

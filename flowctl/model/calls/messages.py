@@ -36,6 +36,12 @@ class Payload(Value, frozen=True, kw_only=True):
     """The argument that it fills; empty means the whole input."""
 
 
+class ObjectPayload(Payload, frozen=True, kw_only=True):
+    """An input with parts that JSON cannot carry; it gets its body when it is sent."""
+
+    value: object
+
+
 class Failure(Struct, frozen=True, kw_only=True):
     """The failure of a call; also the JSON document that error plugs forward."""
 

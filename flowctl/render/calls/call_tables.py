@@ -20,6 +20,8 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.model.summaries import CallRecords, RunRow
+from flowctl.portable.references import full_size
+from flowctl.render.basics.message_bodies import with_descriptions
 from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, builtin
 from flowctl.render.networks.flow_tables import properties
 from flowctl.text.formatting import (
@@ -212,6 +214,7 @@ def call_end(call: Call) -> datetime | None:
 
 def body_text(value: Value, limit: int = _PREVIEW) -> str:
     """Return the beginning of a body as one line of text."""
+    value = with_descriptions(value)
     body, content_type = value.body, value.content_type
     if content_type not in _JSON and not content_type.startswith("text/"):
         return f"<{size(len(body))} of {content_type}>"
@@ -240,7 +243,7 @@ MESSAGES = (
     Field("attempt", right=True),
     Field("sent_at", show=age, title="SENT"),
     Field("delayed_until", show=_due, title="DUE"),
-    Field("size", lambda message: len(message.body), _size, right=True),
+    Field("size", lambda message: full_size(message.body), _size, right=True),
     Field("reason", show=_short),
     Field("origin", wide=True),
 )

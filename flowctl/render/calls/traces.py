@@ -6,6 +6,8 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 from flowctl.model.calls.calls import Call
+from flowctl.portable.references import references_in
+from flowctl.render.basics.message_bodies import describe
 from flowctl.render.basics.rails import ASCII, WIDE, Branch, walk
 from flowctl.render.basics.table import Document, builtin
 from flowctl.render.calls.call_tables import LAST, began, failure_text, summarize_run
@@ -22,11 +24,15 @@ def branches(values: Sequence[Call]) -> list[Branch[Call]]:
 
 
 def trace_text(
-    values: Sequence[Call], *, ascii_only: bool = False, again: Sequence[Call] = ()
+    values: Sequence[Call],
+    *,
+    ascii_only: bool = False,
+    again: Sequence[Call] = (),
+    results: Mapping[str, bytes] = {},
 ) -> str:
     """Return the tree of a run as text; sockets have the name of their network if there are several.
 
-    `again` are replays of these calls, in this run or others.
+    `again` are replays of these calls, in this run or others. `results` are those with references, by call.
     """
     repeats: dict[str, list[Call]] = {}
     for call in again:
@@ -37,11 +43,19 @@ def trace_text(
     for branch in branches(values):
         network = f"{branch.item.network}/" if is_linked else ""
         line = f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}"
+        line += _large(results.get(branch.item.id, b""))
         is_other = not branch.depth and branch.item.run_id != row.id
         lines.append(f"{line}  in run {branch.item.run_id[:12]}" if is_other else line)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
     failed = f", {row.failed:,} failed" if row.failed else ""
     return "\n".join([f"run {row.id}", *lines, f"{plural(row.calls, 'call')}{failed}{took}"]) + "\n"
+
+
+def _large(result: bytes) -> str:
+    """Return type, shape and size of the first values that a result refers to."""
+    found = references_in(result)
+    more = f"  and {len(found) - 2:,} more" if len(found) > 2 else ""
+    return "".join(f"  {describe(reference)}" for reference in found[:2]) + more
 
 
 def _trace_line(

@@ -49,17 +49,7 @@ def set_value(
     if not re.fullmatch(NAME, name):
         raise InvalidInput(f'invalid name "{name}"', remedy="use letters, digits, - and _")
     check_value(value)
-    key, now = _encrypting_key(control), control.clock.now()
-    secret = Secret(
-        network=network,
-        name=name,
-        key_id=key.id,
-        encrypted=encryption.encrypt(value, key.public_key, f"{network}/{name}"),
-        version=1,
-        updated_by=control.who or current_user(),
-        updated_at=now,
-        fingerprint=fingerprint,
-    )
+    secret = structs.replace(encrypt(control, network, name, value), fingerprint=fingerprint)
     try:
         users = _change_and_record(
             control, "set", network, name, lambda: control.store.secrets.save(secret)
@@ -68,6 +58,24 @@ def set_value(
         error.remedy = "apply its recipe first; its processors wait for the secret"
         raise
     return f"{network}/{name}", users
+
+
+def encrypt(control: Control, network: str, name: str, value: str) -> Secret:
+    """Return a secret that is encrypted with the newest key.
+
+    Raises:
+        Refused: this cluster of several hosts has no key yet.
+    """
+    key = _encrypting_key(control)
+    return Secret(
+        network=network,
+        name=name,
+        key_id=key.id,
+        encrypted=encryption.encrypt(value, key.public_key, f"{network}/{name}"),
+        version=1,
+        updated_by=control.who or current_user(),
+        updated_at=control.clock.now(),
+    )
 
 
 def check_value(value: str) -> None:

@@ -21,6 +21,7 @@ from flowctl.model.calls.values import JSON
 from flowctl.model.networks.flow import Argument, Socket
 from flowctl.portable.conversion import converter
 from flowctl.portable.record_types import check_names
+from flowctl.portable.references import MARK
 from flowctl.portable.scalar_types import Mismatch
 from flowctl.portable.signatures import arguments_of
 from flowctl.recipe.syntax.json_schema import Contract
@@ -82,12 +83,14 @@ def _calls(arguments: Sequence[Argument], payloads: Sequence[Payload]) -> Iterat
     parameters = [(item.name, item.kind, item.has_default) for item in arguments]
     for item, value in zip(payloads, values, strict=True):
         is_named = item.content_type == ARGUMENTS and isinstance(value, dict)
+        if MARK in item.body:
+            continue  # the task checks what references stand for
         found: Any = value if is_named else arguments_of(value, parameters)
         yield {name: ... if value is ... else part for name, part in found.items()}
 
 
 def _is_json(payload: Payload) -> bool:
-    return payload.content_type in (JSON, ARGUMENTS)
+    return payload.content_type in (JSON, ARGUMENTS) and MARK not in payload.body
 
 
 @lru_cache(maxsize=1000)

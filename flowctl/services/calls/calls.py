@@ -21,12 +21,19 @@ from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, Call
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import text_at
 from flowctl.model.calls.joining import JOINED_BY, JOINED_WITH, needs
-from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Payload, SendOptions
+from flowctl.model.calls.messages import (
+    DEFAULT_OPTIONS,
+    Message,
+    ObjectPayload,
+    Payload,
+    SendOptions,
+)
 from flowctl.model.calls.values import BYTES, JSON
 from flowctl.model.ids import CallId, RunId, alone, call_ids, is_id
 from flowctl.model.networks.embedding import EntrySocket, owner
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.portable.references import LARGE
 from flowctl.services.calls import json_text
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import Control
@@ -179,6 +186,7 @@ def messages(
 
     `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
     """
+    payloads = sendable(control, socket.network, payloads)
     if socket.task and socket.task.result and not options.is_checked:
         from flowctl.services.calls import argument_checks  # its imports take time
 
@@ -216,6 +224,16 @@ def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
                 f"nothing was sent: {socket.name} joins by {path}, and the value has no such field",
                 remedy=f"send a value with a text or number at {path}",
             )
+
+
+def sendable(control: Control, network: str, payloads: Sequence[Payload]) -> Sequence[Payload]:
+    """Return payloads that messages can carry; large values are stored."""
+    for item in payloads:
+        if len(item.body) > LARGE or type(item) is ObjectPayload:
+            from flowctl.services.values.payloads import store_payloads  # its imports take time
+
+            return store_payloads(control, network, payloads)
+    return payloads
 
 
 def _are_arguments(payloads: Sequence[Payload]) -> bool:

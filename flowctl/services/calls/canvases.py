@@ -44,7 +44,7 @@ from flowctl.recipe.load.canvases import rename_sockets
 from flowctl.recipe.syntax import expression
 from flowctl.services import object_names
 from flowctl.services.calls import publishing
-from flowctl.services.calls.calls import cancelled_key
+from flowctl.services.calls.calls import cancelled_key, sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import sockets
 from flowctl.services.queues import queues
@@ -117,6 +117,7 @@ def prepare(
             "a canvas cannot expire", remedy="set `queue: {ttl: ...}` on its sockets"
         )
     program, home, known = resolve_canvas(control, whole(program), network)
+    payloads = sendable(control, home, payloads)
     now = control.clock.now()
     reply_to = control.broker.reply_address(home) if expects_reply else ""
     ids = call_ids(f"{home}.canvas", options.key, range(first, first + len(payloads)))

@@ -6,6 +6,7 @@ exists.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 
 from msgspec import Struct, structs
@@ -151,6 +152,13 @@ def payloads(control: Control, call: Call) -> tuple[Value | None, Result | None]
         given = traffic.calls.input(call.id)
         return given, traffic.calls.result(call.id)
     return given, None
+
+
+def large_results(control: Control, calls: Sequence[Call]) -> dict[str, bytes]:
+    """Return the results of a run that contain references, by their call; none if payloads are hidden."""
+    with suppress(StateDenied):
+        return control.store.values.results_with_references(calls[0].run_id) if calls else {}
+    return {}
 
 
 def run(control: Control, name: str) -> list[Call]:

@@ -19,7 +19,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
 from flowctl.model.networks.flow import Plug, Socket, Topology
-from flowctl.model.networks.naming import DEAD, dead_queue, nearest, target_place, with_queue
+from flowctl.model.networks.naming import DEAD, TRASH, dead_queue, nearest, target_place, with_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log
 from flowctl.services.control import Control
@@ -68,6 +68,15 @@ def list_queues(control: Control, network: str = "") -> list[QueueRow]:
         return list_with_orphans(control, network)
     except BrokerUnavailable:
         return rows_of(control, scope(control, network))
+
+
+def every_queue(control: Control) -> list[str]:
+    """Return all queues, in the order in which users move messages: from dead letters, to the trash."""
+    known = {row.name for row in rows_of(control)}
+    known |= {row.name for row in orphaned_queues.rows(control, "", known)}
+    known |= control.broker.depth([name + orphaned_queues.ASIDE for name in known]).keys()
+    known |= {trash.queue for trash in control.store.journal.trash()}
+    return sorted(known, key=lambda name: (TRASH in name, not name.endswith(DEAD), name))
 
 
 def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:

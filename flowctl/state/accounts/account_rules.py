@@ -102,6 +102,7 @@ _OF_WORKER = rf"substring(worker FROM '[.]([^.]+)[.][^.]+[.]worker[.]\d') = ANY 
 """The name of a worker contains its network."""
 _END_CLAIM = "UPDATE (queue, message)"
 _END_HELD = "UPDATE (reason, due_at, message)"
+_KEEPS_VALUES = f"{_NO_PERSON} OR flowctl_may('administer')"
 _STAMP = "receipt, updated_at"
 
 RULES: dict[str, Rule] = {
@@ -448,6 +449,26 @@ RULES: dict[str, Rule] = {
         },
         author="who",
     ),
+    # A value belongs to the networks whose calls made or received it. People only add values.
+    "stored_value": Rule(
+        _if_limited("EXISTS (SELECT 1 FROM network WHERE position(network.id IN networks) > 0)"),
+        {"send": _ALL, "agent": _ALL, "scheduler": "UPDATE, DELETE"},
+        limits={"UPDATE": f"NOT is_complete OR {_KEEPS_VALUES}", "DELETE": "NOT is_complete"},
+        updated="TRUE",
+    ),
+    "value_chunk": Rule(
+        _refers("value_id", "stored_value", "id"),
+        {"send": "INSERT, DELETE", "agent": "INSERT, DELETE", "scheduler": "DELETE"},
+        payloads=("content",),
+        limits=dict.fromkeys(
+            ("INSERT", "DELETE"),
+            "EXISTS (SELECT 1 FROM stored_value WHERE id = value_id AND NOT is_complete)",
+        ),
+    ),
+    "value_store": Rule(
+        "",
+        {"administer everywhere": "INSERT, DELETE", "develop everywhere": "UPDATE (credentials)"},
+    ),
     "retention": Rule("", {"administer": _ALL, "scheduler": "INSERT, UPDATE"}),
     "alert": Rule(
         _if_limited(f"network = ANY ({NETWORKS}) OR network = ''"), {"scheduler": "INSERT, DELETE"}
@@ -497,6 +518,9 @@ _allow_callers(
 _allow_callers("call", f"network || '/' || socket = ANY ({_SOCKETS})")
 _allow_callers("result")
 _allow_callers("stream_value")
+_allow_callers("stored_value", privileges=f"SELECT, {_ALL}")
+_allow_callers("value_chunk", privileges="SELECT, INSERT, DELETE")
+_allow_callers("value_store")
 _allow_callers("dropped")
 _allow_callers("queue_trait", f"regexp_replace(queue, '[.]', '/') = ANY ({_SOCKETS})")
 _allow_callers(

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from flowctl.errors import Refused
+from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.model.networks.naming import DEAD, TRASH
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.backup import restored_roles, restoring
@@ -22,15 +23,17 @@ from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.drivers import Mode
 from flowctl.state.db.fields import BytesColumn
+from flowctl.state.db.rows import load
 from flowctl.state.db.tables import Table, table_name
 from flowctl.state.db.traffic_tables import OutboxRow
+from flowctl.state.db.value_tables import StoredValueRow, ValueChunkRow
 from flowctl.state.requests.message_spool import COLUMNS, MessageSpool
 from flowctl.state.requests.sent_messages import TABLE as SENT
 from flowctl.state.schema import ALL, Schema, required_version
 
 _PAGE = 1000
 """Rows that are read and written together."""
-_LARGE_PAGE = 50
+_LARGE_PAGE, _CHUNK_PAGE = 50, 4
 _LARGE = frozenset(
     {"result", "outbox", "timer", "call_owner", "slot", "firing", "canvas_slot", "project_blob"}
     | {"stream_value"}
@@ -41,6 +44,9 @@ _MOST_WRITTEN = 16 * 1024 * 1024
 """Approximate bytes that are written together."""
 _SEEDED = frozenset({"counter"})
 """Tables in which `flowctl db init` leaves rows."""
+
+ReadValue = Callable[[StoredValue], Iterator[bytes]]
+"""Yields the chunks of a value whose store is not the database."""
 
 
 class Loaded(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,14 +62,20 @@ class Loaded(msgspec.Struct, frozen=True, kw_only=True):
 class Dumps(Repository):
     """Dumps of the database, alone or in a backup."""
 
-    def dump(self, write: Callable[[bytes], object]) -> int:
+    def dump(self, write: Callable[[bytes], object], read_value: ReadValue | None = None) -> int:
         """Write a consistent dump, and return the number of its rows."""
         header = Header(dump=FORMAT, schema=required_version())
-        rows = self.database.run(partial(self._dump, write, header, None), Mode.SNAPSHOT)
+        rows = self.database.run(
+            partial(self._dump, write, header, None, read_value), Mode.SNAPSHOT
+        )
         return sum(rows.values())
 
     def back_up(
-        self, write: Callable[[bytes], object], messages: MessageSpool, flowctl: str
+        self,
+        write: Callable[[bytes], object],
+        messages: MessageSpool,
+        flowctl: str,
+        read_value: ReadValue | None = None,
     ) -> dict[str, int]:
         """Write a dump with the messages of all queues, and return the number of rows by table.
 
@@ -76,7 +88,9 @@ class Dumps(Repository):
             at=self.database.clock.now(),
             messages=True,
         )
-        return self.database.run(partial(self._dump, write, header, messages), Mode.SNAPSHOT)
+        return self.database.run(
+            partial(self._dump, write, header, messages, read_value), Mode.SNAPSHOT
+        )
 
     def load(self, lines: Iterator[str], name: str) -> dict[str, int]:
         """Load a dump into a database without content; return the number of rows by table.
@@ -113,7 +127,11 @@ class Dumps(Repository):
         return restored_roles.without_password(self.database)
 
     def _dump(
-        self, write: Callable[[bytes], object], header: Header, messages: MessageSpool | None
+        self,
+        write: Callable[[bytes], object],
+        header: Header,
+        messages: MessageSpool | None,
+        read_value: ReadValue | None,
     ) -> dict[str, int]:
         def put(line: object) -> None:
             write(msgspec.json.encode(line) + b"\n")
@@ -127,12 +145,28 @@ class Dumps(Repository):
                 part = self._part(table)
                 put(part)
                 rows[part.table] = 0
-                mixed = messages if table is OutboxRow else None
-                for page in self._messages(mixed) if mixed else self._pages(table):
+                for page in self._content(table, messages, read_value):
                     write(encoder.encode_lines(page))
                     rows[part.table] += len(page)
             put(End(sum(rows.values())))
         return rows
+
+    def _content(
+        self, table: type[Table], messages: MessageSpool | None, read_value: ReadValue | None
+    ) -> Iterator[Sequence[Any]]:
+        """Yield the rows of a table. Values of other stores become values of the database, so a dump is complete."""
+        if messages and table is OutboxRow:
+            yield from self._messages(messages)
+        elif read_value and table is StoredValueRow:
+            for page in self._pages(table):
+                yield [(value_id, DATABASE, *rest) for value_id, _, *rest in page]
+        else:
+            yield from self._pages(table)
+        if read_value and table is ValueChunkRow:
+            where = StoredValueRow.store != DATABASE, StoredValueRow.is_complete
+            order = [StoredValueRow.id]
+            for value in load(self.database, StoredValue, StoredValueRow, *where, order=order):
+                yield from ([(value.id, *chunk)] for chunk in enumerate(read_value(value)))
 
     def _part(self, table: type[Table]) -> TableHeader:
         name = table_name(table)
@@ -148,6 +182,7 @@ class Dumps(Repository):
         driver, source = self.database.driver, name or table_name(table)
         names = ", ".join(f'"{column}"' for column in table._meta.columns)  # noqa: SLF001
         size = _LARGE_PAGE if table_name(table) in _LARGE else _PAGE
+        size = _CHUNK_PAGE if table is ValueChunkRow else size
         pages = driver.pages(self.database.cursor(), f'SELECT {names} FROM "{source}"', size)
         while True:
             with driver.at_work():  # the time limit applies to a page, not to the dump

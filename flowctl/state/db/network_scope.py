@@ -89,7 +89,7 @@ SHARED = frozenset(
     {
         "agent", "cancel", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
         "daemon_request", "daemon_response", "dropped", "lease", "library", "node", "retention", "rulebook",
-        "secret_key", "worker_report",
+        "secret_key", "stored_value", "value_chunk", "value_store", "worker_report",
     }
 )  # fmt: skip
 """Tables that belong to no network, or are read only by the IDs of visible rows."""
