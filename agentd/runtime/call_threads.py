@@ -12,16 +12,14 @@ from contextlib import suppress
 from queue import SimpleQueue
 from types import FrameType
 
-Job = Callable[[], None]
-
 
 class Threads:
     """Starts threads as needed and keeps them, with their connections in `threading.local`."""
 
     def __init__(self) -> None:
-        self._idle: list[SimpleQueue[Job]] = []
+        self._idle: list[SimpleQueue[Callable[[], None]]] = []
 
-    def run(self, job: Job) -> None:
+    def run(self, job: Callable[[], None]) -> None:
         """Run a job in the thread that was idle last, or in a new one; only one thread may call this."""
         if self._idle:
             jobs = self._idle.pop()
@@ -30,7 +28,7 @@ class Threads:
             threading.Thread(target=self._work, args=(jobs,), daemon=True).start()
         jobs.put(job)
 
-    def _work(self, jobs: SimpleQueue[Job]) -> None:
+    def _work(self, jobs: SimpleQueue[Callable[[], None]]) -> None:
         while True:
             jobs.get()()
             self._idle.append(jobs)

@@ -49,11 +49,16 @@ def trace(error: BaseException) -> str:
 
 def stack_of(frame: FrameType | None) -> str:
     """Return the traceback of the running call, whose innermost frame is `frame`."""
+    return format_frames(reversed(frames_of_call(frame)))
+
+
+def frames_of_call(frame: FrameType | None) -> list[FrameType]:
+    """Return a stack up to the main loop of the executor, innermost first."""
     frames = []
     while frame is not None and frame.f_code.co_filename not in _MAIN_LOOPS:
         frames.append(frame)
         frame = frame.f_back
-    return format_frames(reversed(frames))
+    return frames
 
 
 def format_frames(frames: Iterable[FrameType]) -> str:

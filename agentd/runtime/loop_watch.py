@@ -14,7 +14,7 @@ from contextlib import suppress
 from types import FrameType
 
 from .call_threads import frame_of
-from .failures import is_ours
+from .failures import frames_of_call, is_ours
 from .values import encode
 from .wire import BLOCKED, Wire
 
@@ -79,17 +79,18 @@ class LoopWatch:
             self._wire.send(BLOCKED, encode({"place": max(seconds, key=seconds.__getitem__)}))
 
 
-def blocking_frame(frame: FrameType | None) -> FrameType | None:
+def blocking_frame(innermost: FrameType | None) -> FrameType | None:
     """Return the innermost frame of the user's code in a stack; of an installed package, its innermost coroutine."""
     coroutine = None
-    while frame is not None:
+    for frame in frames_of_call(innermost):
         path = frame.f_code.co_filename
-        if not (is_ours(path) or path.startswith("<frozen") or "flowctl/portable/" in path):
+        if not (
+            is_ours(path) or path.startswith(("<frozen", "<string>")) or "flowctl/portable/" in path
+        ):
             if "-packages/" in path:
                 coroutine = coroutine or (frame if frame.f_code.co_flags & _ASYNC else None)
             elif not path.startswith(_STANDARD):
                 return frame
-        frame = frame.f_back
     return coroutine
 
 

@@ -95,7 +95,7 @@ def describe(
     fleet: Fleet, placement: PlacementPlan, seen: Sequence[Health], placed: int, *, observe: bool
 ) -> str:
     """Return a summary of a run in one sentence."""
-    parts = [_hosts(fleet.agents), _describe_slots(fleet.agents, seen)]
+    parts = [_hosts(fleet.agents), _describe_slots(fleet, seen)]
     if placed:
         parts.append(f"changed {plural(placed, 'deployment')}")
     if observe and placement.steps:
@@ -113,6 +113,8 @@ def _hosts(agents: Sequence[Agent]) -> str:
     return text if well == len(agents) else f"{text} ({well} running)"
 
 
-def _describe_slots(agents: Sequence[Agent], seen: Sequence[Health]) -> str:
-    offered = sum(agent.slots for agent in agents if agent.status is AgentStatus.RUNNING)
-    return f"{sum(health.running for health in seen)} of {offered} slots in use"
+def _describe_slots(fleet: Fleet, seen: Sequence[Health]) -> str:
+    offered = sum(agent.slots for agent in fleet.agents if agent.status is AgentStatus.RUNNING)
+    pairs = zip(fleet.processors, seen, strict=True)
+    used = sum(processor.spec.executors_for(health.running) for processor, health in pairs)
+    return f"{used} of {offered} slots in use"

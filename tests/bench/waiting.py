@@ -90,7 +90,7 @@ def _many(system: FlowSystem) -> dict[str, float]:
     until(lambda: _count(system, "many", CallStatus.RUNNING) == MANY, "all calls run at once")
     memory = _megabytes(_family(pid))
     os.kill(pid, signal.SIGKILL)
-    system.marks.await_(MANY, width=WIDE)
+    system.marks.await_(MANY, width=WIDE, timeout=120)
     system.wait_until_recorded()
     (worker,) = system.cluster.workers(system.control)
     chosen = CallFilter(network=NETWORK, processor="many", limit=2 * MANY)

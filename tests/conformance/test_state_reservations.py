@@ -79,3 +79,19 @@ def test_an_agent_of_an_earlier_release_offers_nothing(store: Store) -> None:
     beat(store, "host", slots=8)
     ((_, reason),) = store.fleet.place([step("d1", 1)], term=None)
     assert reason == "1 GiB requested, 0 B free"
+
+
+def test_slots_and_reservations_count_executors_instead_of_calls(store: Store) -> None:
+    shared = processor("parse", resources=NEEDS, calls_per_executor=100)
+    apply(store, shop(processors=(shared, processor("plain")), plugs=()))
+    offer(store, memory=2, gpus=4)
+    steps = [step("d1", 150), step("d2", 1), step("d3", 6, "plain")]
+    steps += [
+        Resize(network="shop", processor="parse", agent="host", deployment="d1", concurrency=count)
+        for count in (200, 201)
+    ]
+    assert [(step.deployment, reason) for step, reason in store.fleet.place(steps, term=None)] == [
+        ("d2", "1 GiB requested, 0 B free"),
+        ("d1", "1 slot requested, 0 free"),
+    ]
+    assert store.fleet.calls_per_executor() == {("shop", "parse"): 100}

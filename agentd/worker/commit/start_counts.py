@@ -6,7 +6,7 @@ not used, except to decide that the next start is recorded.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections import Counter
 from datetime import datetime
 
 from agentd.worker.call.active_call import ActiveCall
@@ -27,9 +27,9 @@ def start_event(item: ActiveCall, now: datetime) -> Event:
     )  # fmt: skip
 
 
-def crash_loop_failure(item: ActiveCall, lost_starts: Callable[[str, int], int]) -> Failure | None:
+def crash_loop_failure(item: ActiveCall, lost_starts: Counter[str]) -> Failure | None:
     """Return a failure if the call lost its worker at each of its last starts, else None."""
-    if not item.suspect or lost_starts(item.message.id, MAX_STARTS) < MAX_STARTS:
+    if lost_starts[item.message.id] < MAX_STARTS:
         return None
     why = f"its worker died at each of the last {MAX_STARTS} starts"
     return Failure(type="poison", message=why)

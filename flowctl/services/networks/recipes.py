@@ -290,9 +290,11 @@ def warnings(spec: NetworkSpec) -> list[str]:
     """Return what is valid in a network, but probably a mistake."""
     from flowctl.recipe.load.arguments import unfed_arguments, unfed_text
 
-    return [
-        unfed_text(socket, missing)
-        for socket, missing in unfed_arguments(spec, source_text).items()
+    unfed = unfed_arguments(spec, source_text)
+    return [unfed_text(socket, missing) for socket, missing in unfed.items()] + [
+        f"{item.name} runs one call at a time: `calls_per_executor` needs a higher `concurrency`"
+        for item in spec.processors
+        if item.calls_per_executor > 1 and (item.scale.max if item.scale else item.concurrency) == 1
     ]
 
 

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from datetime import datetime
-from itertools import takewhile
 from typing import Any
 
 from peewee import SQL
 
 from flowctl.model.calls.call_events import ORPHANED, OUTCOMES, STARTED, Mark
 from flowctl.model.calls.calls import Event
+from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.rows import check_term, expire, load, select, within, write_events
 from flowctl.state.db.tables import CounterRow
@@ -59,13 +60,18 @@ class Events(Repository):
         return list(self.database.rows(query.order_by(EventRow.at.desc()).limit(limit)))[::-1]
 
     @reading
-    def lost_starts(self, call_id: str, most: int) -> int:
-        """Count the starts of a call since its last outcome, up to `most`."""
-        actions = EventRow.action.in_([STARTED, ORPHANED, *OUTCOMES])
-        where = [EventRow.object == call_id, EventRow.kind == "call", actions]
-        order = (EventRow.id.desc(),)
-        rows = select(self.database, [EventRow.action], *where, order=order, limit=most)
-        return len(list(takewhile(lambda row: row[0] not in OUTCOMES, rows)))
+    def lost_starts(self, call_ids: Sequence[str]) -> Counter[str]:
+        """Count the starts of each call since its last outcome."""
+        counts: Counter[str] = Counter()
+        fields = [EventRow.id, EventRow.object, EventRow.action]
+        for some in chunks(call_ids):
+            where = [EventRow.object.in_(some), EventRow.action.in_([STARTED, ORPHANED, *OUTCOMES])]
+            # Sorted here: the database would read all events in the order of their IDs.
+            for _, call_id, action in sorted(
+                select(self.database, fields, *where, EventRow.kind == "call")
+            ):
+                counts[call_id] = 0 if action in OUTCOMES else counts[call_id] + 1
+        return counts
 
     @reading
     def stream(

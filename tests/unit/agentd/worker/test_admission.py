@@ -174,6 +174,20 @@ def test_the_start_of_a_suspect_call_is_counted_once_when_an_executor_is_free(
     assert executors.started == ["c1", "c2"]
 
 
+def test_suspect_calls_of_executors_with_many_are_counted_together(
+    admission: Admission, executors: Executors
+) -> None:
+    mine = make_assignment()
+    spec = structs.replace(mine.processor.spec, calls_per_executor=3)
+    processor = structs.replace(mine.processor, spec=spec)
+    deployment = structs.replace(mine.deployment, concurrency=3)
+    admission.assign(structs.replace(mine, processor=processor, deployment=deployment))
+    calls = [new(f"c{number}", deliveries=DOUBTED_AFTER + 1) for number in range(4)]
+    assert (admission.admit(calls, 0.0).starts, executors.started) == (calls[:3], [])
+    assert admission.admit(calls[:3], 0.0).starts == calls[3:]
+    assert executors.started == ["c0", "c1", "c2"]
+
+
 def test_a_scheduled_call_ends_if_its_schedule_was_removed_while_it_was_queued(
     admission: Admission, executors: Executors
 ) -> None:

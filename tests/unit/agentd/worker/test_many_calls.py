@@ -225,6 +225,15 @@ def test_blocked_loop_is_reported_with_its_line_and_freed_by_the_timeout(start: 
     assert blocked_at() == ""
 
 
+def test_in_an_installed_package_the_coroutine_that_blocks_is_reported(start: Start) -> None:
+    package = "import time\ndef get(): time.sleep(600)\nasync def rows(name): get()"
+    stand = start(f"exec(compile({package!r}, '/venv/site-packages/shop.py', 'exec'))")
+    stand.start("blocks")
+    (executor,) = stand.crew.pool
+    stand.turn_until(lambda: executor.process.blocked_at)
+    assert executor.process.blocked_at == "shop.py:3 in rows"
+
+
 CRASHES = {
     "exit": ("os._exit(3)", "killed"),
     "segfault": ("ctypes.string_at(0)", "killed"),
