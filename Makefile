@@ -83,7 +83,7 @@ test-without-servers:
 bench: $(VENV)/.installed-dev servers  ## Measure flowctl and other systems (BENCH=race ROUNDS=3 JSON=FILE)
 	@sh .ci/servers bench
 	@sh .ci/bench-folder $(VENV) build/bench
-	cd build/bench && venv/bin/python -m tests.bench $(BENCH) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(CALLS),--calls $(CALLS)) $(if $(BACKLOG),--backlog $(BACKLOG)) $(if $(UNUSED),--unused $(UNUSED)) $(if $(ENDURANCE),--endurance $(ENDURANCE)) $(if $(JSON),--json $(abspath $(JSON)))
+	cd build/bench && venv/bin/python -m tests.bench $(BENCH) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(CALLS),--calls $(CALLS)) $(if $(BACKLOG),--backlog $(BACKLOG)) $(if $(ROWS),--rows $(ROWS)) $(if $(UNUSED),--unused $(UNUSED)) $(if $(ENDURANCE),--endurance $(ENDURANCE)) $(if $(JSON),--json $(abspath $(JSON)))
 
 figures: $(VENV)/.installed-dev  ## Write the tables of docs/speed.md and README.md from docs/speed.json
 	$(PY) -m tests.bench report $(or $(JSON),docs/speed.json)

@@ -21,3 +21,5 @@ class Options:
     """How many processors nobody calls."""
     endurance: int = 5_000_000
     """How many calls pass while the memory of the daemons is watched."""
+    rows: int = 2_000_000
+    """How many rows of 1,000 bytes a stream reads from a file."""

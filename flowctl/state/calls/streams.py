@@ -76,4 +76,4 @@ class Streams(Repository):
         where.append(row.position < start + max(1, count))
         found = select(self.database, [row.body, row.content_type], *where, order=order)
         values = [Value(body, content_type) for body, content_type in found if content_type]
-        return values, len(found) < len(sizes) or len(found) == _PAGE
+        return values, bool(values) and (len(found) < len(sizes) or len(found) == _PAGE)

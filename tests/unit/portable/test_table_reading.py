@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import gzip
 import io
+import itertools
+import operator
 
 import pytest
 
@@ -135,3 +137,13 @@ def test_cells_arrive_unchanged() -> None:
     for cell in ("x" * 140_000, "a\r\nb\rc\nd", "a\u2028b\x0cc", " 007 ", 'a "b"'):
         quoted = cell.replace('"', '""')
         assert rows(f'id," text"\r\n1,"{quoted}"\r\n') == [{"id": "1", " text": cell}]
+
+
+def test_stream_reads_only_the_beginning_before_its_first_row() -> None:
+    lines = iter(["a,b,\n", *["1,2,\n"] * 5000, "3,4,5\n", "6,7,8,9\n"])
+    found = tables.stream(lines, "a.csv")
+    assert next(found) == {"a": "1", "b": "2"}
+    assert operator.length_hint(lines) > 3900
+    assert list(itertools.islice(found, 4999, 5000)) == [{"a": "3", "b": "4", "": "5"}]
+    with pytest.raises(tables.Malformed, match=r"a\.csv:5003: the row has 4 cells"):
+        next(found)

@@ -1,0 +1,77 @@
+"""Streams of tasks in a test."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from decimal import Decimal
+from typing import Any
+
+import pytest
+
+from flowctl import App, Context
+from flowctl.client.local_flow import LocalFlow
+from flowctl.errors import CallFailed
+
+app = App("streams")
+
+
+@app.task(stream=True, retry=1, context=True)
+def prices(context: Context, count: int, fails: bool = False) -> Iterator[Decimal]:
+    for number in range(count):
+        yield Decimal(10 * context.attempt + number)
+        if number == 1 and (context.attempt == 1 or fails):
+            raise OSError("lost")
+
+
+@app.task(stream=True, retry=1, context=True)
+async def shrinking(context: Context) -> AsyncIterator[Decimal]:
+    if context.attempt == 1:
+        yield Decimal(1)
+        raise OSError("lost")
+
+
+@app.task
+def double(price: Decimal) -> Decimal:
+    return 2 * price
+
+
+@app.task
+def collect(values: list[Decimal]) -> list[Decimal]:
+    return values
+
+
+app.plug(prices, double)
+app.plug(double, collect, gather="tasks.prices")
+app.plug(shrinking, collect, gather="tasks.shrinking")
+
+
+@pytest.fixture
+def local_flow() -> Iterator[LocalFlow]:
+    with LocalFlow() as flow:
+        yield flow
+
+
+def test_retry_continues_after_the_values_that_left(local_flow: LocalFlow) -> None:
+    assert list(prices.stream(3)) == [Decimal(10), Decimal(11), Decimal(22)]
+    assert local_flow.results(collect) == [[20, 22, 44]]
+
+
+def test_gather_completes_without_values_and_after_a_shorter_retry(local_flow: LocalFlow) -> None:
+    async def read() -> list[Any]:
+        return [value async for value in shrinking.astream()]
+
+    assert list(prices.send(0).stream()) == []
+    assert asyncio.run(read()) == [1]
+    assert local_flow.results(collect) == [[], [1]]
+
+
+def test_failed_stream_keeps_its_values_and_completes_no_gather(local_flow: LocalFlow) -> None:
+    seen: list[Decimal] = []
+    with pytest.raises(CallFailed, match="lost"):
+        seen.extend(prices.stream(3, fails=True))
+    assert (seen, local_flow.results(double), local_flow.results(collect)) == (
+        [10, 11],
+        [20, 22],
+        [],
+    )
