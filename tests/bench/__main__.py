@@ -30,7 +30,7 @@ TITLES = {
     "editing": "Graph editor", "cockpit": "Cockpit over SSH",
     "trip": "Steps of a round trip", "payloads": "Sizes of values",
     "typed": "Typed calls", "planner": "Planning", "containers": "Containers",
-    "batches": "Batches",
+    "batches": "Batches", "streams": "Streams",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
     "workers": "Many workers",
     "large": "Large", "backlog": "A million messages that wait", "run": "This run",
@@ -69,6 +69,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--rounds", type=int, default=Options.rounds, help="of the race")
     parser.add_argument("--calls", type=int, default=Options.calls, help="the largest history")
+    parser.add_argument("--rows", type=int, default=Options.rows, help="rows that a stream reads")
     parser.add_argument(
         "--backlog", type=int, default=Options.backlog, help="how many messages wait"
     )
@@ -95,7 +96,13 @@ def _measure(given: argparse.Namespace) -> int:
         print("flowctl is imported from a checkout; run: make bench", file=sys.stderr)
         return 2
     options = Options(
-        given.seconds, given.rounds, given.calls, given.backlog, given.unused, given.endurance
+        given.seconds,
+        given.rounds,
+        given.calls,
+        given.backlog,
+        given.unused,
+        given.endurance,
+        given.rows,
     )
     record = run(names, options, given.json)
     tables = all_tables(record)

@@ -98,6 +98,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "payloads": payloads(figures),
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
         "batches": batches(figures),
+        "streams": by_pair(figures, "streams", "what is measured", str),
         "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
         "workers": workers(figures),
         "endurance": endurance(figures),
