@@ -31,6 +31,7 @@ from schedulerd.monitoring.retention import CautiousClock, ValueCollector, retir
 from schedulerd.monitoring.stats import Sampler
 from schedulerd.policy import Policy
 from schedulerd.queues import outbox, unrun_calls
+from schedulerd.queues.approvals import DecidedCalls
 from schedulerd.queues.outbox import LeasedCalls
 from schedulerd.queues.queue_requests import QueueRequests
 from schedulerd.queues.queues import QueueSync
@@ -73,6 +74,7 @@ class LeaderTasks:
         self.queues = QueueSync(control, self.flow_cache, policy.queues_every, snapshots.quiet)
         self.claims = LeasedCalls(control)
         self.timers = Dispatcher(control)
+        self.decided_calls = DecidedCalls(control, self.flow_cache)
         self.cancelled_timers = CancelledTimers(control)
         self.unrun_calls = UnrunCalls(control, self.flow_cache)
         self.queue_requests = QueueRequests(control)
@@ -292,13 +294,13 @@ class Daemon:
         return tasks.cron.rest(now()) if tasks else RETRY_DELAY
 
     def _fire_timers(self) -> float:
-        """Publish delayed messages that are due; return the seconds until the next check."""
+        """Publish delayed messages that are due, and decided calls; return the seconds until the next check."""
         pause = RETRY_DELAY
 
         def fire(leader: LeaderTasks) -> int:
             nonlocal pause
             count = leader.cancelled_timers.run(leader.flow_cache.fresh().revision)
-            pause = min(leader.timers.run(), TIMERS_INTERVAL)
+            pause = min(leader.timers.run(), 0.0 if leader.decided_calls.run() else TIMERS_INTERVAL)
             return count
 
         self._act(TIMERS, fire)

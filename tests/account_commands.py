@@ -32,6 +32,7 @@ IN_NETWORK = {
         call price.echo 1; send price.echo 1; send price.echo 1 --delay 1s; replay {call}; cancel {queued}
         data emit rates; schedule fire idle.held
     """,
+    Right.APPROVE: "approve {approved} -m fine; reject {rejected}",
     Right.OPERATE: """
         kill {worker} -y
         scale price=2; undo; redo; scale price=3
@@ -126,8 +127,15 @@ UNRECORDED = frozenset(
      "db dump", "secret reencrypt", "library update"}
 )  # fmt: skip
 """Commands that need a right, but only send or read, or find nothing to change here: the history has all others."""
-UNLOCKED = UNRECORDED - {"library update"} | {"cancel", "unlock", "queue trash"}
-"""Commands that a lock of the network does not prevent here: no network has that call, and the trash is empty."""
+UNLOCKED = UNRECORDED - {"library update"} | {
+    "cancel",
+    "unlock",
+    "queue trash",
+    "approve",
+    "reject",
+}
+"""Commands that a lock of the network does not prevent here: no network has that call, the trash is empty, and
+decisions are part of the work of a network, as sends are."""
 _MAKING = {"add", "copy", "insert"}
 
 

@@ -19,6 +19,7 @@ from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
 from agentd.worker.call.routing import CallEnd, running_record
+from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
 from agentd.worker.commit.streams import commit_values, end_stream
 from agentd.worker.executors.batch_outcomes import divide
@@ -27,7 +28,7 @@ from agentd.worker.intake.batching import OpenBatch, batch_of
 from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
-from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.flow import Socket
@@ -43,10 +44,12 @@ _MIN_SKIP = 1e-6
 
 
 class _Timeout(NamedTuple):
-    """The end of the time for which a value may wait in a join."""
+    """The end of the time for which a value may wait in a join, or a call for its approval."""
 
     socket: Socket
     call: str
+    approval: int = 0
+    """The attempt that waits for a decision."""
 
 
 class LocalQueue:
@@ -194,7 +197,7 @@ class LocalQueue:
             self._runners[call.route.queue].values.prepare(call)
         for call, held in decisions.holds:
             if held.reason is HoldReason.APPROVAL:
-                self._control.store.traffic.held.hold([held])
+                self._hold_approval(call, held)
             else:
                 self._partitions.hold([(call, held)], self.now)
         for call, arrival in decisions.arrivals:
@@ -209,8 +212,34 @@ class LocalQueue:
                 calls.append(call)
         return calls
 
+    def _hold_approval(self, call: ActiveCall, held: HeldCall) -> None:
+        requests, decided = store_approvals(self._control, [(call, held)])
+        self._ended += decided
+        for request in requests:
+            self._add_committed(request.outgoing)
+            if held.due_at:
+                timeout = _Timeout(call.route.socket, call.message.id, call.message.attempt)
+                self._add_later((held.due_at - held.since).total_seconds(), timeout)
+
+    def continue_decided(self) -> bool:
+        """Queue the calls of approvals that have a new decision; return whether there are any."""
+        traffic = self._control.store.traffic
+        messages = traffic.approvals.release(traffic.approvals.unreleased())
+        traffic.outbox.mark_sent(messages)
+        self._waiting += messages
+        return bool(messages)
+
     def _time_out(self, due: float, timeout: _Timeout) -> None:
-        """End a value that still waits; otherwise no time passes."""
+        """End a value or a call that still waits; otherwise no time passes."""
+        if timeout.approval:
+            traffic = self._control.store.traffic
+            held = traffic.held.calls(HeldQuery(ids=[timeout.call]))
+            traffic.approvals.expire(
+                [timeout.call for call in held if call.message.attempt == timeout.approval]
+            )
+            if self.continue_decided():
+                self.now = max(self.now, due)
+            return
         outgoing, answers = unrun_calls.end_values(self._control, timeout.socket, [timeout.call])
         if answers:
             self.now = max(self.now, due)

@@ -18,6 +18,7 @@ from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from flowctl.api import openapi
 from flowctl.api.access import Limits, SlowRequest, Unauthorized, token_of
+from flowctl.api.approvals import ApprovalHandlers
 from flowctl.api.calls import CallHandlers
 from flowctl.api.documents import json_response
 from flowctl.api.fixed_operations import Schema
@@ -30,6 +31,7 @@ from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import FlowError
 from flowctl.exit_codes import DENIED, TIMEOUT
+from flowctl.model.calls.approvals import LINK_PATH
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks import webhooks
 from flowctl.services.control import check_servers
@@ -77,10 +79,12 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
     async def page(_request: Request) -> Response:
         return FileResponse(_PAGE, headers={"Content-Security-Policy": _PAGE_POLICY})
 
+    approvals = ApprovalHandlers(session)
     # All other handlers begin with `token_of`. Describe these with `fixed_operations.without_token`.
     without_token = [
         Route("/", page),
         Route(_HEALTH, Health(session).answer),
+        Route(LINK_PATH + "{token}", approvals.link, methods=["GET", "POST"]),
         Route(webhooks.PATH + "{id}", WebhookHandler(session, limits).answer, methods=["POST"]),
     ]
     routes = [
@@ -91,6 +95,8 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
         Route("/v1/calls/{name}/result", calls.result),
         Route("/v1/calls/{name}/values", calls.values),
         Route("/v1/calls/{name}", call, methods=["GET", "DELETE"]),
+        Route("/v1/approvals/{name}/approve", approvals.decide, methods=["POST"]),
+        Route("/v1/approvals/{name}/reject", approvals.decide, methods=["POST"]),
         Route("/v1/logs", reading.logs),
         Route(_STREAM, streams.events),
         Route("/v1/queues/{name}/messages", reading.messages),

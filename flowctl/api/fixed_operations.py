@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from flowctl.model.calls.approvals import MAX_COMMENT
 from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
 from flowctl.render.basics.kinds import KINDS
@@ -25,6 +26,7 @@ def fixed_operations() -> dict[str, Schema]:
         "/metrics": {"get": _read_operation("metrics", "Metrics of the cluster", {"200": text})},
         **_of_webhooks(),
         **_of_calls(),
+        **_of_approvals(),
         **_of_streams(),
         **_of_objects(),
     }
@@ -79,6 +81,24 @@ def _of_calls() -> dict[str, Schema]:
                 LAST_VALUE,
             ),
         },
+    }
+
+
+def _of_approvals() -> dict[str, Schema]:
+    comment = {"comment": _TEXT | {"maxLength": MAX_COMMENT}}
+    schema = {"type": "object", "properties": comment, "additionalProperties": False}
+    body = {"requestBody": {"content": {"application/json": {"schema": schema}}}}
+    responses = {
+        "204": {"description": "The decision is recorded"},
+        "409": problem("The call waits for no decision"),
+    }
+    return {
+        f"/v1/approvals/{{id}}/{verb}": {
+            "parameters": [_path("id", "ID of a call that waits for a decision", _ID)],
+            "post": _read_operation(f"{verb}_call", f"{verb.capitalize()} a call", responses)
+            | body,
+        }
+        for verb in ("approve", "reject")
     }
 
 

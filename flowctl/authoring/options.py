@@ -72,7 +72,16 @@ class ProcessorOptions(ProcessorSettings, Environment, total=False):
     """Options of `processor`."""
 
     type: Literal[
-        "task", "router", "gate", "data", "schema", "pipeline", "parallel", "funnel", "segment"
+        "task",
+        "router",
+        "gate",
+        "approval",
+        "data",
+        "schema",
+        "pipeline",
+        "parallel",
+        "funnel",
+        "segment",
     ]
     steps: Sequence[Step | Sequence[Step]]
     """pipeline, parallel, funnel, segment: the sockets to call; a nested list runs in parallel."""
@@ -135,12 +144,14 @@ class SocketOptions(TaskOptions, total=False):
 
     batch: Mapping[str, Json]
     """`size` and `wait`: the function gets a list for each parameter, and returns a list."""
+    link: str
+    """approval: the address of the HTTP API, for links that decide."""
 
 
 class PlugOptions(TypedDict, total=False):
     """Options of `plug`."""
 
-    on: Literal["result", "error", "reject"]
+    on: Literal["result", "error", "reject", "request"]
     route: str
     argument: str
     gather: str

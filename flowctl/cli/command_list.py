@@ -57,6 +57,8 @@ COMMANDS = {
         ("errors", "repeats", "List failed calls and retry them."),
         ("replay", "repeats:replay_app", "Run calls again as new runs, also successful ones."),
         ("cancel", "cancel", "Cancel calls or whole runs."),
+        ("approve", "approvals:approve_app", "Approve calls that wait for a decision."),
+        ("reject", "approvals:reject_app", "Reject calls that wait for a decision."),
         ("queue", "queues", "Inspect queues and manage their messages."),
         ("data", "gates_and_data:data_app", "Send the values of data processors."),
         ("wait", "wait", "Wait for a condition on an object."),

@@ -6,9 +6,10 @@ A handle only needs the ID of the call; `Flow.handle` returns one in any process
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic
 
 from flowctl.client.durations import Duration, timeout_seconds
@@ -16,6 +17,7 @@ from flowctl.client.session import ClientSession
 from flowctl.client.values import value_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
+from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
@@ -23,7 +25,7 @@ from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.render.calls.traces import trace_text
-from flowctl.services.calls import calls, cancellations, streams
+from flowctl.services.calls import approvals, calls, cancellations, streams
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
@@ -289,6 +291,22 @@ class Handle(Generic[T_co]):
         act = cancellations.cancel_run if run else cancellations.cancel
         return not act(self._session.control, self.id).unconfirmed
 
+    def approve(self, comment: str = "") -> None:
+        """Approve the call, or the only call of its run that waits for a decision.
+
+        Raises:
+            Refused: it waits for none, or not yet.
+            Denied: the account lacks the right `approve`.
+        """
+        self._decide(Verdict.APPROVED, comment)
+
+    def reject(self, comment: str = "") -> None:
+        """Reject it; waiting for its result then raises `CallFailed` of the kind `rejected`. See `approve`."""
+        self._decide(Verdict.REJECTED, comment)
+
+    def _decide(self, verdict: Verdict, comment: str) -> None:
+        approvals.decide(self._session.control, self.id, verdict, comment)
+
     async def astatus(self) -> str:
         """Return the same as `status`, without blocking the event loop."""
         return await asyncio.to_thread(lambda: self.status)
@@ -304,3 +322,37 @@ class Handle(Generic[T_co]):
     async def acancel(self, *, run: bool = False) -> bool:
         """Do the same as `cancel`, without blocking the event loop."""
         return await asyncio.to_thread(self.cancel, run=run)
+
+
+@dataclass(frozen=True, slots=True)
+class Approval:
+    """A call that waits for a decision."""
+
+    handle: Handle[Any]
+    value: Any
+    """None if the account may not read payloads."""
+    since: datetime
+    expires_at: datetime | None
+
+    def approve(self, comment: str = "") -> None:
+        """Let the value continue."""
+        self.handle.approve(comment)
+
+    def reject(self, comment: str = "") -> None:
+        """Send the value only over the plugs with `on: reject`."""
+        self.handle.reject(comment)
+
+
+def approvals_of(
+    session: ClientSession, socket: Record, limit: int, handle: Callable[[PendingCall], Handle[Any]]
+) -> list[Approval]:
+    """Return the oldest calls that wait at a socket."""
+    return [
+        Approval(
+            handle(recorded_call(found.id)),
+            found.value and value_of(found.value, session.control),
+            found.since,
+            found.expires_at,
+        )
+        for found in approvals.pending(session.control, socket.network, socket.name, limit)
+    ]

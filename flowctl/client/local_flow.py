@@ -16,12 +16,13 @@ from typing import Any, Self, TypeVar
 from msgspec.structs import replace
 
 from flowctl.client.durations import Duration, delay_seconds, options_of, timeout_seconds
-from flowctl.client.handles import Handle, recorded_call
+from flowctl.client.handles import Approval, Handle, approvals_of, recorded_call
 from flowctl.client.local import read_one
 from flowctl.client.session import ClientSession
 from flowctl.client.values import arguments, payload, value_of
 from flowctl.clock import SystemClock
 from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
+from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
@@ -157,6 +158,15 @@ class LocalFlow:
             for values in [value_of(Value(sent.message.body), self._control)]
         ]
 
+    def approvals(self, socket: str) -> list[Approval]:
+        """Return the calls that wait for a decision at an approval; what follows one runs at once."""
+        return approvals_of(
+            self._session,
+            self._socket(socket),
+            _ALL,
+            lambda pending: _LocalHandle(self, pending, None),
+        )
+
     def results(self, task: Task[..., R] | str) -> list[R]:
         """Return the results of a task or socket, oldest first."""
         socket = self._socket(task)
@@ -288,6 +298,12 @@ class _LocalHandle(Handle[Any]):
 
     async def aresult(self, timeout: Duration | None = None) -> Any:
         return self.result(timeout)
+
+    def _decide(self, verdict: Verdict, comment: str) -> None:
+        with self._flow._lock:
+            super()._decide(verdict, comment)
+            self._flow._queue.continue_decided()
+            self._flow._run(self._flow._queue.now)
 
     def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
         with self._flow._lock:

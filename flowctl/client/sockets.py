@@ -6,10 +6,11 @@ import asyncio
 import warnings
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
+from functools import partial
 from typing import Any
 
 from flowctl.client.durations import Duration, timeout_seconds
-from flowctl.client.handles import Handle
+from flowctl.client.handles import Approval, Handle, approvals_of
 from flowctl.client.patterns import Pattern, PatternPart, bind_socket
 from flowctl.client.session import ClientSession
 from flowctl.client.streams import handles
@@ -192,6 +193,10 @@ class Socket(PatternPart):
         return [
             Handle(self._session, to_pending_call(record, [call_id]), record) for call_id in ids
         ]
+
+    def approvals(self, limit: int = 1000) -> list[Approval]:
+        """Return the calls that wait for a decision at this approval, oldest first."""
+        return approvals_of(self._session, self._find(), limit, partial(Handle, self._session))
 
     def backfill(self, start: datetime | str, end: datetime | str = "") -> list[datetime]:
         """Run the due times of the schedule from `start` to `end` (default: now) that have not run; return them.

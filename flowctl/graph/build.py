@@ -168,8 +168,9 @@ def _within(socket: str) -> str:
 
 
 def _way(plug: Plug) -> str:
-    """Return the route of a plug, or that it carries rejected messages."""
-    return plug.spec.route or ("reject" if plug.spec.kind is PlugKind.REJECT else "")
+    """Return the route of a plug, or that it carries rejections or requests."""
+    kind = plug.spec.kind
+    return plug.spec.route or ("" if kind in (PlugKind.RESULT, PlugKind.ERROR) else kind.value)
 
 
 def _loop(plug: Plug) -> str:

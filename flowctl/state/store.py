@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from flowctl.state.accounts.tokens import Tokens
     from flowctl.state.backends.connections import Connections
     from flowctl.state.backup.dumps import Dumps
+    from flowctl.state.calls.approvals import Approvals
     from flowctl.state.calls.call_owners import CallOwners
     from flowctl.state.calls.calls import Calls
     from flowctl.state.calls.cancels import Cancels
@@ -105,6 +106,8 @@ class Traffic:
     """Calls that wait for their partition, their turn or a decision."""
     partitions: Partitions = _repository("calls.partitions", "Partitions")
     """Decides which held call of a socket with a limit, `fair` or `debounce` runs next."""
+    approvals: Approvals = _repository("calls.approvals", "Approvals")
+    """Decisions about the calls that approvals hold."""
     streams: Streams = _repository("calls.streams", "Streams")
     """Values that streams have passed on."""
     owners: CallOwners = _repository("calls.call_owners", "CallOwners")

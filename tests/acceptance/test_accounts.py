@@ -91,6 +91,7 @@ def prepare(shop: Stage) -> None:
     idle = shop.code_processor(CODE, "echo", "fail", "kept", "held", description="none")
     idle["sockets"] |= {"kept": "echo", "held": {"task": "echo", "every": "1h", "paused": True}}
     gate = {"type": "gate", "sockets": {"in": {}}}
+    recipe["review"] = {"type": "approval", "sockets": {"in": {}}}
     shop.apply(recipe | {"idle": idle, "valve": gate, "shut": gate, "guarded": gate})
     for command in account_commands.PREPARED.strip().splitlines():
         shop.command(*command.split(), stdin='"value"')
@@ -146,6 +147,8 @@ def prepare_objects(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[d
         "failed": "price.fail",
         "gone": "price.fail",
         "waiting": "idle.echo",
+        "approved": "review.in",
+        "rejected": "review.in",
     }
     names = {
         name: cluster.flowctl("-n", "shop", "send", socket, "1").strip()
@@ -153,6 +156,10 @@ def prepare_objects(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[d
     }
     for name in ("call", "failed", "gone"):
         until(lambda: cluster.invoke("result", names[name]).returncode != NOT_FOUND, f"{name} ends")  # noqa: B023
+    until(
+        lambda: names["rejected"] in cluster.flowctl("ls", "approvals", "-o", "name"),
+        "they are held",
+    )
     history = json.loads(cluster.flowctl("-n", "shop", "history", "-o", "json"))["items"]
     history = [entry for entry in history if "network/shop" not in entry["objects"]]  # its lock
     workers = json.loads(cluster.flowctl("-n", "shop", "ls", "workers", "-o", "json"))["items"]

@@ -141,6 +141,7 @@ alerts set rules.toml
 OTHER = {
     "alerts", "errors",  # the same as their `ls`
     "ui", "demo", "dev", "edit", "task edit",  # need a terminal
+    "approve", "reject",  # need a waiting call
     "serve", "backup", "recover", "db dump", "db load", "token rm",
     "graph", "help", "completion", "config path", "task code", "update task", "db json", "export",
     "events", "listen",  # have no end

@@ -63,7 +63,9 @@ def beside_bare(cluster: Cluster) -> dict[str, float]:
     ours, least = [], []
     with Flow("idle", state=state, broker=broker) as flow:
         for _ in range(TURNS):
-            ours += [timeit(partial(flow.p.f, 1), gc.enable, number=1) for _ in range(WARM + TURN)][WARM:]
+            ours += [timeit(partial(flow.p.f, 1), gc.enable, number=1) for _ in range(WARM + TURN)][
+                WARM:
+            ]
             least += bare.trips(broker, state, queue, WARM + TURN)[WARM:]
     return {CLIENT: 1000 * statistics.median(ours), BARE: 1000 * statistics.median(least)}
 

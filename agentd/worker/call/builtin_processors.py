@@ -1,4 +1,4 @@
-"""Processors that need no user code: routers, gates, data and schemas.
+"""Processors that need no user code: routers, gates, approvals, data and schemas.
 
 What needs no executor is answered here: an input that violates its schema fails without reaching a
 function, a valid one passes a `schema`, a gate without a function passes everything, and an object
@@ -13,9 +13,11 @@ from typing import Any
 import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.approvals import held_approval
 from agentd.worker.call.routing import CallEnd
 from flowctl import decoding
 from flowctl.clock import Clock
+from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.networks.flow import Argument, Plug, ProcessorSpec, Socket
@@ -50,11 +52,13 @@ class BuiltinProcessors:
         has_no_code = processor.type in SOURCELESS
         self.concerns = frozenset(s.name for s in sockets if has_no_code or s.spec.schemas)
 
-    def answer(self, item: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | None:
-        """Return the outcome of a call that needs no executor, else None."""
+    def answer(self, item: ActiveCall, arguments: Sequence[Argument]) -> CallEnd | HeldCall | None:
+        """Return the outcome of a call that needs no executor, or how it waits for a person; else None."""
         spec, type_ = item.route.socket.spec, item.route.processor.spec.type
         if spec.schemas and (violations := _violations(item, arguments)):
             return self._outcome(failure=input_checks.schema_failure(violations))
+        if type_ is ProcessorType.APPROVAL:
+            return held_approval(item)
         if type_ in CANVASES or type_ is ProcessorType.SCHEMA:
             return self._outcome(result=item.input)
         if type_ is ProcessorType.GATE and not spec.task:

@@ -135,6 +135,8 @@ def route_outcome(
             return finished
     if outcome.failure.type == "cancelled":
         return _route_cancellation(route, message, outcome, received_at)
+    if outcome.failure.type == "rejected" and route.processor.spec.type is ProcessorType.APPROVAL:
+        return _route_rejection(route, message, outcome, received_at)
     rule = route.socket.spec.retry or route.processor.spec.retry
     delay = next_attempt(
         rule, message, outcome.failure, outcome.classes, jitter, outcome.retry_after
@@ -225,6 +227,8 @@ def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:
     kind, type_ = PlugKind.RESULT, route.processor.spec.type
     if type_ is ProcessorType.GATE:
         kind, outcome.routes = (kind if outcome.routes else PlugKind.REJECT), None
+    elif type_ is ProcessorType.APPROVAL and outcome.failure:
+        kind = PlugKind.REJECT
     elif type_ is ProcessorType.ROUTER:
         outcome.routes = outcome.routes or [UNMATCHED]
     return [plug for plug in route.outbound if plug.spec.kind is kind]
@@ -339,6 +343,16 @@ def _route_cancellation(
         events=(call_event(call, "cancelled", failure.message, outcome.finished_at),),
         record=route.processor.spec.track != "none",
     )
+
+
+def _route_rejection(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
+) -> Finished:
+    """Close a call that a person rejected as a cancelled one; its result is for the plugs with `on: reject`."""
+    finished = _route_cancellation(route, message, outcome, received_at)
+    finished.outgoing = tuple(_outputs(route, message, outcome))
+    finished.call = msgspec.structs.replace(finished.call, outputs=len(finished.outgoing))
+    return finished
 
 
 def _dead(queue: str, origin: str, message: Message, failure: Failure) -> Outgoing:

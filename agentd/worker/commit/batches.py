@@ -10,6 +10,7 @@ from datetime import datetime
 from msgspec import Struct
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.approvals import LINK_MARK, hide_links
 from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.routing import CallEnd, skip
@@ -39,6 +40,8 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
         finished.given = item.stored_input()
     finished.events = (*item.emitted.give(), *finished.events)
+    if LINK_MARK in item.input.body:
+        hide_links(finished)
     return _commit(item, finished)
 
 

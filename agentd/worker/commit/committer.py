@@ -19,6 +19,7 @@ from typing import TypeVar
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
+from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.batches import Commit, CommitterCallbacks, unrun_commits
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.held_calls import HeldCallFeed
@@ -336,15 +337,19 @@ class Committer:
         self._look_up([item for item, _ in ready if _is_doubted(item)])
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
-        items = [item for item, _ in holds]
-        if approvals := [call for _, call in holds if call.reason is HoldReason.APPROVAL]:
-            self._control.store.traffic.held.hold(approvals)
         if limited := [hold for hold in holds if hold[1].reason is not HoldReason.APPROVAL]:
             self._reply(replies_from_record(self._held.hold(limited)))
+        approvals = [hold for hold in holds if hold[1].reason is HoldReason.APPROVAL]
+        held, decided = store_approvals(self._control, approvals) if approvals else ([], [])
         reach("worker.held")
+        ended = {id(commit.item) for commit in decided}
+        items = [item for item, _ in holds if id(item) not in ended]
         self._mark_sent(_outbox_entries(items))
         self._duplicates.release(item.message.id for item in items)
-        self._acknowledge(OutputBatch(items, []))
+        requests = self._without_timers([sent for request in held for sent in request.outgoing])
+        self._outputs.publish(OutputBatch(items, requests))
+        if decided:
+            self.commit(decided)
 
     def _count_ready(self, queues: list[str]) -> None:
         filled = queues

@@ -214,7 +214,7 @@ def socket(
         "flowctl add plug price.total report.failure --on-error"
     ),
 )
-@field_options(PlugSpec, "on_error on_reject route gather name allow_cycle")
+@field_options(PlugSpec, "on_error on_reject on_request route gather name allow_cycle")
 def plug(
     ctx: typer.Context,
     source: Annotated[
@@ -231,16 +231,20 @@ def plug(
         bool, typer.Option("--on-error", help="Forward failures instead of results.")
     ] = False,
     on_reject: Annotated[
-        bool, typer.Option("--on-reject", help="Forward values that a gate rejects.")
+        bool, typer.Option("--on-reject", help="Forward values that a gate or approval rejects.")
+    ] = False,
+    on_request: Annotated[
+        bool, typer.Option("--on-request", help="Report each call that waits at an approval.")
     ] = False,
     **given: Any,
 ) -> None:
     """Connect a socket to another: its results become the input of the target."""
     session = session_of(ctx)
-    if on_error and on_reject:
-        raise InvalidInput("give --on-error or --on-reject, not both")
-    kind = PlugKind.REJECT if on_reject else PlugKind.RESULT
-    spec = PlugSpec(source=source, target=target, kind=PlugKind.ERROR if on_error else kind)
+    chosen = {PlugKind.ERROR: on_error, PlugKind.REJECT: on_reject, PlugKind.REQUEST: on_request}
+    kind, *others = [kind for kind, is_chosen in chosen.items() if is_chosen] or [PlugKind.RESULT]
+    if others:
+        raise InvalidInput(f"give --on-{kind} or --on-{others[0]}, not both")
+    spec = PlugSpec(source=source, target=target, kind=kind)
     spec = with_given(spec, given)
     with session.control() as control:
         network = the_network(control)

@@ -56,6 +56,7 @@ _KIND_MEANINGS = {
     "plug": "connection that sends results or errors to another socket",
     "queue": "messages that wait for a socket or plug, or dead letters",
     "join": "values that wait for the other arguments of a function",
+    "approval": "call that waits for the decision of a person",
     "deployment": "part of a processor's concurrency, assigned to an agent",
     "worker": "process that serves a deployment",
     "call": "one execution of a socket, with its input and result",

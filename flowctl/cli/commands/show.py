@@ -66,7 +66,7 @@ Agent = Annotated[str, typer.Option("--agent", help="Only objects on this agent.
 
 _CALLS = ("call",)
 _TAKEN_BY = {
-    "page": _CALLS,
+    "page": (*_CALLS, "approval"),
     "rows": ("call", "run", "change", "version"),
     "unfinished": _CALLS,
     "ascending": _CALLS,
@@ -74,7 +74,7 @@ _TAKEN_BY = {
     "run": _CALLS,
     "socket": _CALLS,
     "since": _CALLS,
-    "processor": ("socket", "join", "deployment", "worker", "call", "version"),
+    "processor": ("socket", "join", "approval", "deployment", "worker", "call", "version"),
     "agent": ("deployment", "worker"),
     "everything": ("queue",),
 }

@@ -45,6 +45,7 @@ complete_agent = _completer("agent")
 complete_worker = _completer("worker")
 complete_queue = _completer("queue")
 complete_call = _completer("call")
+complete_approval = _completer("approval")
 complete_version = _completer("version")
 
 

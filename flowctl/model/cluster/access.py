@@ -15,6 +15,8 @@ class Right(StrEnum):
     """Read status, records, payloads and logs."""
     SEND = "send"
     """Call sockets, send and replay messages, cancel calls."""
+    APPROVE = "approve"
+    """Approve and reject the calls that wait at approvals."""
     OPERATE = "operate"
     """Start, stop and scale processors, purge queues."""
     DEVELOP = "develop"
@@ -50,14 +52,16 @@ LIMITED = frozenset({Role.CALLER, Role.METRICS})
 
 RIGHTS: dict[Role, frozenset[Right]] = {
     Role.VIEWER: frozenset({Right.READ}),
-    Role.OPERATOR: frozenset({Right.READ, Right.SEND, Right.OPERATE}),
-    Role.DEVELOPER: frozenset({Right.READ, Right.SEND, Right.OPERATE, Right.DEVELOP}),
+    Role.OPERATOR: frozenset({Right.READ, Right.SEND, Right.APPROVE, Right.OPERATE}),
+    Role.DEVELOPER: frozenset(
+        {Right.READ, Right.SEND, Right.APPROVE, Right.OPERATE, Right.DEVELOP}
+    ),
     Role.ADMIN: frozenset(Right),
     Role.CALLER: frozenset(),
     Role.METRICS: frozenset(),
     Role.AGENT: frozenset({Right.READ}),
     Role.SCHEDULER: frozenset({Right.READ}),
-    Role.API: frozenset({Right.READ, Right.SEND, Right.OPERATE, Right.DEVELOP}),
+    Role.API: frozenset({Right.READ, Right.SEND, Right.APPROVE, Right.OPERATE, Right.DEVELOP}),
 }
 
 

@@ -123,6 +123,10 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             default="single values",
         ),
     ] = None
+    link: Annotated[
+        str,
+        RecipeKey("approval: address of the HTTP API, for links that decide.", "web", "no links"),
+    ] = ""
     limit: Annotated[
         PartitionLimit | None,
         RecipeKey("Concurrency and rate for each value of a field.", default="no limit"),
@@ -181,7 +185,8 @@ class PlugKind(StrEnum):
 
     RESULT = "result"
     ERROR = "error"
-    REJECT = "reject"  # input that a gate rejected
+    REJECT = "reject"  # input that a gate or an approval rejected
+    REQUEST = "request"  # a call has begun to wait at an approval
 
 
 class PlugSpec(Struct, frozen=True, kw_only=True):
@@ -359,6 +364,7 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         source = self.source
         is_project = source.snapshot or source.dependencies or self.python or self.env_file
         levels = [int(bool(is_project or self.typed)), 2 * (self.calls_per_executor > 1)]
+        levels += [2] * (self.type is ProcessorType.APPROVAL)
         return max(levels + [socket.required_level for socket in self.sockets])
 
 

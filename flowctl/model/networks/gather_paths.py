@@ -18,7 +18,7 @@ def gathering_plugs(plugs: Sequence[PlugSpec], generator: str = "") -> frozenset
     ... ]))
     ['a.x-b.x', 'b.x-c.x']
     """
-    results = [plug for plug in plugs if plug.kind is not PlugKind.ERROR]
+    results = [plug for plug in plugs if plug.kind in (PlugKind.RESULT, PlugKind.REJECT)]
     found = {plug_name(plug) for plug in results if plug.gather and generator in ("", plug.gather)}
     before = -1
     while len(found) != before:

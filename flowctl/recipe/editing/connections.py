@@ -15,7 +15,7 @@ from flowctl.model.networks.flow import (
     PlugSpec,
     ProcessorSpec,
 )
-from flowctl.model.networks.nodes import CANVASES, UNMATCHED, ProcessorType
+from flowctl.model.networks.nodes import CANVASES, REJECTING, UNMATCHED, ProcessorType
 from flowctl.recipe.editing.plug_ends import PlugEnd, PlugEnds
 from flowctl.recipe.load.arguments import function_of, join_arguments
 from flowctl.recipe.load.canvases import from_completion
@@ -198,5 +198,7 @@ def _outcomes(source: PlugEnd) -> Iterator[tuple[PlugKind, str]]:
         routes = (*source.socket.routes, UNMATCHED)
     yield from ((PlugKind.RESULT, route) for route in routes)
     yield PlugKind.ERROR, ""
-    if source.processor.type is ProcessorType.GATE:
+    if source.processor.type in REJECTING:
         yield PlugKind.REJECT, ""
+    if source.processor.type is ProcessorType.APPROVAL:
+        yield PlugKind.REQUEST, ""

@@ -279,7 +279,12 @@ def _inline(found: Inline) -> dict[str, Any]:
 def _plug(plug: PlugSpec) -> Any:
     is_named = plug.name != plug_name(structs.replace(plug, name=""))
     values = _keys(plug if is_named else structs.replace(plug, name=""))
-    if plug.kind is PlugKind.REJECT or values.keys() - {"from", "to", "on", "route"}:
+    if plug.kind not in (PlugKind.RESULT, PlugKind.ERROR) or values.keys() - {
+        "from",
+        "to",
+        "on",
+        "route",
+    }:
         return _Flow(values)
     source = f"{plug.source}:{plug.route}" if plug.route else plug.source
     return f"{source} {'!>' if plug.kind is PlugKind.ERROR else '->'} {plug.target}"

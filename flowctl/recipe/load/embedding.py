@@ -16,7 +16,7 @@ from flowctl.model.calls.canvas import COMPLETE, START
 from flowctl.model.networks.embedding import owner
 from flowctl.model.networks.flow import NetworkSpec, Original, PlugKind, PlugSpec, ProcessorSpec
 from flowctl.model.networks.naming import links_networks, plug_name
-from flowctl.model.networks.nodes import ProcessorType
+from flowctl.model.networks.nodes import REJECTING, ProcessorType
 from flowctl.recipe.load.build import in_order
 from flowctl.recipe.load.canvases import called_sockets, rename_sockets
 from flowctl.recipe.load.check import check
@@ -81,10 +81,11 @@ class OpenSockets:
         if kind is PlugKind.RESULT:
             return [name for name in self.exits if name in passed]
         handled = {plug.source for plug in self._plugs if plug.kind is kind} | self._starts
+        senders = REJECTING if kind is PlugKind.REJECT else {ProcessorType.APPROVAL}
         return sorted(
             name
             for name in passed - handled
-            if kind is PlugKind.ERROR or self._types[owner(name)] is ProcessorType.GATE
+            if kind is PlugKind.ERROR or self._types[owner(name)] in senders
         )
 
 

@@ -1,10 +1,11 @@
-"""Routers, gates, data and schemas in recipes: reading and validation."""
+"""Routers, gates, approvals, data and schemas in recipes: reading and validation."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+from flowctl.model.declarations import declared_fields
 from flowctl.model.networks.flow import (
     PlugKind,
     PlugSpec,
@@ -16,6 +17,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.gather_paths import waiting_cycle
 from flowctl.model.networks.nodes import (
     CANVASES,
+    REJECTING,
     SOURCELESS,
     UNMATCHED,
     Inline,
@@ -29,9 +31,12 @@ from flowctl.recipe.syntax.json_schema import schema_problem
 
 Values = Mapping[str, Any]
 Placed = Sequence[tuple[str, PlugSpec]]
-_WITHOUT_TASKS = CANVASES | {ProcessorType.SCHEMA}
+_WITHOUT_TASKS = CANVASES | {ProcessorType.SCHEMA, ProcessorType.APPROVAL}
 _LONGEST_BATCH_WAIT = 300.0
 """Seconds; RabbitMQ takes back deliveries that are not acknowledged within 30 minutes."""
+_OF_APPROVALS = frozenset(
+    {"task", "link", "timeout", "retry", "rate", "queue", "priority", "webhook"}
+)
 INLINE = tuple(kind.value for kind in InlineKind)
 """The keys of a socket that contain an object or its URL."""
 
@@ -105,6 +110,7 @@ def check_ends(
 def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
     for key, is_there, type_ in (
         ("routes", bool(socket.routes), ProcessorType.ROUTER),
+        ("link", bool(socket.link), ProcessorType.APPROVAL),
         (
             socket.inline.kind.value if socket.inline else "",
             bool(socket.inline),
@@ -168,12 +174,27 @@ def _check_schema(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
         notes.add(path, '"schema" is missing', "add the JSON Schema of valid input")
 
 
+def _check_approval(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
+    if not is_without_code(owner):
+        notes.add(f"processors.{owner.name}.source", "an approval runs no code", "remove it")
+    plain = SocketSpec(name=socket.name)
+    for field in declared_fields(SocketSpec):
+        if field.key.name not in _OF_APPROVALS and getattr(socket, field.name) != getattr(
+            plain, field.name
+        ):
+            message = f'"{field.key.name}" does not apply to an approval'
+            notes.add(
+                f"{path}.{field.key.name}", message, "put it on the socket before or after it"
+            )
+
+
 def _check_router(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
     if owner.source.kind is SourceKind.COMMAND:
         notes.add(path, "a program cannot select routes", "write the router in Python")
 
 
 _RULES: dict[ProcessorType, Callable[[str, ProcessorSpec, SocketSpec, Notes], None]] = {
+    ProcessorType.APPROVAL: _check_approval,
     ProcessorType.DATA: _check_data,
     ProcessorType.SCHEMA: _check_schema,
     ProcessorType.ROUTER: _check_router,
@@ -181,9 +202,16 @@ _RULES: dict[ProcessorType, Callable[[str, ProcessorSpec, SocketSpec, Notes], No
 
 
 def _check_outbound(path: str, plug: PlugSpec, source: ProcessorSpec, notes: Notes) -> None:
-    if plug.kind is PlugKind.REJECT and source.type is not ProcessorType.GATE:
-        message = f"only gates reject values, but {source.name} has the type {source.type}"
+    if plug.kind is PlugKind.REJECT and source.type not in REJECTING:
+        message = (
+            f"only gates and approvals reject values, but {source.name} has the type {source.type}"
+        )
         notes.add(f"{path}.on", message, "use `on: error` for failures")
+    if plug.kind is PlugKind.REQUEST and source.type is not ProcessorType.APPROVAL:
+        message = f"only approvals send requests, but {source.name} has the type {source.type}"
+        notes.add(f"{path}.on", message, "remove it")
+    if plug.kind is PlugKind.REQUEST and plug.gather:
+        notes.add(f"{path}.gather", "requests cannot be gathered", "remove it")
     if plug.route and plug.kind is not PlugKind.RESULT:
         notes.add(
             f"{path}.route",
@@ -206,6 +234,10 @@ def _check_inbound(path: str, plug: PlugSpec, target: ProcessorSpec, notes: Note
     socket = next((s for s in target.sockets if f"{target.name}.{s.name}" == plug.target), None)
     if target.type is ProcessorType.DATA:
         notes.add(f"{path}.to", f"{target.name} is a data processor, which has no input")
+    if target.type is ProcessorType.APPROVAL and (plug.argument or plug.gather):
+        key = "argument" if plug.argument else "gather"
+        message = f"{target.name} is an approval, which holds single values"
+        notes.add(f"{path}.{key}", message, "combine them in a function before it")
     if socket and socket.wait_all and (plug.argument or plug.gather):
         key = "argument" if plug.argument else "gather"
         message = f"{plug.target} waits for all its plugs and gets their values by position"

@@ -18,6 +18,7 @@ KINDS: dict[str, tuple[str, ...]] = {
     "plug": ("plugs", "pl"),
     "queue": ("queues", "q"),
     "join": ("joins",),
+    "approval": ("approvals",),
     "deployment": ("deployments", "dep", "deps"),
     "worker": ("workers", "w"),
     "call": ("calls",),

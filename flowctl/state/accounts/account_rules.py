@@ -102,6 +102,10 @@ _OF_WORKER = rf"substring(worker FROM '[.]([^.]+)[.][^.]+[.]worker[.]\d') = ANY 
 """The name of a worker contains its network."""
 _END_CLAIM = "UPDATE (queue, message)"
 _END_HELD = "UPDATE (reason, due_at, message)"
+_IS_HELD = (
+    "EXISTS (SELECT 1 FROM held_call WHERE held_call.call_id = decision.call_id"
+    " AND reason <> 'ended' AND reason = 'approval')"
+)
 _KEEPS_VALUES = f"{_NO_PERSON} OR flowctl_may('administer')"
 _STAMP = "receipt, updated_at"
 
@@ -305,6 +309,17 @@ RULES: dict[str, Rule] = {
         limits={"UPDATE": "TRUE"},
         updated=f"{_NO_PERSON} OR reason = 'ended' OR flowctl_may('develop')",
     ),
+    # The scheduler decides at a timeout. People decide only about calls that are held, and change no decision.
+    "decision": Rule(
+        _if_limited(f"{_IS_HELD} OR EXISTS (SELECT 1 FROM call WHERE id = decision.call_id)"),
+        {
+            "approve": "INSERT",
+            "agent": "DELETE",
+            "scheduler": "INSERT, UPDATE (is_released), DELETE",
+        },
+        limits={"INSERT": f"{_NO_PERSON} OR is_released = 0 AND {_IS_HELD}"},
+        author="who",
+    ),
     # Workers lease and claim calls; others only end claims.
     "call_owner": Rule(
         _if_limited(
@@ -432,6 +447,7 @@ RULES: dict[str, Rule] = {
         _if_limited(f"network = ANY ({NETWORKS}) OR (network = '' AND who = session_user::text)"),
         {
             "send": "INSERT, UPDATE (result, shift, undone_by)",
+            "approve": "INSERT",
             "operate": "INSERT, UPDATE (result, shift, undone_by)",
             "develop": "INSERT, UPDATE (network, version, result, shift, undone_by)",
             "administer": "INSERT, UPDATE (result, shift, undone_by), DELETE",

@@ -88,7 +88,7 @@ CONDITIONS: Mapping[str, Condition] = {
 SHARED = frozenset(
     {
         "agent", "cancel", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
-        "daemon_request", "daemon_response", "dropped", "lease", "library", "node", "retention", "rulebook",
+        "daemon_request", "daemon_response", "decision", "dropped", "lease", "library", "node", "retention", "rulebook",
         "secret_key", "stored_value", "value_chunk", "value_store", "worker_report",
     }
 )  # fmt: skip

@@ -8,6 +8,7 @@ from typing import Any
 
 from peewee import BigIntegerField, BooleanField, CompositeKey, DoubleField, TextField
 
+from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_columns import CALL_COLUMNS, CallColumn
 from flowctl.model.calls.calls import Trait
 from flowctl.model.calls.messages import Message, Outgoing
@@ -146,6 +147,18 @@ class HeldCallRow(Table):
 
     class Meta:
         primary_key = False
+
+
+class DecisionRow(Table):
+    """Decisions about the calls of approvals: the fields of `Decision`."""
+
+    call_id = TextField(primary_key=True)
+    verdict = EnumColumn(Verdict)
+    who = TextField()
+    comment = TextField()
+    at = TimeColumn()
+    is_released = BigIntegerField()
+    """1 once its call has left the held calls."""
 
 
 class CancelRow(Table):

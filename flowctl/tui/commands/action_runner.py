@@ -74,7 +74,7 @@ class ActionRunner:
     def _decide(
         self, action: Action, targets: list[Target], hidden: Sequence[Target], argument: str
     ) -> None:
-        if action.effect and action.effect.argument and not argument:
+        if action.effect and action.effect.argument and not (argument or action.effect.is_optional):
             self._screen.show_message("nothing was changed")
             return
         orders = [(action, target, argument) for target in targets]

@@ -10,6 +10,7 @@ _REPEATING = ("call.retry", "call.replay", "call.edit", "calls.edit", "failure.r
 _REQUEUING = ("message.requeue", "queue.requeue", "processor.retry")
 _NEEDS = {
     Right.SEND: (*_REPEATING, *_REQUEUING, "socket.send"),
+    Right.APPROVE: ("approval.approve", "approval.reject"),
     Right.OPERATE: _REQUEUING,
     Right.DEVELOP: (
         "charts.pin", "page.unpin", "page.rename", "page.delete", "library.insert", "source.run",

@@ -48,6 +48,8 @@ class Effect:
     """Its name in commands."""
     argument: str = ""
     """Description of the argument; empty if it has none."""
+    is_optional: bool = False
+    """Whether the argument may be empty."""
     whole: bool = False
     """Whether it is one transaction: if the database does not respond, nothing was changed."""
     warning: Callable[[Target], str] = lambda _target: ""

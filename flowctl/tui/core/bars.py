@@ -45,6 +45,7 @@ def message_lines(notice: Notice, width: int) -> list[Line]:
 
 
 _HINTED = {
+    "approval.approve": "approve", "approval.reject": "reject",
     "failure.retry": "retry", "call.retry": "retry", "message.requeue": "retry",
     "queue.requeue": "retry", "processor.retry": "retry", "version.restore": "restore",
     "library.insert": "add to the network", "source.run": "run this commit",

@@ -31,6 +31,7 @@ from flowctl.tui.widgets.prompt import InputText, Question
 
 _WITHOUT_CODE = {
     ProcessorType.GATE: "forward values until it is closed",
+    ProcessorType.APPROVAL: "hold values until a person approves them",
     ProcessorType.SCHEMA: "forward values that match a JSON Schema",
     ProcessorType.DATA: "send an object",
     ProcessorType.PIPELINE: "call sockets in sequence",

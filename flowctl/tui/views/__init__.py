@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flowctl.tui.core.view import View
 from flowctl.tui.views.alerts import Alerts
+from flowctl.tui.views.approvals import Approvals
 from flowctl.tui.views.calls import CallsView, CallView
 from flowctl.tui.views.clusters import Clusters
 from flowctl.tui.views.details import CommandOutput, Describe, Yaml
@@ -46,6 +47,7 @@ VIEWS: tuple[type[View], ...] = (
     LibraryView,
     SourceView,
     Schedules,
+    Approvals,
     Alerts,
     Clusters,
     Workers,

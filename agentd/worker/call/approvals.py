@@ -1,0 +1,122 @@
+"""Calls of approvals: what is held and sent when one arrives, and the outcome of a decision. Pure."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+import msgspec
+from msgspec import structs
+
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.routing import CallEnd, waiting_record
+from flowctl import decoding
+from flowctl.model.calls.approvals import (
+    LINK_HEADER,
+    LINK_PATH,
+    LINK_PREFIX,
+    LINK_TOKEN,
+    ApprovalRequest,
+    Decision,
+    Verdict,
+    link_digest,
+    new_link_token,
+)
+from flowctl.model.calls.calls import Call, Event
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.plug_messages import child_message, over_plug
+from flowctl.model.calls.values import JSON, MAX_SENT, Value
+from flowctl.model.networks.flow import PlugKind
+from flowctl.text.formatting import duration
+
+LINK_MARK = LINK_PREFIX.encode()
+"""An input without it has no link."""
+_MAX_VALUE = MAX_SENT // 2
+"""Bytes of a value in a request or a rejection, so that the document fits a message."""
+
+
+def held_approval(call: ActiveCall) -> HeldCall:
+    """Return a call as it waits for its decision."""
+    route, seconds = call.route, _timeout(call)
+    ends = [
+        call.received_at + timedelta(seconds=seconds) if seconds else None,
+        call.message.expires,
+    ]
+    return HeldCall(
+        message=call.message, socket=route.socket.queue, queue=route.queue,
+        reason=HoldReason.APPROVAL, since=call.received_at,
+        due_at=min(filter(None, ends), default=None),
+    )  # fmt: skip
+
+
+def _timeout(call: ActiveCall) -> float:
+    return call.time_limit(call.route.processor.spec.timeout)
+
+
+def request_of(call: ActiveCall, held: HeldCall) -> ApprovalRequest:
+    """Return what is stored and sent if the call has no decision yet; each has a new link."""
+    route, message = call.route, call.message
+    address, token = route.socket.spec.link.rstrip("/"), new_link_token(message.id)
+    extra = {**message.extra, LINK_HEADER: link_digest(token) if address else ""}
+    document = {
+        "id": message.id,
+        "value": _json_value(call.input),
+        "link": f"{address}{LINK_PATH}{token}" if address else None,
+        "expires_at": held.due_at,
+    }
+    value = Value(msgspec.json.encode(document))
+    # A call that is retried requests again, and each request needs a separate ID.
+    number = int(call.received_at.timestamp() * 1e6)
+    outgoing = tuple(
+        over_plug(plug, child_message(plug, message, number, value, ()), call.received_at)
+        for plug in route.outbound
+        if plug.spec.kind is PlugKind.REQUEST
+    )
+    return ApprovalRequest(
+        structs.replace(held, message=structs.replace(message, extra=extra)),
+        waiting_record(route, message, received_at=call.received_at),
+        call.input,
+        outgoing,
+    )
+
+
+def _json_value(value: Value) -> object:
+    if value.content_type != JSON or len(value.body) > _MAX_VALUE:
+        return None
+    try:
+        return decoding.json_value(value.body)
+    except msgspec.DecodeError:
+        return None
+
+
+def outcome_of(call: ActiveCall, decision: Decision, now: datetime) -> CallEnd:
+    """Return the outcome of a call with a decision."""
+    outcome = CallEnd(started_at=now, finished_at=now, duration=0.0, result=call.input)
+    if decision.verdict is Verdict.EXPIRED:
+        waited = f" within {duration(seconds)}" if (seconds := _timeout(call)) else " in time"
+        outcome.failure = Failure(type="timeout", message=f"nobody decided{waited}")
+        return outcome
+    outcome.printed = decision.sentence + "\n"
+    if decision.verdict is Verdict.REJECTED:
+        details = {"by": decision.who, "comment": decision.comment}
+        message = decision.sentence.removeprefix(f"{Verdict.REJECTED} ")
+        outcome.failure = Failure(type="rejected", message=message, details=details)
+        document = {"id": decision.call_id, "value": _json_value(call.input), **details}
+        outcome.result = Value(msgspec.json.encode(document))
+    return outcome
+
+
+def hide_links(finished: Finished) -> None:
+    """Remove the links of approvals from the record of a call: reading records gives no right to decide."""
+    finished.given = structs.replace(finished.given, text=_hidden(finished.given.text))
+    if result := finished.result:
+        body = _hidden(result.body.decode("latin-1")).encode("latin-1")
+        finished.result = Value(body, result.content_type)
+    record, events = (_hidden(msgspec.json.encode(part).decode()) for part in (finished.call, finished.events))  # fmt: skip
+    finished.call = decoding.decode(record, Call)
+    finished.events = decoding.decode(events, tuple[Event, ...])
+
+
+def _hidden(text: str) -> str:
+    return LINK_TOKEN.sub(f"{LINK_PREFIX}***", text)

@@ -1,0 +1,33 @@
+"""Stores the calls that arrive at approvals, or ends them by their decisions; also for local runs."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.approvals import outcome_of, request_of
+from agentd.worker.commit.batches import Commit, commit_of
+from flowctl.model.calls.approvals import ApprovalRequest
+from flowctl.model.calls.held_calls import HeldCall
+from flowctl.services.control import Control
+
+
+class Stored(NamedTuple):
+    """What became of calls."""
+
+    held: list[ApprovalRequest]
+    """The requests of those that have begun to wait."""
+    decided: list[Commit]
+
+
+def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> Stored:
+    """Hold the calls without a decision, and return the outcomes of the others."""
+    arrived = control.store.traffic.approvals.arrive([request_of(*hold) for hold in holds])
+    decided = []
+    for call, _ in holds:
+        if found := arrived.decided.get(call.message.id):
+            decision, first_received_at = found
+            call.received_at = first_received_at or call.received_at
+            decided.append(commit_of(call, outcome_of(call, decision, control.clock.now())))
+    return Stored(arrived.held, decided)

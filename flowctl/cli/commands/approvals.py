@@ -1,0 +1,51 @@
+"""`approve` and `reject`: decide about the calls that wait at an approval."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.batch import for_each
+from flowctl.cli.frame.completion import complete_approval
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import show_done
+from flowctl.cli.frame.session import session_of
+from flowctl.model.calls.approvals import Verdict
+from flowctl.services.calls import approvals
+
+approve_app, reject_app = command_app(), command_app()
+
+Calls = Annotated[
+    list[str],
+    typer.Argument(
+        metavar="CALL...",
+        help="IDs from `flowctl ls approvals`, or those of their runs.",
+        autocompletion=complete_approval,
+    ),
+]
+Comment = Annotated[str, typer.Option("-m", "--comment", help="Reason, for the history.")]
+
+
+@approve_app.command(name="approve", epilog='flowctl approve 3f9a1c -m "within budget"')
+def approve(ctx: typer.Context, names: Calls, comment: Comment = "") -> None:
+    """Approve waiting calls: their values continue over the plugs."""
+    _decide(ctx, names, Verdict.APPROVED, comment)
+
+
+@reject_app.command(name="reject", epilog='flowctl reject 3f9a1c -m "no receipt"')
+def reject(ctx: typer.Context, names: Calls, comment: Comment = "") -> None:
+    """Reject waiting calls: only plugs with `on: reject` get their values, with the comment."""
+    _decide(ctx, names, Verdict.REJECTED, comment)
+
+
+def _decide(ctx: typer.Context, names: list[str], verdict: Verdict, comment: str) -> None:
+    session = session_of(ctx)
+    with session.control() as control:
+
+        def decide(name: str) -> None:
+            found = approvals.decide(control, name.removeprefix("approval/"), verdict, comment)
+            message = f"call {found.id[:12]} of {found.socket} {verdict}"
+            show_done(session.flags, "approval", found.id, message, {"verdict": verdict})
+
+        for_each(names, decide)

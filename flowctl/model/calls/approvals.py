@@ -1,0 +1,84 @@
+"""Approvals: calls that are held until a person decides, and the links with which anybody can."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import secrets
+from datetime import datetime
+from enum import StrEnum
+
+from msgspec import Struct
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.held_calls import HeldCall
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId
+
+LINK_PATH = "/approve/"
+LINK_HEADER = "x-flowctl-link"
+"""The header of a held message that has the digest of its link."""
+LINK_PREFIX = "fca_"
+LINK_TOKEN = re.compile(LINK_PREFIX + r"([0-9a-f]{32})[0-9a-f]{32}")
+"""The last part of a link: the ID of the call, and 128 random bits."""
+MAX_COMMENT = 2000
+"""Characters."""
+
+
+class Verdict(StrEnum):
+    """How an approval ends."""
+
+    APPROVED = "approved"
+    REJECTED = "rejected"
+    EXPIRED = "expired"  # nobody decided within the timeout
+
+
+class Decision(Struct, frozen=True, kw_only=True):
+    """The decision about a call; the first one counts."""
+
+    call_id: CallId
+    verdict: Verdict
+    who: str
+    comment: str
+    at: datetime
+
+    @property
+    def sentence(self) -> str:
+        """Who decided what, with the comment."""
+        return f"{self.verdict} by {self.who}" + (f": {self.comment}" if self.comment else "")
+
+
+class ApprovalRequest(Struct, frozen=True):
+    """What is stored and sent when a call arrives at an approval."""
+
+    held: HeldCall
+    record: Call
+    value: Value
+    """The input of the call."""
+    outgoing: tuple[Outgoing, ...]
+    """The messages for the plugs with `on: request`."""
+
+
+class Approval(Struct, frozen=True, kw_only=True):
+    """A call that waits for a decision."""
+
+    id: CallId
+    network: str
+    socket: str
+    """`processor.socket`."""
+    run_id: str
+    since: datetime
+    expires_at: datetime | None
+    value: Value | None
+    """None if the account may not read payloads."""
+
+
+def new_link_token(call_id: str) -> str:
+    """Return the secret part of a link."""
+    return f"{LINK_PREFIX}{call_id}{secrets.token_hex(16)}"
+
+
+def link_digest(token: str) -> str:
+    """Return what is stored of a link."""
+    return hashlib.sha256(token.encode()).hexdigest()

@@ -1,0 +1,171 @@
+"""List the calls that wait for a decision, and decide about them."""
+
+from __future__ import annotations
+
+import hmac
+from dataclasses import replace
+
+from msgspec import structs
+
+from flowctl.errors import Conflict, InvalidInput, NotFound, Refused
+from flowctl.model.calls.approvals import (
+    LINK_HEADER,
+    LINK_TOKEN,
+    MAX_COMMENT,
+    Approval,
+    Decision,
+    Verdict,
+    link_digest,
+)
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
+from flowctl.model.calls.values import Value
+from flowctl.model.cluster.access import Right, Role, Token
+from flowctl.model.cluster.journal import Author
+from flowctl.model.ids import is_id
+from flowctl.services import change_log
+from flowctl.services.calls import calls
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope
+from flowctl.text.formatting import one_line, printable
+
+MAX_NAME = 80
+"""Characters of the name that the user of a link gives."""
+
+
+def pending(
+    control: Control, network: str = "", name: str = "", limit: int = 1000, offset: int = 0
+) -> list[Approval]:
+    """Return the calls that wait for a decision, oldest first; `name` is that of a processor or socket."""
+    query = HeldQuery(network=scope(control, network), reason=HoldReason.APPROVAL)
+    if name:
+        own = control.store.flows.sockets(query.network)
+        queries = [
+            structs.replace(query, socket=s.queue) for s in own if name in (s.processor, s.name)
+        ]
+        found = [call for part in queries for call in _undecided(control, part, limit + offset)]
+        return list(map(_approval, sorted(found, key=lambda call: call.since)[offset:][:limit]))
+    return list(map(_approval, _undecided(control, query, limit, offset)))
+
+
+def _undecided(control: Control, query: HeldQuery, limit: int, offset: int = 0) -> list[HeldCall]:
+    traffic, account = control.store.traffic, control.store.accounts.cached
+    is_visible = not (account and account.hides_payloads)
+    held = traffic.held.calls(query, limit=limit, offset=offset, with_payload=is_visible)
+    decided = traffic.approvals.decisions([call.message.id for call in held])
+    return [call for call in held if call.message.id not in decided]
+
+
+def _approval(call: HeldCall) -> Approval:
+    message, (network, _, socket) = call.message, call.socket.partition(".")
+    return Approval(
+        id=message.id, network=network, socket=socket, run_id=message.run_id, since=call.since,
+        expires_at=call.due_at,
+        value=Value(message.body, message.content_type) if message.content_type else None,
+    )  # fmt: skip
+
+
+def find(control: Control, name: str) -> Approval:
+    """Return the waiting call with this ID or beginning of an ID, or the only one of the run with it.
+
+    Raises:
+        NotFound: there is no such call.
+        Refused: it does not wait for a decision.
+    """
+    call_id = name if is_id(name) else calls.find(control, name).id
+    for query in (HeldQuery(ids=[call_id]), HeldQuery(run_id=call_id)):
+        found = _undecided(control, structs.replace(query, reason=HoldReason.APPROVAL), 20)
+        if len(found) > 1:
+            named = ", ".join(
+                f"{call.message.id[:12]} ({_approval(call).socket})" for call in found
+            )
+            raise Refused(f"several approvals wait in run {name}", remedy=f"name one of {named}")
+        if found:
+            return _approval(found[0])
+    raise _not_waiting(control, call_id)
+
+
+def _not_waiting(control: Control, call_id: str) -> Refused:
+    call = calls.find(control, call_id)
+    decision = control.store.traffic.approvals.decisions([call_id]).get(call.id)
+    if decision is None:
+        state = f"it is {call.status}"
+    else:
+        state = "it has expired" if decision.verdict is Verdict.EXPIRED else decision.sentence
+    return Refused(
+        f"call {call_id[:12]} of {call.socket} waits for no decision: {state}",
+        remedy="list those that do: flowctl ls approvals",
+    )
+
+
+def decide(control: Control, name: str, verdict: Verdict, comment: str = "") -> Approval:
+    """Approve or reject a call, which `find` looks up; the history gets an entry.
+
+    Raises:
+        Denied: the user lacks the right `approve`.
+        Refused: it has a decision, or its time has passed.
+    """
+    control.refuse_readonly()
+    approval = find(control, name)
+    control.may_write(Right.APPROVE, approval.network)
+    _record(control, approval, verdict, comment)
+    return approval
+
+
+def _record(control: Control, approval: Approval, verdict: Verdict, comment: str) -> None:
+    if len(comment) > MAX_COMMENT:
+        raise InvalidInput(f"the comment has more than {MAX_COMMENT:,} characters")
+    comment, now = printable(" ".join(comment.split())), control.clock.now()
+    if approval.expires_at and approval.expires_at <= now:
+        raise Refused(f"call {approval.id[:12]} of {approval.socket} has expired")
+    decision = Decision(
+        call_id=approval.id, verdict=verdict, who=control.who, comment=comment, at=now
+    )
+    verb = "approve" if verdict is Verdict.APPROVED else "reject"
+
+    def work() -> None:
+        control.store.traffic.approvals.decide(decision)
+        change_log.note(
+            control.with_comment(comment), verb, f"flowctl {verb} {approval.id}",
+            (f"call/{approval.id}",), f"call of {approval.socket} {verdict}",
+            network=approval.network,
+        )  # fmt: skip
+
+    try:
+        control.store.journal.run_locked(work)
+    except Conflict:
+        raise _not_waiting(control, approval.id) from None
+
+
+def find_by_link(control: Control, token: str) -> Approval:
+    """Return the call that a link decides about.
+
+    Raises:
+        NotFound: the link is wrong, was used, or has expired.
+    """
+    if parts := LINK_TOKEN.fullmatch(token):
+        query = HeldQuery(ids=[parts[1]], reason=HoldReason.APPROVAL)
+        for call in _undecided(control, query, 1):
+            is_open = call.due_at is None or call.due_at > control.clock.now()
+            digest = call.message.extra.get(LINK_HEADER, "")
+            if is_open and hmac.compare_digest(digest, link_digest(token)):
+                return _approval(call)
+    raise NotFound("link", "", message="this link was used, has expired, or is incomplete")
+
+
+def decide_by_link(control: Control, token: str, verdict: Verdict, name: str, comment: str) -> None:
+    """Decide for whoever has a link; the history has the `name` that they gave.
+
+    Raises:
+        NotFound: see `find_by_link`.
+    """
+    control.refuse_readonly()
+    if not (name := printable(one_line(name.strip(), MAX_NAME))):
+        raise InvalidInput("enter your name")
+    approval = find_by_link(control, token)
+    author = Author(who=f"{name} (link)", interface="link")
+    # As with a token, the author is not the account of the server.
+    rights = Token(
+        name=author.who, role=Role.OPERATOR, networks=(), created_by="",
+        created_at=approval.since, expires_at=approval.expires_at,
+    )  # fmt: skip
+    _record(replace(control, author=author, token=rights), approval, verdict, comment)

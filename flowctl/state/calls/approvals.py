@@ -1,0 +1,181 @@
+"""Approvals: their calls are held calls, and their decisions are rows of a separate table.
+
+People only add a decision, and so does the scheduler at a timeout; the key of the table lets the first one win.
+The scheduler then releases the message, and the worker that receives it reads the decision here: headers of a
+message prove nothing, since every sender can set them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from typing import NamedTuple
+
+from msgspec import structs
+from peewee import SQL, fn
+
+from flowctl.errors import Conflict
+from flowctl.model.calls.approvals import ApprovalRequest, Decision, Verdict
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.ids import CallId
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.calls.call_rows import OUTCOME, WITH_INPUT, call_row
+from flowctl.state.calls.held_calls import IS_OPEN, insert_held, lock_held, remove_held
+from flowctl.state.calls.outbox import put
+from flowctl.state.db.bulk_sql import chunks, delete_keys, insert_new, look_up, upsert
+from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import load, select, server_time, update
+from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, DecisionRow, HeldCallRow
+
+MOST_RELEASED = 500
+"""Calls that one transaction releases."""
+_COLUMNS = (*Decision.__struct_fields__, "is_released")
+_IS_NEW = SQL("is_released = 0")
+_LATE = (
+    "SELECT call_id FROM held_call WHERE socket = {0} AND due_at IS NOT NULL AND due_at <= {1}"
+    f" AND reason = 'approval' ORDER BY due_at LIMIT {MOST_RELEASED}"
+)
+
+
+class Arrived(NamedTuple):
+    """What became of calls that arrived at approvals; repeats of held or ended ones are in neither."""
+
+    held: list[ApprovalRequest]
+    """Their messages for `on: request` are in the outbox."""
+    decided: dict[CallId, tuple[Decision, datetime | None]]
+    """The decision about each of these, and when the call first arrived."""
+
+
+class Approvals(Repository):
+    """Calls of approvals. `sockets` are `network.processor.socket`."""
+
+    @writing
+    def arrive(self, requests: Sequence[ApprovalRequest]) -> Arrived:
+        """Hold the calls that have no decision yet."""
+        lock_held(self.database, {request.held.socket for request in requests})
+        arrived, by_id = Arrived([], {}), {request.record.id: request for request in requests}
+        for ids in chunks(sorted(by_id)):
+            self._sort([by_id[id_] for id_ in ids], arrived)
+        _hold(self.database, arrived.held)
+        return arrived
+
+    def _sort(self, requests: Sequence[ApprovalRequest], arrived: Arrived) -> None:
+        database, ids = self.database, [request.record.id for request in requests]
+        fields = (CallRow.id, CallRow.status, CallRow.attempt, CallRow.received_at)
+        where = CallRow.id.in_(ids), SQL(f"NOT {IS_UNRUN}")
+        records = {id_: rest for id_, *rest in select(database, fields, *where)}
+        held = select(database, [HeldCallRow.call_id], HeldCallRow.call_id.in_(ids), IS_OPEN)
+        decisions = _decisions(database, ids)
+        for request in requests:
+            call = request.record
+            unrecorded = (CallStatus.WAITING, call.attempt, None)
+            status, attempt, received_at = records.get(call.id, unrecorded)
+            is_over = attempt > call.attempt or (
+                attempt == call.attempt and status is CallStatus.RETRYING
+            )
+            if (call.id,) in held or is_over or status in TERMINAL:
+                continue
+            # With another status, the decision is that of an earlier attempt.
+            if status is CallStatus.WAITING and call.id in decisions:
+                arrived.decided[call.id] = decisions[call.id], received_at
+            else:
+                arrived.held.append(request)
+
+    @writing
+    def decide(self, decision: Decision) -> None:
+        """Add a decision.
+
+        Raises:
+            Conflict: the call has one.
+        """
+        insert_new(self.database, "decision", _COLUMNS, [_row(decision)])
+        first = _decisions(self.database, [decision.call_id])[decision.call_id]
+        if (first.verdict, first.at) != (decision.verdict, decision.at):
+            raise Conflict(f"call {decision.call_id} has a decision")
+
+    @reading
+    def decisions(self, ids: Collection[str]) -> dict[CallId, Decision]:
+        """Return the decisions about those of these calls that have one, until a while after their end."""
+        return _decisions(self.database, ids)
+
+    @writing
+    def expire(self, ids: Collection[str]) -> None:
+        """End the wait of those of these calls that have no decision."""
+        now = self.database.clock.now()
+        late = (Decision(call_id=CallId(id_), verdict=Verdict.EXPIRED, who="", comment="", at=now) for id_ in sorted(ids))  # fmt: skip
+        insert_new(self.database, "decision", _COLUMNS, list(map(_row, late)))
+
+    @reading
+    def late(self, sockets: Collection[str]) -> list[CallId]:
+        """Return some held calls whose timeout has passed."""
+        now = micros(server_time(self.database))
+        rows = look_up(self.database, _LATE, [(socket, now) for socket in sockets])
+        return [CallId(id_) for (id_,) in rows]
+
+    @reading
+    def unreleased(self) -> list[CallId]:
+        """Return some calls that have a new decision."""
+        rows = select(self.database, [DecisionRow.call_id], _IS_NEW, limit=MOST_RELEASED)
+        return [CallId(id_) for (id_,) in rows]
+
+    @writing
+    def release(self, ids: Collection[str]) -> list[Outgoing]:
+        """Move decided calls to the outbox; return the messages to publish."""
+        database, row = self.database, HeldCallRow
+        is_approval = row.call_id.in_(sorted(ids)), row.reason == HoldReason.APPROVAL, IS_OPEN
+        held = select(database, [row.call_id, row.socket], *is_approval)
+        lock_held(database, {socket for _, socket in held})
+        # Again under the lock: a worker deletes the decision of an earlier attempt.
+        is_decided = DecisionRow.call_id.in_(sorted(ids)), _IS_NEW
+        decided = set(select(database, [DecisionRow.call_id], *is_decided))
+        update(database, DecisionRow, is_decided, is_released=1)
+        calls = remove_held(database, [id_ for id_, _ in held if (id_,) in decided])
+        back = [Outgoing(queue=call.queue, message=call.message).as_repeat() for call in calls]
+        put(database, [(outgoing.message.id, outgoing) for outgoing in back])
+        return back
+
+    @writing
+    def forget_ended(self) -> int:
+        """Delete the decisions that workers have carried out; return their number."""
+        waits = CallRow.select(SQL("1")).where(
+            CallRow.id == DecisionRow.call_id, CallRow.status == CallStatus.WAITING
+        )
+        ended = CallRow.select(SQL("1")).where(CallRow.id == DecisionRow.call_id)
+        where = DecisionRow.is_released == 1, fn.EXISTS(ended), ~fn.EXISTS(waits)
+        return self.database.change(DecisionRow.delete().where(*where))
+
+
+def _row(decision: Decision) -> tuple[object, ...]:
+    call_id, verdict, who, comment, at = structs.astuple(decision)
+    return call_id, str(verdict), who, comment, micros(at), 0
+
+
+def _decisions(database: Database, ids: Collection[str]) -> dict[CallId, Decision]:
+    return {
+        decision.call_id: decision
+        for some in chunks(sorted(ids))
+        for decision in load(
+            database,
+            Decision,
+            DecisionRow,
+            DecisionRow.call_id.in_(some),
+            order=[DecisionRow.call_id],
+        )
+    }
+
+
+def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
+    """Store calls with their records, and their requests in the outbox; times become those of the server."""
+    now, held, rows = server_time(database), [], []
+    for request in requests:
+        call, given = request.held, keep(request.value)
+        due_at = call.due_at and now + (call.due_at - call.since)
+        held.append((structs.replace(call, since=now, due_at=due_at), 0))
+        rows.append(call_row(database, request.record, given.text, given.type))
+    delete_keys(database, "decision", "call_id", [request.record.id for request in requests])
+    insert_held(database, held)
+    upsert(database, "call", WITH_INPUT, rows, OUTCOME)
+    put(database, [(request.record.id, sent) for request in requests for sent in request.outgoing])

@@ -1,0 +1,49 @@
+"""Returns the calls of approvals to their queues when they have a decision, or their timeout has passed."""
+
+from __future__ import annotations
+
+from flowctl.failpoints import reach
+from flowctl.model.networks.nodes import ProcessorType
+from flowctl.services.control import Control
+from schedulerd.flow_cache import FlowCache
+from schedulerd.queues.outbox import publish
+
+FORGET_INTERVAL = 600.0
+"""Seconds for which a late user may still learn who has decided."""
+
+
+class DecidedCalls:
+    """Makes no query while no network has an approval."""
+
+    def __init__(self, control: Control, flow_cache: FlowCache) -> None:
+        self._control, self._flow_cache = control, flow_cache
+        self._revision: int | None = None
+        self._sockets: list[str] = []
+        self._forget_at = control.clock.monotonic() + FORGET_INTERVAL
+
+    def run(self) -> int:
+        """Release some calls, and return their number."""
+        if not (sockets := self._approval_sockets()):
+            return 0
+        approvals = self._control.store.traffic.approvals
+        if (now := self._control.clock.monotonic()) >= self._forget_at:
+            approvals.forget_ended()
+            self._forget_at = now + FORGET_INTERVAL
+        if late := approvals.late(sockets):
+            approvals.expire(late)
+        if (decided := approvals.unreleased()) and (messages := approvals.release(decided)):
+            reach("approval.released")
+            publish(self._control, messages)
+        return len(decided)
+
+    def _approval_sockets(self) -> list[str]:
+        flows = self._flow_cache.fresh()
+        if flows.revision != self._revision:
+            names = {
+                (processor.network, processor.name)
+                for processor in flows.processors
+                if processor.spec.type is ProcessorType.APPROVAL
+            }
+            self._sockets = [s.queue for s in flows.sockets if (s.network, s.processor) in names]
+            self._revision = flows.revision
+        return self._sockets

@@ -1,0 +1,219 @@
+"""Approvals: with real daemons, in a browser, and in a local flow."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from flowctl import Flow, LocalFlow
+from flowctl.errors import CallFailed, RecipeError, Refused
+from tests.api import Api
+from tests.browser import CHROMIUM, open_page, start_browser
+from tests.cluster import Cluster, until
+
+pytestmark = pytest.mark.process
+
+RECIPE = """network: expenses
+processors:
+  review:
+    type: approval
+    sockets:
+      claim: {timeout: 3d, link: "https://flows.example.org/"}
+      hurried: {timeout: 0.5s, retry: 1}
+  office:
+    env: {LEDGER: "@ledger"}
+    source:
+      code: |
+        import json, os
+        def note(kind, value):
+            with open(os.environ["LEDGER"], "a") as ledger:
+                ledger.write(json.dumps([kind, value]) + "\\n")
+            print(value)
+            return value
+        def pay(value): return note("pay", value)
+        def mail(value): return note("mail", value)
+        def decline(value): return note("decline", value)
+        def escalate(value): return note("escalate", value)
+    sockets: {pay: pay, mail: mail, decline: decline, escalate: escalate}
+plugs:
+  - review.claim -> office.pay
+  - {from: review.claim, to: office.mail, on: request}
+  - {from: review.hurried, to: office.mail, on: request}
+  - {from: review.claim, to: office.decline, on: reject}
+  - review.claim !> office.escalate
+  - review.hurried !> office.escalate
+"""
+
+
+class Office:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.ledger = cluster, cluster.home / "ledger"
+        self.ledger.touch()
+        recipe = RECIPE.replace("@ledger", str(self.ledger))
+        cluster.flowctl("apply", "-", "-y", "--wait", "--timeout", "3m", stdin=recipe)
+        self.api = Api(cluster)
+
+    def noted(self, kind: str, text: str) -> list[Any]:
+        lines = [json.loads(line) for line in self.ledger.read_text().splitlines() if text in line]
+        return [value for found, value in lines if found == kind]
+
+    def wait_for(self, kind: str, text: str) -> Any:
+        return until(lambda: self.noted(kind, text), f"{kind} for {text}")[0]
+
+    def submit(self, name: str) -> dict[str, Any]:
+        self.cluster.flowctl("send", "review.claim", json.dumps({"for": name}))
+        return self.wait_for("mail", name.partition("<")[0])
+
+
+@pytest.fixture(scope="module", params=["embedded", "servers"])
+def office(request, tmp_path_factory) -> Iterator[Office]:
+    urls = {}
+    if request.param == "servers":
+        urls["state"] = request.getfixturevalue("postgres_module_url")
+        urls["broker"] = request.getfixturevalue("shared_rabbit").url
+    # The scheduler dies once with the first decision, which then is only in the outbox.
+    home = tmp_path_factory.mktemp("approvals")
+    env = {
+        "FLOWCTL_FAILPOINT": f"approval.released:kill:1:{home}/killed",
+        "FLOWCTL_SWEEP_AFTER": "1",
+    }
+    cluster = Cluster(
+        home, env=env | {"FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1"}, **urls
+    ).start()
+    try:
+        made = Office(cluster)
+        yield made
+        made.api.stop()
+    finally:
+        cluster.stop()
+
+
+def test_each_decision_moves_its_own_value_once(office: Office) -> None:
+    cluster = office.cluster
+    train, hotel, dinner = map(office.submit, ("train", "hotel", "dinner"))
+    listed = cluster.json("ls", "approvals")["items"]
+    assert [item["value"]["for"] for item in listed] == ["train", "hotel", "dinner"]
+    cluster.flowctl("approve", hotel["id"][:12], "-m", "within budget")
+    cluster.flowctl("reject", train["id"], "-m", "no receipt")
+    late = cluster.invoke("reject", hotel["id"])
+    assert late.returncode
+    assert "within budget" in late.stderr
+    assert office.wait_for("pay", "hotel") == {"for": "hotel"}
+    assert (cluster.home / "killed").exists()
+    rejection = office.wait_for("decline", "train")
+    assert (rejection["value"], rejection["comment"]) == ({"for": "train"}, "no receipt")
+    (entry,) = (e for e in cluster.json("history")["items"] if e["action"] == "reject")
+    assert (entry["who"], entry["comment"]) == (rejection["by"], "no receipt")
+    assert [item["id"] for item in cluster.json("ls", "approvals")["items"]] == [dinner["id"]]
+    with Flow("expenses", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
+        with pytest.raises(CallFailed, match="no receipt") as raised:
+            flow.handle(train["id"]).result(60)
+        assert raised.value.kind == "rejected"
+        (waiting,) = flow["review.claim"].approvals()
+        waiting.approve()
+        assert waiting.handle.result(60) == waiting.value == {"for": "dinner"}
+    assert not office.noted("pay", "train")
+    assert len(office.noted("pay", "hotel")) == 1
+
+
+def test_a_timeout_requests_again_and_then_fails(office: Office) -> None:
+    office.cluster.flowctl("send", "review.hurried", '"taxi"')
+    failure = office.wait_for("escalate", "taxi")
+    assert (failure["type"], failure["input"], failure["attempt"]) == ("timeout", "taxi", 2)
+    until(lambda: len(office.noted("mail", "taxi")) == 2, "both requests")
+    assert [request["link"] for request in office.noted("mail", "taxi")] == [None, None]
+
+
+def test_a_token_needs_the_right(office: Office) -> None:
+    call, api = office.submit("flight")["id"], office.api
+    viewer, operator = (
+        office.cluster.flowctl("token", "add", role, "--role", role).strip()
+        for role in ("viewer", "operator")
+    )
+    assert call in api("GET", "/v1/approvals", viewer).text
+    place = f"/v1/approvals/{call}/reject"
+    assert [api("POST", place, token).status_code for token in ("", viewer)] == [401, 403]
+    assert api("POST", place, operator, json={"comment": 1}).status_code == 400
+    assert api("POST", place, operator, json={"comment": "too far"}).status_code == 204
+    assert api("POST", place, operator).status_code == 409
+    assert office.wait_for("decline", "flight")["by"] == "operator (token)"
+
+
+def test_a_link_decides_once_and_is_on_no_record(office: Office) -> None:
+    request, api = office.submit("parking"), office.api
+    place = request["link"].removeprefix("https://flows.example.org")
+    assert [api(method, place).status_code for method in ("HEAD", "GET", "POST")] == [200, 200, 400]
+    form = {"verdict": "approve", "name": "Ana\x1b[31m"}
+    wrong = place[:-1] + ("0" if place[-1] != "0" else "1")
+    assert api("POST", wrong, data=form).status_code == 410
+    assert [api("POST", place, data=form).status_code for _ in range(2)] == [200, 410]
+    office.wait_for("pay", "parking")
+    office.cluster.flowctl("wait", f"run/{request['id']}", "--timeout", "2m")
+    assert office.cluster.json("history")["items"][0]["who"] == "Ana (link)"
+    dump = office.cluster.flowctl("db", "json")
+    assert "fca_***" in dump
+    assert place[-32:] not in dump
+
+
+@pytest.mark.skipif(not CHROMIUM, reason="needs Chromium")
+@pytest.mark.parametrize("office", ["embedded"], indirect=True)
+def test_a_browser_shows_the_value_as_text_and_decides(office: Office, tmp_path: Path) -> None:
+    link = office.submit("ferry<b>")["link"].replace(
+        "https://flows.example.org", office.api.address
+    )
+
+    async def visit(base: str) -> None:
+        async with open_page(base, link) as page:
+            await page.until("document.querySelector('pre')?.innerText.includes('ferry<b>')")
+            await page.evaluate(
+                "document.forms[0].elements.name.value = 'Bo'; document.forms[0].comment.value = 'über';"
+                " document.querySelector('[value=reject]').click()"
+            )
+            await page.until("document.title == 'Rejected'")
+
+    with start_browser(tmp_path) as base:
+        asyncio.run(visit(base))
+    rejection = office.wait_for("decline", "ferry")
+    assert (rejection["by"], rejection["comment"]) == ("Bo (link)", "über")
+
+
+def test_a_local_flow_follows_the_same_rules(tmp_path: Path) -> None:
+    recipe = tmp_path / "expenses.yaml"
+    recipe.write_text(RECIPE.replace("@ledger", str(tmp_path / "ledger")))
+    with LocalFlow() as local:
+        local.load(recipe)
+        handles = [local.send("review.claim", name) for name in ("train", "hotel", "dinner")]
+        train, hotel, _ = local.approvals("review.claim")
+        hotel.approve()
+        train.reject("no receipt")
+        assert local.results("office.pay") == [handles[1].result()] == ["hotel"]
+        assert [found["comment"] for found in local.results("office.decline")] == ["no receipt"]
+        with pytest.raises(Refused, match="rejected by"):
+            train.approve()
+        local.advance("2d")
+        assert not local.results("office.escalate")
+        local.advance("1d")
+        assert [found["input"] for found in local.results("office.escalate")] == ["dinner"]
+        assert not local.approvals("review.claim")
+        assert len(local.results("office.mail")) == 3
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "message"),
+    [
+        ("timeout: 3d", "batch: {size: 2}", '"batch" does not apply to an approval'),
+        ("type: approval", "type: gate", '"link" requires the type approval'),
+        ("from: review.hurried", "from: office.pay", "only approvals send requests"),
+        ("- review.claim -> office.pay", "- {from: office.pay, to: review.claim, argument: a}", "holds single values"),
+    ],
+)  # fmt: skip
+def test_what_cannot_work_is_refused(tmp_path: Path, old: str, new: str, message: str) -> None:
+    (tmp_path / "expenses.yaml").write_text(RECIPE.replace(old, new))
+    with pytest.raises(RecipeError) as raised:
+        Flow.run_local(tmp_path / "expenses.yaml")
+    assert any(message in problem.message for problem in raised.value.problems)
