@@ -1,0 +1,74 @@
+"""The first decision about a held call counts, and Postgres lets only accounts with the right add one."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from msgspec import structs
+
+from flowctl.errors import Conflict
+from flowctl.model.calls.approvals import Decision, Verdict
+from flowctl.model.calls.held_calls import HeldQuery
+from flowctl.model.cluster.access import Right, Role
+from flowctl.state.store import Store
+from tests import stores
+from tests.accounts import Team
+from tests.approvals import SOCKET, request
+
+
+def decision(call: str, verdict: Verdict = Verdict.APPROVED) -> Decision:
+    return Decision(call_id=call, verdict=verdict, who="ana", comment="", at=datetime.now(UTC))
+
+
+def test_a_repeated_message_requests_nothing_and_a_released_one_gets_its_decision(
+    store: Store,
+) -> None:
+    approvals, first = store.traffic.approvals, request("c1")
+    assert approvals.arrive([first]).held == [first]
+    approvals.decide(decision("c1"))
+    assert approvals.arrive([first]) == ([], {})
+    with pytest.raises(Conflict):
+        approvals.decide(decision("c1", Verdict.REJECTED))
+    approvals.expire(["c1"])
+    (released,) = approvals.release(approvals.unreleased())
+    assert store.traffic.outbox.unsent_message("c1") == released
+    assert not approvals.unreleased()
+    assert not store.traffic.held.calls(HeldQuery())
+    assert approvals.forget_ended() == 0
+    assert approvals.arrive([first]).decided["c1"][0].verdict is Verdict.APPROVED
+
+
+def test_only_calls_past_their_timeout_are_late(store: Store) -> None:
+    made = [request("late"), request("open"), request("endless")]
+    store.traffic.approvals.arrive(
+        [
+            structs.replace(
+                one,
+                held=structs.replace(one.held, due_at=days and one.held.since + timedelta(days)),
+            )
+            for one, days in zip(made, (-1, 1, None), strict=True)
+        ]
+    )
+    assert store.traffic.approvals.late([SOCKET]) == ["late"]
+
+
+def test_the_server_checks_the_right_and_enters_the_person(shared_postgres) -> None:
+    team = Team(shared_postgres)
+    try:
+        stores.apply(team.owner, stores.shop())
+        team.owner.traffic.approvals.arrive([request("c1")])
+        team.add("reader")
+        team.add("coder", Role.DEVELOPER, revoked=(Right.APPROVE,))
+        team.add("stranger", Role.OPERATOR, networks=("other",))
+        team.add("manager", granted=(Right.APPROVE,), networks=("shop",), hides_payloads=True)
+        insert = "INSERT INTO decision VALUES ('%s', 'approved', 'the boss', '', 0, 0)"
+        for name in ("reader", "coder", "stranger"):
+            assert team.refusals(name, [insert % "c1"])
+        assert team.refusals("manager", [insert % "not-held"])
+        team.sql("manager", insert % "c1")
+        assert team.owner.traffic.approvals.decisions(["c1"])["c1"].who == "manager"
+        changes = ["UPDATE decision SET verdict = 'rejected'", "DELETE FROM decision"]
+        assert list(team.refusals("manager", changes)) == changes
+    finally:
+        team.close()
