@@ -17,6 +17,7 @@ from flowctl.client.sockets import Processor, Socket
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.waits import Wait
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.app import App
 from flowctl.services.calls import canvases
@@ -120,6 +121,12 @@ class Flow:
         The call is not looked up, because its record exists only once a worker has received it.
         """
         return Handle(self._session, recorded_call(call_id))
+
+    def waits(self, processor: str = "") -> list[Wait]:
+        """Return what waits in the database, by socket and reason, as `flowctl ls waits` does."""
+        from flowctl.services.calls import waits  # its imports take time
+
+        return waits.list_waits(self._session.control, processor=processor)
 
     def apply(
         self,

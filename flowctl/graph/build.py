@@ -2,7 +2,8 @@
 
 A vertex is a processor or a socket; an edge is a plug, or leads from a canvas to a socket that it
 calls. Another network, or a socket of it, is a vertex too if something is
-connected with it. A plug back into its own vertex becomes a row of its card instead of an edge. The card of a
+connected with it. A plug back into its own vertex becomes a row of its card instead of an edge, as does a join by a field.
+ The card of a
 processor that stands for a network shows the name of that network.
 """
 
@@ -14,8 +15,11 @@ from types import MappingProxyType
 
 from msgspec import Struct
 
-from flowctl.model.networks.flow import Plug, PlugKind, Topology
+from flowctl.model.networks.flow import Join, Plug, PlugKind, Topology
+from flowctl.text.formatting import duration
 
+DELAY = "◷"
+"""The sign of a delay or a timeout."""
 CALLS = " calls "
 """Separator between canvas and step in the name of an edge."""
 
@@ -80,7 +84,10 @@ def build(
     loops: dict[str, list[str]] = {}
     for plug, edge in zip(topology.plugs, edges, strict=True):
         if edge.source == edge.target:
-            loops.setdefault(edge.source, []).append(_loop(plug))
+            loops.setdefault(edge.source, []).append(f"{_loop(plug)}{_delay(plug)}")
+    for socket in topology.sockets:
+        card = socket.name if grain is VertexKind.SOCKET else socket.processor
+        loops.setdefault(card, []).extend(_join(socket.spec.join))
     if grain is VertexKind.SOCKET:
         groups = {processor.name: processor.spec.group for processor in topology.processors}
         vertices = [
@@ -141,6 +148,7 @@ def _edge(plug: Plug, grain: VertexKind) -> Edge:
     shown = _way(plug) if grain is VertexKind.SOCKET else _loop(plug).replace(" ", "")
     if plug.spec.name:
         shown = plug.spec.name
+    shown = f"{_delay(plug)} {shown}".strip()  # first, since the end of a title may be cut
     return Edge(
         title=shown,
         name=plug.name,
@@ -178,6 +186,17 @@ def _loop(plug: Plug) -> str:
     arrow = "!>" if plug.spec.kind is PlugKind.ERROR else ">"
     way = _way(plug) and f":{_way(plug)}"
     return f"{source}{way} {arrow} {target}"
+
+
+def _delay(plug: Plug) -> str:
+    return f" {DELAY} {plug.spec.delay.text}" if plug.spec.delay else ""
+
+
+def _join(join: Join) -> list[str]:
+    """Return a row for a join that waits for other runs, or for a limited time."""
+    by = f" by {join.by}" if join.by else ""
+    timeout = f" {DELAY} {duration(join.timeout)}" if join.timeout else ""
+    return [f"join{by}{timeout}"] if join.field or timeout else []
 
 
 def _sockets(topology: Topology) -> dict[str, list[str]]:

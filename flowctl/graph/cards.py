@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from datetime import datetime
 from enum import StrEnum
 from itertools import dropwhile
 from operator import not_
 from typing import NamedTuple
+from unicodedata import category, east_asian_width
 
 from flowctl.graph.bottleneck import BUSY
-from flowctl.graph.labels import amount, cut, first_fit, rate
+from flowctl.graph.labels import amount, cut, first_fit, rate, span
 from flowctl.graph.live import SILENT, ProcessorLive
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.waits import JOIN, Wait
 from flowctl.text.braille import DOTS_BELOW
 from flowctl.text.formatting import duration
 
@@ -104,10 +108,43 @@ def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
         yield Fact("▲", (f"rate {limit}", limit, "limit"), Role.WARN)
     yield from _count("◌", numbers.incomplete, Role.WAITING, "incomplete", "joins")
     yield from _count("↻", numbers.retrying, Role.WARN, "retrying", "retry")
+    for wait in numbers.waits:
+        yield _wait(wait, numbers.measured_at)
     yield from _count("◇", numbers.waiting, Role.WAITING, "waiting", "wait")
     yield from _count("◇", numbers.delayed, Role.PLAIN, "delayed", "later")
     if numbers.lock:
         yield Fact("◆", ("locked",), Role.PLAIN)
+
+
+def _wait(wait: Wait, now: datetime | None) -> Fact:
+    """Return how many calls wait, for what, and since when."""
+    nouns = [f"held by {wait.reason}", f"held: {wait.reason}", "held"]
+    if wait.reason == JOIN:
+        nouns = [f"await {wait.awaited}", "in joins", "joins"]
+    elif wait.reason == HoldReason.APPROVAL:
+        nouns = ["await a decision", "to decide", "held"]
+    if now and wait.oldest_at:
+        oldest = span(max(0.0, (now - wait.oldest_at).total_seconds()))
+        nouns[:0] = [f"{noun}, {oldest}" for noun in nouns[:2]]
+    return next(_count("◌", wait.count, Role.WAITING, *nouns))
+
+
+def _partitions(numbers: ProcessorLive, width: int) -> list[Row]:
+    """Return lines for the partitions with most waiting calls."""
+    wait = next((wait for wait in numbers.waits if wait.reason != JOIN), None)
+    rows: list[Row] = []
+    for group in wait.groups if wait and width >= _NUMBERS else ():
+        figure = amount(group.count)
+        name = cut(f"  {_in_single_cells(group.label)}", width - len(figure) - 1)
+        rows.append(((name.ljust(width - len(figure)), Role.DIM), (figure, Role.WAITING)))
+    return rows
+
+
+def _in_single_cells(text: str) -> str:
+    """Replace the characters that would shift the rest of a picture."""
+    return "".join(
+        "?" if east_asian_width(char) in "WF" or category(char)[0] == "M" else char for char in text
+    )
 
 
 def _count(sign: str, number: int, role: Role, *nouns: str) -> Iterator[Fact]:
@@ -132,6 +169,8 @@ def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
         last[-1] += ((more, Role.DIM),)
     if not last and height > (2 if width >= _CHART_IN_LINE else 3):
         last = [_load(numbers, width)]
+    if (partitions := _partitions(numbers, width)) and (room := height - 1 - len(last)) > 0:
+        last += partitions[: max(1, room - bool(numbers.rate))]  # the first one replaces the chart
     activity = _activity(numbers, width, height - 1 - len(last))
     return [state(numbers).row(width), *activity, *last]
 

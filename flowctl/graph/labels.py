@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import StrEnum
 
-from flowctl.graph.build import Graph
+from flowctl.graph.build import DELAY, Graph
 from flowctl.graph.live import PlugLive
 from flowctl.model.summaries import Trend
 from flowctl.text.braille import PLAIN_DOTS
@@ -26,7 +26,7 @@ _ON_LINE = {Level.FULL: 19, Level.SHORT: 9, Level.RATE: 6, Level.NONE: 0}
 _BESIDE_LINE = {Level.FULL: 38, Level.SHORT: 20, Level.RATE: 6, Level.NONE: 0}
 _STILL = {Level.FULL: 28, Level.SHORT: 12, Level.RATE: 0, Level.NONE: 0}
 _ARROWS = {Trend.GROWING: " ▲", Trend.SHRINKING: " ▼", Trend.STEADY: ""}
-_PLAIN = str.maketrans("▲▼→…●○◌◇◆■‖✗↻·", "^v>~*ooo##=x@.")
+_PLAIN = str.maketrans("▲▼→…●○◌◇◆■‖✗↻·◷", "^v>~*ooo##=x@.+")
 
 
 def label_width(graph: Graph, level: Level, *, live: bool, flat: bool = True) -> int:
@@ -42,7 +42,8 @@ def plug_texts(numbers: PlugLive | None, level: Level, widths: Sequence[int]) ->
         return [""] * len(widths)
     leaving = f"{rate(numbers.out_rate)}/s" if numbers.out_rate else ""
     if not numbers.has_backlog:
-        return [first_fit(widths[0], leaving), "", ""][: len(widths)]
+        texts = _delay_texts(numbers, leaving, widths) if numbers.delay else [(leaving,), (), ()]
+        return [first_fit(width, *some) for width, some in zip(widths, texts, strict=False)]
     depth, is_full = amount(numbers.depth), level is Level.FULL
     waiting = f"{depth} waiting{_ARROWS[numbers.trend]}", f"{depth} waiting"
     forecast = _forecast(numbers) if is_full else ""
@@ -54,6 +55,20 @@ def plug_texts(numbers: PlugLive | None, level: Level, widths: Sequence[int]) ->
     both = f"in {rate(numbers.in_rate)}, out {rate(numbers.out_rate)}/s" if differs else leaving
     choices = (both, leaving), (*waiting, f"◇ {depth}"), (forecast,)
     return [first_fit(width, *texts) for width, texts in zip(widths, choices, strict=False)]
+
+
+def _delay_texts(numbers: PlugLive, leaving: str, widths: Sequence[int]) -> list[tuple[str, ...]]:
+    """Return the wordings for each slot of a plug with a delay."""
+    delay = (
+        f"{DELAY} {numbers.delay}",
+        f"{DELAY} until" if "until" in numbers.delay else DELAY,
+        DELAY,
+    )
+    count = amount(numbers.delayed)
+    delayed = (f"{count} delayed", f"◇ {count}") if numbers.delayed else ()
+    if len(widths) > 1:
+        return [delay, delayed, (leaving,)]
+    return [(f"{delay[0]}, {delayed[0]}", delayed[1], DELAY) if delayed else delay]
 
 
 def _forecast(numbers: PlugLive) -> str:

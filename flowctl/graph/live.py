@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from itertools import zip_longest
 
 import msgspec
 from msgspec import Struct, structs
 
+from flowctl.model.calls.waits import Wait
 from flowctl.model.summaries import Trend
 from flowctl.planning import rates
 
@@ -29,6 +31,10 @@ class PlugLive(Struct, frozen=True, kw_only=True):
     """Maximum length of its queue; 0 for no limit."""
     in_progress: int = 0
     """The part of `depth` that is being processed."""
+    delay: str = ""
+    """Its delay in words."""
+    delayed: int = 0
+    """Messages that wait for it."""
 
     @property
     def has_backlog(self) -> bool:
@@ -88,6 +94,10 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Messages that wait for the time of their first attempt."""
     retrying: int = 0
     """Messages that wait for the time of another attempt."""
+    waits: tuple[Wait, ...] = ()
+    """Its held calls, and the values in its joins by a field: they are meant to wait."""
+    measured_at: datetime | None = None
+    """Set if there are `waits`, for their ages."""
 
     @property
     def concurrency(self) -> str:
@@ -104,6 +114,8 @@ def with_sum(whole: ProcessorLive, parts: Sequence[ProcessorLive]) -> ProcessorL
         rate=sum(paces) if paces else None,
         seconds=busy / sum(paces) if any(paces) else None,
         history=tuple(map(sum, zip_longest(*(part.history for part in parts), fillvalue=0.0))),
+        waits=tuple(sorted((w for part in parts for w in part.waits), key=lambda w: -w.count)),
+        measured_at=next(filter(None, (part.measured_at for part in parts)), None),
         **{name: sum(getattr(part, name) for part in parts) for name in _COUNTS},
     )
 

@@ -13,6 +13,7 @@ from flowctl.services.control import Control
 _MODULES = {
     "flow_objects": ("network", "processor", "socket", "task", "join", "schedule", "plug"),
     "queues": ("queue",),
+    "waits": ("wait",),
     "approvals": ("approval",),
     "hosts": ("node", "agent", "scheduler", "deployment", "worker"),
     "records": ("call", "run", "event"),

@@ -14,7 +14,7 @@ from flowctl.render.basics.table import MOST_COUNTED, Sheet, Table, page_footer,
 from flowctl.render.calls import call_tables as traffic_views
 from flowctl.render.calls.traces import trace_document
 from flowctl.render.networks import flow_tables as flow_views
-from flowctl.services.calls import calls, queued
+from flowctl.services.calls import calls, queued, waits
 from flowctl.services.control import Control
 from flowctl.services.monitoring import events
 from flowctl.services.object_names import scope
@@ -70,7 +70,7 @@ def _run(control: Control, name: str) -> Sheet:
         kind="run",
         name=row.id,
         properties=flow_views.properties(traffic_views.RUNS, row, now),
-        document=trace_document(found),
+        document=trace_document(found, waits=waits.explain(control, found)),
         tables=(("Calls", traffic_views.calls(found, now)),),
     )
 

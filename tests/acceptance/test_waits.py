@@ -39,6 +39,9 @@ processors:
     sockets:
       ship: {task: ship, join: {by: id, timeout: 2s}}
       alone: {task: ship, join: {by: id, timeout: 1s}}
+  sync:
+    source: {code: "def update(change): return change['n']"}
+    sockets: {update: {task: update, limit: {by: account, rate: 1/h}}}
 plugs:
   - {from: order.take, to: order.ship, argument: order}
   - {from: order.plan, to: order.remind, delay: {until: at}}
@@ -56,7 +59,7 @@ def cluster(
     if request.param == "servers":
         urls["state"] = request.getfixturevalue("postgres_module_url")
         urls["broker"] = request.getfixturevalue("shared_rabbit").url
-    made = Cluster(tmp_path_factory.mktemp("home"), **urls).start()
+    made = Cluster(tmp_path_factory.mktemp("home"), slots=6, **urls).start()
     try:
         made.flowctl("apply", "-", "-y", "--wait", "--timeout", "3m", stdin=RECIPE)
         yield made
@@ -96,7 +99,9 @@ def test_the_run_of_the_order_continues_whichever_comes_first(cluster: Cluster, 
     (shipped,) = (c for c in by_order if (c["socket"], c["status"]) == ("order.ship", "finished"))
     assert shipped["run_id"] == ids["order"]
     wait_for_join(cluster, str(key * 10))
-    assert "waiting" in cluster.flowctl("trace", other)
+    assert f"waits for payment with id {key * 10}" in cluster.flowctl("trace", other)
+    cluster.flowctl("cancel", items(cluster, "trace", other)[-1]["id"])
+    assert not items(cluster, "ls", "waits", "--processor", "order")
 
 
 def test_values_time_out_over_the_error_plug_or_to_the_dead_letters(cluster: Cluster) -> None:
@@ -126,6 +131,37 @@ def test_a_run_lasts_while_its_plugs_delay_it(cluster: Cluster) -> None:
     )
     assert remind >= at
     assert later >= remind + timedelta(seconds=1)
+
+
+def test_held_calls_are_listed_cancelled_purged_and_restored(cluster: Cluster) -> None:
+    def held() -> dict[str, int]:
+        found = items(cluster, "ls", "waits", "--processor", "sync")
+        return {part["name"]: part["count"] for wait in found for part in wait["partitions"]}
+
+    def peek() -> list[str]:
+        return [message["id"] for message in items(cluster, "queue", "peek", "sync.update")]
+
+    lines = [json.dumps({"account": account, "n": n}) for n, account in enumerate("abaaaba")]
+    ids = cluster.flowctl("send", "sync.update", "-", "--each", stdin="\n".join(lines)).split()
+    until(lambda: held() == {"a": 4, "b": 1}, "the first call of each partition has run")
+    assert peek() == ids[2:]
+    assert "partitions a (4), b (1)" in cluster.flowctl("why", "sync")
+    assert "5 calls at sync.update wait for the limit" in cluster.invoke("status").stdout
+    for command in (("show", "call"), ("trace",)):
+        assert "in partition b: waits for the limit" in cluster.flowctl(*command, ids[5])
+    cluster.flowctl("cancel", ids[3])
+    cluster.flowctl("cancel", "--run", ids[4])
+    until(lambda: peek() == [ids[2], *ids[5:]], "the cancelled calls have ended")
+    cluster.flowctl("queue", "purge", "sync.update", "-y")
+    assert (held(), peek()) == ({}, [])
+    assert "purged" in cluster.flowctl("trace", ids[2])
+    cluster.flowctl("undo")
+    until(lambda: held() == {"a": 2, "b": 1}, "they are held again")
+    assert peek() == [ids[2], *ids[5:]]
+    cluster.flowctl("queue", "rm", "sync.update", ids[5], "--for-good")
+    cluster.flowctl("queue", "purge", "sync.update", "-y", "--for-good")
+    assert (held(), peek()) == ({}, [])
+    assert all("purged" in cluster.flowctl("trace", id_) for id_ in ids[5:])
 
 
 @pytest.fixture

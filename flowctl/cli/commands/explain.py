@@ -55,6 +55,7 @@ _KIND_MEANINGS = {
     "task": "code of such a function",
     "plug": "connection that sends results or errors to another socket",
     "queue": "messages that wait for a socket or plug, or dead letters",
+    "wait": "calls of a socket that are held, delayed or in a join, for one reason",
     "join": "values that wait for the other arguments of a function",
     "approval": "call that waits for the decision of a person",
     "deployment": "part of a processor's concurrency, assigned to an agent",

@@ -82,7 +82,7 @@ def peek(
     ] = False,
     offset: Annotated[int, typer.Option("--offset", min=0, help="Number of messages to skip.")] = 0,
 ) -> None:
-    """Show the messages in a queue, oldest first and delayed ones last, without removing them."""
+    """Show the messages in a queue, held ones first and delayed ones last, without removing them."""
     session = session_of(ctx)
     with session.control() as control:
         name = queues.find(control, queue, dead=dead)
@@ -111,7 +111,7 @@ def purge(
     yes: Yes = False,
     for_good: ForGood = False,
 ) -> None:
-    """Move all messages of a queue, also delayed ones, to the trash; `flowctl undo` restores them.
+    """Move all messages of a queue, also held and delayed ones, to the trash; `flowctl undo` restores them.
 
     On RabbitMQ, moving a million messages takes minutes; deleting them with --for-good is instant.
     """

@@ -74,7 +74,7 @@ _TAKEN_BY = {
     "run": _CALLS,
     "socket": _CALLS,
     "since": _CALLS,
-    "processor": ("socket", "join", "approval", "deployment", "worker", "call", "version"),
+    "processor": ("socket", "wait", "join", "approval", "deployment", "worker", "call", "version"),
     "agent": ("deployment", "worker"),
     "everything": ("queue",),
 }

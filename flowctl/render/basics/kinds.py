@@ -17,6 +17,7 @@ KINDS: dict[str, tuple[str, ...]] = {
     "task": ("tasks",),
     "plug": ("plugs", "pl"),
     "queue": ("queues", "q"),
+    "wait": ("waits", "held"),
     "join": ("joins",),
     "approval": ("approvals",),
     "deployment": ("deployments", "dep", "deps"),

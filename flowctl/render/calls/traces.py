@@ -14,6 +14,7 @@ from flowctl.render.calls.call_tables import LAST, began, failure_text, summariz
 from flowctl.text.formatting import duration, one_line, plural, printable
 
 
+
 def branches(values: Sequence[Call]) -> list[Branch[Call]]:
     """Return the calls of a run in the order of their tree, each parent before its outputs."""
     known = {call.id for call in values}
@@ -29,10 +30,12 @@ def trace_text(
     ascii_only: bool = False,
     again: Sequence[Call] = (),
     results: Mapping[str, bytes] = {},
+    waits: Mapping[str, str] = {},
 ) -> str:
     """Return the tree of a run as text; sockets have the name of their network if there are several.
 
-    `again` are replays of these calls, in this run or others. `results` are those with references, by call.
+    `again` are replays of these calls, in this run or others. `results` are those with references, and `waits`
+    is what calls wait for, both by call.
     """
     repeats: dict[str, list[Call]] = {}
     for call in again:
@@ -44,6 +47,8 @@ def trace_text(
         network = f"{branch.item.network}/" if is_linked else ""
         line = f"{branch.rails(style)}{network}{_trace_line(branch.item, sent, repeats)}"
         line += _large(results.get(branch.item.id, b""))
+        if branch.item.id in waits:
+            line += f"  {printable(waits[branch.item.id])}"
         is_other = not branch.depth and branch.item.run_id != row.id
         lines.append(f"{line}  in run {branch.item.run_id[:12]}" if is_other else line)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
@@ -96,7 +101,9 @@ def wait(call: Call, sent_at: datetime | None) -> float | None:
     return max(0.0, (call.started_at - sent_at).total_seconds())
 
 
-def trace_document(values: Sequence[Call], again: Sequence[Call] = ()) -> Document:
+def trace_document(
+    values: Sequence[Call], again: Sequence[Call] = (), waits: Mapping[str, str] = {}
+) -> Document:
     """Return a run as one document: its totals, its calls in the order of the tree, their replays."""
     sent = send_times(values)
     return {
@@ -106,6 +113,7 @@ def trace_document(values: Sequence[Call], again: Sequence[Call] = ()) -> Docume
             {
                 "depth": branch.depth,
                 "waited": wait(branch.item, sent.get(branch.item.id)),
+                "waits": waits.get(branch.item.id, ""),
                 **builtin(branch.item),
             }
             for branch in branches(values)

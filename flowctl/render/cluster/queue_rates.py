@@ -38,6 +38,7 @@ LEVELS = (
     Field("out", lambda level: level.out_rate, _rate, right=True),
     Field("trend", show=_trend),
     Field("delayed", show=number, right=True),
+    Field("held_calls", show=number, right=True, title="HELD"),
     Field("until", lambda level: level.seconds, _until, right=True, title="EMPTY/FULL IN"),
     Field("consumers", show=number, right=True),
     *attributes("status owner reason", wide=True),

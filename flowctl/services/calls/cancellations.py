@@ -186,9 +186,12 @@ def outcome(control: Control, call_id: CallId, silent: Unconfirmed = _NONE) -> C
         Refused: it had started, and ended or stored its value in a join before its worker cancelled it.
     """
     call: Call | None = None
+    is_held = control.store.traffic.waits.queue_of(
+        call_id
+    )  # first: its record changes when it leaves
     with suppress(NotFound):
         call = control.store.traffic.calls.get(call_id)
-    if call and call.status in _TOO_LATE:
+    if call and call.status in _TOO_LATE and not (is_held and call.status is CallStatus.WAITING):
         raise Refused(
             f"call {call_id} of {call.socket} was not cancelled in time; status: {call.status}",
             remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.errors import NotFound
@@ -47,6 +47,13 @@ def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
         if socket.spec.wait_all or fed_arguments(socket, plugs):
             found = [_row(socket, "", {}, required_inputs(socket, plugs), None)]
     return sorted(found, key=_oldest)
+
+
+def with_keys(control: Control, socket: Socket, keys: Sequence[str]) -> list[JoinRow]:
+    """Return some joins of a socket, by their keys in the database, oldest first."""
+    place = _place(socket)
+    piles = control.store.traffic.joins.piles(socket=place, keys=keys) if keys else []
+    return _join_rows(control, {place: socket}, piles)
 
 
 def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:

@@ -125,7 +125,9 @@ def _missing_calls(found: Sequence[Call]) -> int:
 
 
 def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:
-    """Return whether outputs of these calls are in the outbox, or the queues contain any message."""
+    """Return whether outputs of these calls are in the outbox or held, or the queues contain any message."""
+    if control.store.traffic.waits.holds_run(found[0].run_id):
+        return True
     owners = set(control.store.traffic.outbox.unsent_owners(names).values())
     if any(call.id in owners for call in found):
         return True

@@ -9,10 +9,13 @@ from datetime import datetime, timedelta
 from msgspec import structs
 
 from flowctl.graph.live import SILENT, Overlay, PlugLive, ProcessorLive, with_sum
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.waits import DELAY, JOIN, Wait
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
 from flowctl.planning.findings import BRIEF_JOIN, silent_agent
+from flowctl.services.calls import waits
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.monitoring import flow_graphs
@@ -37,8 +40,10 @@ class _Stored:
     """Earlier depths of queues."""
     history: Mapping[str, Sequence[float]]
     """Messages per second, by queue."""
-    timers: Mapping[tuple[str, bool], int]
-    """By queue, and whether they are retries."""
+    waits: Mapping[str, Sequence[Wait]]
+    """By socket."""
+    timers: Mapping[str, int]
+    """By the queue of each plug with a delay."""
     incomplete: Mapping[str, int]
     """By `network.processor.socket`."""
     silent: Mapping[str, Finding]
@@ -70,8 +75,12 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
         flow_graphs.earlier_depths(control, network.name),
         _history(control, queues, now),
     )
-    timers = control.store.timers.counts_by_cause(queues)
-    joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN)
+    timers = control.store.timers.counts(
+        p.queue for p in with_queue(topology.plugs) if p.spec.delay
+    )
+    by_field = [socket.queue for socket in topology.sockets if socket.spec.join.field]
+    joins = control.store.traffic.joins.incomplete(network.name, now - BRIEF_JOIN, without=by_field)
+    found = waits.of_sockets(control, topology.sockets, topology.plugs)
     has_scheduler = fleet.leader(control) is not None
     silent = [silent_agent(a, now, has_scheduler=has_scheduler) for a in fleet.agents(control)]
     keep = min(max(STEP, _REST * (control.clock.monotonic() - began)), _LONGEST_REST)
@@ -80,6 +89,7 @@ def _read_stored(control: Control, topology: Topology) -> _Stored:
         expires_at=now + timedelta(seconds=keep),
         depths=depths,
         history=history,
+        waits=group_by(found, lambda wait: wait.socket),
         timers=timers,
         incomplete={found.socket: found.count for found in joins},
         silent={finding.name: finding for finding in silent if finding},
@@ -126,6 +136,12 @@ def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored) -> Overlay:
         processors[name] = with_sum(processors[name], [sockets[socket.name] for socket in own])
     plugs = dict(known.plugs)
     for plug in topology.plugs:
+        if plug.spec.delay:
+            plugs[plug.name] = structs.replace(
+                plugs[plug.name],
+                delay=plug.spec.delay.text,
+                delayed=stored.timers.get(plug.queue, 0),
+            )
         # A value that waits in a join has left its queue, although its call has not ended.
         if (
             stored.incomplete.get(f"{plug.network}.{plug.spec.target}")
@@ -147,12 +163,18 @@ def _socket(
 ) -> ProcessorLive:
     """Return the numbers of a socket, which consumes these queues."""
     histories = [stored.history[queue] for queue in queues if queue in stored.history]
+    by_reason = {wait.reason: wait for wait in stored.waits.get(socket.name, ())}
+    delayed, retrying = by_reason.pop(DELAY, None), by_reason.pop(HoldReason.RETRY, None)
+    if not socket.spec.join.field:
+        by_reason.pop(JOIN, None)
     return structs.replace(
         meter.with_calls(processor, [socket]),
         history=tuple(map(sum, zip(*histories, strict=True))),
         waiting=sum(queue.depth or 0 for queue in queues.values() if queue.has_backlog),
         dead_letters=meter.depth(dead_queue(socket.queue)) or 0,
         incomplete=stored.incomplete.get(f"{socket.network}.{socket.name}", 0),
-        delayed=sum(stored.timers.get((queue, False), 0) for queue in queues),
-        retrying=sum(stored.timers.get((queue, True), 0) for queue in queues),
+        delayed=delayed.count if delayed else 0,
+        retrying=retrying.count if retrying else 0,
+        waits=tuple(sorted(by_reason.values(), key=lambda wait: -wait.count)),
+        measured_at=meter.now if by_reason else None,
     )

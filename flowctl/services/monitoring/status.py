@@ -5,9 +5,11 @@ from __future__ import annotations
 from msgspec import Struct
 
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.fleet import Agent, Lease
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
+from flowctl.services.calls import waits
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control
 from flowctl.services.monitoring import blocked_messages, checks
@@ -25,6 +27,8 @@ class Status(Struct, frozen=True, kw_only=True):
     """Waiting messages in queues of sockets and plugs; None if the broker does not respond."""
     delayed: int | None = None
     """Those of them that wait for a delay or a retry."""
+    waits: tuple[Wait, ...] = ()
+    """The held calls, values in joins and delayed messages of each socket."""
     dead: int | None
     failed: int
     """Calls on record that failed."""
@@ -33,7 +37,7 @@ class Status(Struct, frozen=True, kw_only=True):
     notes: tuple[str, ...] = ()
     """The other findings."""
     has_stuck_joins: bool = False
-    """Whether values wait in joins although a call of their run has failed."""
+    """Whether values wait in joins that their runs cannot complete."""
 
 
 def read(control: Control, network: str = "") -> Status:
@@ -49,6 +53,7 @@ def read(control: Control, network: str = "") -> Status:
         workers=len(seen.workers),
         ready=None if rows is None else sum(row.held for row in rows) - dead,
         delayed=None if rows is None else sum(row.delayed or 0 for row in rows),
+        waits=tuple(waits.list_waits(control, seen.network)),
         dead=None if rows is None else dead,
         failed=control.store.traffic.calls.count(failed),
         # They may contain errors of users' code.

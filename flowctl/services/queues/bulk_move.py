@@ -24,7 +24,7 @@ def ignore_progress(_moved: int, _of: int) -> None:
 def move_all(
     control: Control, source: str, target: str, progress: LogLine = ignore_progress
 ) -> int:
-    """Move the messages that are now ready or delayed in a queue to the end of another one; return their number.
+    """Move the messages that are now held, ready or delayed in a queue to the end of another one; return their number.
 
     Raises:
         NotFound: one of the queues does not exist.
@@ -34,7 +34,7 @@ def move_all(
     if some < SLICE:
         return moved
     depth = queue_contents.depths(control, [source]).get(source)
-    left = depth.ready + depth.delayed if depth else 0
+    left = depth.total - depth.unacked if depth else 0
     total = moved + left
     while left > 0 and some:
         progress(moved, total)

@@ -15,6 +15,7 @@ from flowctl.errors import BrokerUnavailable, PublishFailed
 from flowctl.failpoints import reach
 from flowctl.model.calls.messages import Timer
 from flowctl.services.control import Control
+from flowctl.services.queues import held_calls
 
 BATCH = 500
 """Timers that fire in one transaction."""
@@ -80,7 +81,7 @@ class Dispatcher:
 
 
 class CancelledTimers:
-    """Makes the timers of cancelled calls due, so that a worker records their end as for any queued call."""
+    """Returns cancelled calls that are delayed or held to their queues, where they end like any queued call."""
 
     def __init__(self, control: Control) -> None:
         self._control = control
@@ -90,7 +91,7 @@ class CancelledTimers:
         self._recheck_at = 0.0
 
     def run(self, revision: int) -> int:
-        """Apply new cancellations, each of which changes the revision; return the number of timers."""
+        """Apply new cancellations, each of which changes the revision; return the number of calls."""
         store, now = self._control.store, self._control.clock.monotonic()
         if now >= self._recheck_at:
             self._position, self._revision, self._recheck_at = 0, None, now + RECHECK
@@ -98,10 +99,11 @@ class CancelledTimers:
             return 0
         position, keys = store.traffic.cancels.cancelled_after(self._position)
         count = 0
-        if keys and store.timers.seconds_left() is not None:
+        if keys and (store.timers.seconds_left() is not None or store.traffic.waits.holds_calls()):
             late, older = store.worker_reports.unconfirmed_workers(position)
             if late or older:
                 return 0  # such a worker would run the call, and even before its time
             count = store.timers.expedite(keys)
+            count += held_calls.release(self._control, store.traffic.waits.cancelled(keys))
         self._position, self._revision = position, revision
         return count

@@ -16,6 +16,7 @@ from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.calls import Event
+from flowctl.model.calls.joining import FIELD_KEY
 from flowctl.model.ids import CallId, RunId, alone, in_network
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
@@ -23,6 +24,7 @@ from flowctl.state.calls.canvas import close_patterns, forget_canvases, patterns
 from flowctl.state.calls.join_values import take
 from flowctl.state.calls.joins import lock_places
 from flowctl.state.calls.outbox import put
+from flowctl.state.calls.waits import Waits
 from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
@@ -46,7 +48,7 @@ class Cancels(Repository):
 
     @writing
     def cancel(self, call_id: CallId) -> None:
-        """Cancel a call that runs, or is queued and perhaps not recorded yet.
+        """Cancel a call that runs, is queued or held and perhaps not recorded yet, or waits in a join by a field.
 
         Raises:
             Refused: it has ended, or does not wait for a worker.
@@ -57,12 +59,25 @@ class Cancels(Repository):
         may_not_return = ~(SQL(IS_UNRUN) & (CallRow.status == CallStatus.CANCELLED))
         rows = select(self.database, [CallRow.status], CallRow.id == call_id, may_not_return)
         status = next((status for (status,) in rows), CallStatus.RECEIVED)
+        if status is CallStatus.WAITING and self._end_wait(call_id, now):
+            status = CallStatus.QUEUED
         if status not in ACTIVE:
             raise Refused(
                 f"call {call_id} is {status}: there is nothing to cancel",
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",
             )
         self._drop([alone(call_id)], now)
+
+    def _end_wait(self, call_id: CallId, now: datetime) -> bool:
+        """Let a call no longer wait for a decision or for an answer; return whether it did."""
+        if Waits(self.database).queue_of(call_id):
+            return True  # the scheduler returns it to its queue
+        # Other joins would pair the values behind it wrongly, or never complete.
+        mine = SlotRow.call_id == call_id, SlotRow.key.startswith(FIELD_KEY)
+        if not (select(self.database, [SlotRow.seq], *mine) and self._let_go([call_id])):
+            return False
+        self._close([CallRow.id == call_id], now)
+        return True
 
     @reading
     def cancels(self, worker: str) -> list[CallId]:

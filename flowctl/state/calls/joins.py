@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from itertools import pairwise
 from operator import itemgetter
@@ -98,10 +99,14 @@ class Joins(Repository):
         # As repeats: a value that is delivered again may find a message that was published.
         return [sent.as_repeat() for id_, some in found for sent in some if sent.message.id != id_]
 
-    @reading
     def links(self, calls: Sequence[str], action: str) -> list[tuple[str, str]]:
         """Return the pairs of one of these calls and a call of another run, by `JOINED_BY` or `JOINED_WITH`."""
-        looks = [(call, action) for call in calls]
+        with suppress(StateDenied):  # an account that may only call
+            return self._links([(call, action) for call in calls])
+        return []
+
+    @reading
+    def _links(self, looks: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
         return [(call, other) for _, call, other in sorted(look_up(self.database, _LINKS, looks))]
 
     @reading
@@ -211,7 +216,10 @@ def _is_in_run(state: str) -> Any:
     status, run = other.status.concat(""), other.select().where(other.run_id == CallRow.run_id)
     if state == "failed":
         return fn.EXISTS(run.columns(SQL("1")).where(status == CallStatus.FAILED.value))
-    is_value = (status == CallStatus.WAITING.value) & other.started_at.is_null()
+    # Whatever waits elsewhere, as for a decision or for an answer, may continue.
+    slot = SlotRow.alias("value")
+    in_run = slot.select(SQL("1")).where(slot.call_id == other.id, slot.key == other.run_id)
+    is_value = (status == CallStatus.WAITING.value) & fn.EXISTS(in_run)
     is_open = ~(status.in_([ended.value for ended in TERMINAL]) | is_value)
     # A queued call has no record, but its parent counts it. Without a first call, some are not recorded.
     has_parent = Case(None, [((other.parent != "") & (other.replays == ""), 1)], 0)

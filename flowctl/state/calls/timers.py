@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from datetime import datetime
 from typing import Any
 
 from msgspec import structs
@@ -86,15 +87,9 @@ class Timers(Repository):
 
         The keys are those of the table `dropped`.
         """
-        by_network: defaultdict[str, list[str]] = defaultdict(list)
-        for key in cancelled:
-            network, _, name = key.rpartition(":")
-            by_network[network].append(name)
         now, count = server_time(self.database), 0
-        for network, names in by_network.items():
+        for network, calls, groups in cancelled_names(cancelled):
             inside = [TimerRow.queue > f"{network}.", TimerRow.queue < f"{network}/"]
-            calls = [name.removeprefix(alone("")) for name in names if name.startswith(alone(""))]
-            groups = [name for name in names if name and not name.startswith(alone(""))]
             for column, values in (
                 (TimerRow.message_id, calls),
                 (TimerRow.run_id, groups),
@@ -116,15 +111,11 @@ class Timers(Repository):
         return found
 
     @reading
-    def counts_by_cause(self, queues: Iterable[str]) -> dict[tuple[str, bool], int]:
-        """Return the number of timers by queue and whether they are retries; slower than `counts`."""
-        found: dict[tuple[str, bool], int] = {}
-        keys = TimerRow.queue, SQL("attempt > 1")
-        for some in chunks(sorted(set(queues))):
-            query = TimerRow.select(*keys, fn.COUNT(SQL("*"))).where(TimerRow.queue.in_(some))
-            rows = self.database.rows(query.group_by(*keys))
-            found |= {(queue, bool(is_retry)): count for queue, is_retry, count in rows}
-        return found
+    def due_times(self, ids: Iterable[str]) -> dict[str, datetime]:
+        """Return the due times of those of these calls that have a timer outside of the trash."""
+        query = "SELECT message_id, due_at FROM timer WHERE message_id = {0} AND in_trash + 0 = 0"
+        rows = look_up(self.database, query, [(id_,) for id_ in ids])
+        return {id_: moment(due_at) for id_, due_at in rows}
 
     @reading
     def find_delayed(self, queue: str, ids: Iterable[str]) -> set[str]:
@@ -214,6 +205,17 @@ class Timers(Repository):
             delete_rows(self.database, "timer", KEY, [(*row, target) for row in rows])
             update(self.database, TimerRow, chosen, queue=target, in_trash=int(is_trash(target)))
         return len(rows)
+
+
+def cancelled_names(keys: Iterable[str]) -> Iterator[tuple[str, list[str], list[str]]]:
+    """Sort keys of the table `dropped`: yield each network (empty for all), its calls, and its runs and canvases."""
+    by_network: defaultdict[str, list[str]] = defaultdict(list)
+    for key in keys:
+        network, _, name = key.rpartition(":")
+        by_network[network].append(name)
+    for network, names in by_network.items():
+        calls = [name.removeprefix(alone("")) for name in names if name.startswith(alone(""))]
+        yield network, calls, [name for name in names if name and not name.startswith(alone(""))]
 
 
 def _selection(queues: Collection[str] | None, without: Collection[str]) -> list[Any]:

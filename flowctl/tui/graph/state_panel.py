@@ -10,8 +10,11 @@ from typing import NamedTuple
 
 from flowctl.graph import cards
 from flowctl.graph.bottleneck import Limit
+from flowctl.graph.build import DELAY
 from flowctl.graph.labels import rate, span
 from flowctl.graph.live import SILENT, PlugLive, ProcessorLive
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.waits import Wait
 from flowctl.model.networks.flow import (
     Plug,
     Processor,
@@ -91,6 +94,7 @@ class Selected:
             notes.append(
                 Note("◌", text, Tone.WAITING, "", self._keys(("graph.next", "next problem")))
             )
+        notes += map(self._wait, numbers.waits)
         if not notes:
             state = cards.state(numbers)
             keeps_up = "Keeps up" if numbers.rate else cards.without_rate(numbers).capitalize()
@@ -99,6 +103,11 @@ class Selected:
         yield from notes
         if numbers.lock:
             yield Note("◆", numbers.lock, Tone.PLAIN)
+
+    def _wait(self, wait: Wait) -> Note:
+        text = wait.sentence(self.now, with_socket=self.target.name != wait.socket)
+        view = ":approvals" if wait.reason == HoldReason.APPROVAL else ":waits"
+        return Note("◌", text, Tone.WAITING, "", [(view, "list them")])
 
     def _obstacles(self, processor: Processor) -> Iterator[Note]:
         for finding in findings.of_processor(processor)[:1]:
@@ -133,6 +142,9 @@ class Selected:
         return Note("▲", f"Bottleneck: {limit.reason}", Tone.WARN, advice, keys)
 
     def _plug_note(self, plug: Plug, live: PlugLive) -> Note:
+        if live.delay and not live.has_backlog:
+            keys = self._keys(("look.messages", "show the messages")) if live.delayed else []
+            return Note(DELAY, f"{plural(live.delayed, 'message')} delayed", Tone.PLAIN, "", keys)
         if not live.has_backlog:
             flows = bool(live.in_rate or live.out_rate)
             return Note("●", "Messages pass at once" if flows else "Idle", Tone.GOOD)
@@ -183,7 +195,8 @@ class Selected:
         yield "sockets", Span(", ".join(socket.spec.name for socket in sockets), Tone.NAME)
         for socket in sockets:
             yield "schedule", Span(schedule_text(socket.spec.schedule))
-            if any(plug.argument and plug.target == socket.name for plug in inbound):
+            is_fed = any(plug.argument and plug.target == socket.name for plug in inbound)
+            if is_fed or socket.spec.join.field:
                 yield "join", Span(join_text(socket.spec))
         yield "from", Span(", ".join(plug.source for plug in inbound), Tone.NAME)
         yield "to", Span(", ".join(p.target for p in plugs if p.source in names), Tone.NAME)
@@ -247,6 +260,7 @@ def _plug_facts(plug: Plug, live: PlugLive) -> Iterator[tuple[str, Span]]:
     yield "out", Span(f"{rate(live.out_rate)}/s", Tone.OUT)
     yield "carries", Span(f"route {spec.route}" if spec.route else f"each {spec.kind}")
     yield "argument", Span(spec.argument)
+    yield "delay", Span(spec.delay.text)
     yield "gathers", Span(spec.gather)
     yield "limit", Span(plural(live.limit, "message") if live.limit else "")
 

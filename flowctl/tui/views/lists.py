@@ -1,4 +1,4 @@
-"""Simple tables: deployments, sockets, plugs, tasks and schedulers."""
+"""Simple tables: deployments, sockets, plugs, waits, tasks and schedulers."""
 
 from __future__ import annotations
 
@@ -27,6 +27,11 @@ LISTED = (
         "plug",
         "Plugs: connections between sockets",
         "no plugs; in the graph, `C` connects two processors",
+    ),
+    _listing(
+        "wait",
+        "Who waits for what: held calls, joins and delays",
+        "nothing waits for a limit, a decision, a join or a delay",
     ),
     _listing("task", "Tasks: the functions that sockets call"),
     _listing(

@@ -225,7 +225,7 @@ def peek(control: Control, about: Target) -> Peeked:
     seen = queues.peek(control, queue, limit=ROWS)
     held = queue_contents.depths(control, [queue]).get(queue)
     table = in_order(messages(seen, control.clock.now()), _FIRST)
-    return Peeked(queue, board(table), max(len(seen), held.ready + held.delayed if held else 0))
+    return Peeked(queue, board(table), max(len(seen), held.total - held.unacked if held else 0))
 
 
 def _queue_of(control: Control, about: Target) -> str:

@@ -16,7 +16,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import summarize_run
 from flowctl.render.calls.callpage import call_lines
 from flowctl.render.calls.waterfall import KEY, waterfall, with_colored_bar
-from flowctl.services.calls import calls, queued
+from flowctl.services.calls import calls, queued, waits
 from flowctl.services.control import Control
 from flowctl.text.formatting import duration, plural
 from flowctl.tui.core.actions import Action, Group
@@ -93,7 +93,7 @@ class Trace(ListView):
         self._selected = selected = self.grid.key.rpartition("/")[2]
 
         def read(control: Control) -> _Run:
-            found = calls.trace(control, about.name)
+            found = waits.with_held(control, calls.trace(control, about.name))
             table = waterfall(found, width - 4, control.clock.now())
             # At first, the call that the user came from is selected, or else the first failure.
             candidates = [call for call in found if call.id == (selected or about.name)]

@@ -1,0 +1,98 @@
+"""One view of all that waits in the database: held calls, values in joins, and delayed messages."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from msgspec import Struct
+
+from flowctl.model.calls.held_calls import HeldCall, HoldReason
+from flowctl.text.formatting import age, one_line, plural
+
+JOIN, DELAY = "join", "delay"
+"""Reasons beside those of `HoldReason`."""
+REASONS = {
+    HoldReason.APPROVAL.value: "a decision",
+    JOIN: "another value",
+    HoldReason.LIMIT.value: "the limit",
+    HoldReason.FAIR.value: "an executor, in turn",
+    HoldReason.DEBOUNCE.value: "the end of the debounce",
+    HoldReason.RETRY.value: "a retry",
+    DELAY: "the end of a delay",
+}
+"""What calls wait for, in the order of listings."""
+PARTITIONED = (HoldReason.LIMIT, HoldReason.FAIR, HoldReason.DEBOUNCE, HoldReason.RETRY)
+
+
+class WaitGroup(Struct, frozen=True):
+    """The waiting calls of one partition, or the values of one join."""
+
+    name: str
+    """The value of the field; empty for calls without it."""
+    count: int
+    oldest_at: datetime
+
+    @property
+    def label(self) -> str:
+        """Its name in a short text."""
+        return one_line(self.name, 24) if self.name else "(none)"
+
+
+class Wait(Struct, frozen=True, kw_only=True):
+    """The calls of a socket that wait for one reason."""
+
+    network: str
+    socket: str
+    """`processor.socket`."""
+    reason: str
+    """A key of `REASONS`."""
+    count: int
+    oldest_at: datetime | None = None
+    """Unknown for timers."""
+    due_at: datetime | None = None
+    """The next end of a delay or a debounce, or the next timeout."""
+    missing: tuple[str, ...] = ()
+    """join: the arguments that the oldest joins lack."""
+    groups: tuple[WaitGroup, ...] = ()
+    """The partitions with most calls, or the oldest joins by a field; none if payloads are hidden."""
+    is_estimate: bool = False
+    """Whether the groups were counted in a sample."""
+
+    @property
+    def name(self) -> str:
+        """Its name in commands."""
+        return f"{self.socket}@{self.reason}"
+
+    @property
+    def awaited(self) -> str:
+        """What the calls wait for, in words."""
+        return " and ".join(self.missing) or REASONS[self.reason]
+
+    def groups_text(self, most: int = 3) -> str:
+        """Return the first groups: `acme (900), globex (20)`, or the fields of joins."""
+        about = "~" if self.is_estimate else ""
+        return ", ".join(
+            group.label if self.reason == JOIN else f"{group.label} ({about}{group.count:,})"
+            for group in self.groups[:most]
+        )
+
+    def sentence(self, now: datetime, *, with_socket: bool = True) -> str:
+        """Return how many wait, for what, where most of them, and since when."""
+        noun = plural(self.count, "value" if self.reason == JOIN else "call")
+        place = f" at {self.socket}" if with_socket else ""
+        parts = [f"{noun}{place} {'waits' if self.count == 1 else 'wait'} for {self.awaited}"]
+        if groups := self.groups_text():
+            kind = "partition" if len(self.groups) == 1 else "partitions"
+            parts.append(f"{'first' if self.reason == JOIN else kind} {groups}")
+        if self.oldest_at:
+            parts.append(f"oldest {age(self.oldest_at, now)}")
+        if self.due_at:
+            event = "timeout" if self.reason in (JOIN, HoldReason.APPROVAL) else "due"
+            parts.append(f"next {event} {age(self.due_at, now) if self.due_at > now else 'now'}")
+        return "; ".join(parts)
+
+
+def held_text(call: HeldCall, now: datetime) -> str:
+    """Return why a call is held, in which partition, and since when."""
+    partition = f" in partition {one_line(call.partition, 40)}" if call.partition else ""
+    return f"held for {age(call.since, now)}{partition}: waits for {REASONS[call.reason]}"

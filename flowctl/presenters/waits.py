@@ -1,0 +1,24 @@
+"""Listings and details of what waits in the database."""
+
+from __future__ import annotations
+
+from flowctl.presenters.selection import Page, Selection
+from flowctl.render.basics.table import Sheet, Table
+from flowctl.render.calls import waits as wait_views
+from flowctl.services.calls import waits
+from flowctl.services.control import Control
+
+_GROUPS = 100
+"""Partitions or joins in the details of a wait."""
+
+
+def _waits(control: Control, which: Selection) -> Table:
+    found = waits.list_waits(control, which.network, which.processor)
+    return wait_views.waits(found, control.clock.now())
+
+
+def _wait(control: Control, name: str) -> Sheet:
+    return wait_views.wait_sheet(waits.find(control, name, groups=_GROUPS), control.clock.now())
+
+
+PAGES = {"wait": Page(_waits, _wait)}

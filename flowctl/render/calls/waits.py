@@ -1,0 +1,44 @@
+"""Tables of what waits in the database."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+
+from flowctl.model.calls.waits import JOIN, Wait
+from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, builtin, number
+from flowctl.render.networks.flow_tables import properties
+from flowctl.text.formatting import age
+
+_TOTALS = (
+    *attributes("socket reason"),
+    Field("count", show=number, right=True, title="CALLS"),
+    Field("awaited", title="WAIT FOR"),
+    Field("oldest_at", show=age, title="OLDEST"),
+    Field("due_at", show=age, title="NEXT DUE"),
+    Field("network", wide=True),
+)
+_GROUP = Field("count", show=number, right=True, title="CALLS"), _TOTALS[4]
+
+
+def waits(found: Sequence[Wait], now: datetime) -> Table:
+    """Return the table of waits; its documents have the groups with their numbers."""
+    fields = (
+        *_TOTALS,
+        Field("partitions", lambda wait: wait.groups_text(), title="PARTITIONS / FIELDS"),
+    )
+    table = build("waits", fields, found, now)
+    for document, wait in zip(table.items, found, strict=True):
+        document |= {"partitions": builtin(wait.groups), "is_estimate": wait.is_estimate}
+    return table
+
+
+def wait_sheet(wait: Wait, now: datetime) -> Sheet:
+    """Return everything about one wait, with its partitions or its oldest joins."""
+    column, title = "partition", f"Partitions with most calls{', estimated' * wait.is_estimate}"
+    if wait.reason == JOIN:
+        column, title = "field", "Oldest joins"
+    fields = (Field(column, lambda group: group.name or group.label), *_GROUP)
+    groups = ((title, build("partitions", fields, wait.groups, now)),) if wait.groups else ()
+    (document,) = waits([wait], now).items
+    return Sheet("wait", wait.name, properties(_TOTALS, wait, now), document, groups)

@@ -1,0 +1,193 @@
+"""Reads held calls, values in joins and timers as one view, and takes held calls out for users.
+
+Totals read only indexes. Partitions are counted in the table, so of very many calls only a sample is read.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import datetime
+from typing import Any, NamedTuple
+
+from peewee import SQL, fn
+
+from flowctl.model.calls.held_calls import HoldReason
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.held_calls import remove_held
+from flowctl.state.calls.outbox import put
+from flowctl.state.calls.timers import cancelled_names
+from flowctl.state.db.bulk_sql import chunks, look_up
+from flowctl.state.db.database import Database, Repository, reading, writing
+from flowctl.state.db.fields import moment
+from flowctl.state.db.rows import select, update
+from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, SlotRow
+
+_MOST_COUNTED = 200_000
+"""Calls of a socket whose partitions are counted exactly."""
+_STEPS = (11, 23, 47, 97, 499, 4999)
+"""A sample has every n-th call; primes, so that partitions which take turns are all in it."""
+_IS_HELD = "reason <> 'ended' AND reason <> 'running'"
+_HELD = (
+    "SELECT socket, reason, COUNT(*), MIN(seq) FROM held_call"
+    f" WHERE socket = {{0}} AND {_IS_HELD} GROUP BY socket, reason"
+)
+_SINCE = "SELECT seq, since FROM held_call WHERE seq = {0}"
+_DUE = (
+    "SELECT socket, reason, due_at FROM held_call"
+    " WHERE socket = {0} AND due_at IS NOT NULL AND reason || '' = {1} ORDER BY due_at LIMIT 1"
+)
+_HAS_DUE_TIME = (HoldReason.APPROVAL, HoldReason.DEBOUNCE, HoldReason.RETRY)
+_VALUES = "SELECT socket, COUNT(*) FROM slot WHERE socket = {0} GROUP BY socket"
+_UNUSED_VALUES = (
+    "SELECT socket, COUNT(*) FROM slot WHERE socket = {0} AND"
+    f" (SELECT status FROM call WHERE id = call_id) = '{CallStatus.WAITING}' GROUP BY socket"
+)
+_TIMERS = (
+    "SELECT queue, attempt > 1, COUNT(*), MIN(due_at) FROM timer WHERE queue = {0} GROUP BY 1, 2"
+)
+_CANCELLED = [
+    f"SELECT call_id, socket FROM held_call WHERE {where} AND {_IS_HELD}"
+    for where in (
+        "call_id = {0}",
+        "run_id = {0} AND run_id <> call_id",
+        "canvas = {0} AND canvas <> ''",
+    )
+]
+
+
+class Total(NamedTuple):
+    """The number of calls that wait for one reason."""
+
+    place: str
+    """The queue of timers; else `network.processor.socket`."""
+    reason: str
+    calls: int
+    oldest_at: datetime | None = None
+    due_at: datetime | None = None
+
+
+class Waits(Repository):
+    """All that waits in the database. Sockets are `network.processor.socket`."""
+
+    @reading
+    def totals(
+        self, sockets: Iterable[str], queues: Iterable[str], latest: Iterable[str] = ()
+    ) -> list[Total]:
+        """Count what waits at sockets and for queues; the joins of `latest` also keep values that were used."""
+        database, looks, kept = self.database, {(s,) for s in sockets}, {(s,) for s in latest}
+        values = look_up(database, _VALUES, sorted(looks - kept))
+        values += look_up(database, _UNUSED_VALUES, sorted(kept))
+        timers = look_up(database, _TIMERS, [(queue,) for queue in queues])
+        return [
+            *_held_totals(database, sorted(looks)),
+            *(Total(socket, JOIN, count) for socket, count in values),
+            *(
+                Total(
+                    queue, HoldReason.RETRY.value if is_retry else DELAY, count, None, moment(due)
+                )
+                for queue, is_retry, count, due in timers
+            ),
+        ]
+
+    @reading
+    def partitions(
+        self, socket: str, reason: str, total: int, limit: int
+    ) -> tuple[list[WaitGroup], bool]:
+        """Return the partitions with most of the `total` calls, and whether their numbers are estimates.
+
+        Raises:
+            StateDenied: payloads are hidden.
+        """
+        row, number, step = HeldCallRow, fn.COUNT(SQL("*")), 1
+        where = [row.socket == socket, row.reason == reason]
+        if total > _MOST_COUNTED:
+            step = next((n for n in _STEPS if total / n < _MOST_COUNTED / 4), _STEPS[-1])
+            where.append(SQL(f"seq / {step} * {step} = seq"))
+        since = fn.MIN(row.since).coerce(False)
+        query = row.select(row.partition, number, since).where(*where).group_by(row.partition)
+        rows = self.database.rows(query.order_by(number.desc(), since).limit(limit))
+        return [WaitGroup(name, count * step, moment(at)) for name, count, at in rows], step > 1
+
+    @reading
+    def held_ids(self, queue: str, limit: int = 0, offset: int = 0) -> list[str]:
+        """Return the held calls that came from a queue, or the first `limit`, oldest first."""
+        row = HeldCallRow
+        first = row.select(row.seq).where(row.queue == queue, SQL(_IS_HELD))
+        # The sum keeps the planner from reading all rows in their order.
+        first = first.order_by(row.seq + 0).limit(limit).offset(offset) if limit else first
+        rows = select(self.database, [row.call_id], row.seq.in_(first), order=[row.seq])
+        return [call_id for (call_id,) in rows]
+
+    @reading
+    def oldest_joins(self, socket: str, limit: int) -> list[str]:
+        """Return the keys of the oldest values that wait at a socket."""
+        status = CallRow.select(CallRow.status).where(CallRow.id == SlotRow.call_id)
+        where = SlotRow.socket == socket, fn.EXISTS(status.where(_is_waiting()))
+        rows = select(self.database, [SlotRow.key], *where, order=[SlotRow.seq], limit=limit)
+        return list(dict.fromkeys(key for (key,) in rows))
+
+    @reading
+    def joins_of(self, calls: Sequence[str]) -> list[tuple[str, str, str]]:
+        """Return the call, the socket and the key of those of these calls whose values are in a join."""
+        query = "SELECT call_id, socket, key FROM slot WHERE call_id = {0}"
+        return list(look_up(self.database, query, [(call,) for call in calls]))
+
+    @reading
+    def queue_of(self, call_id: str) -> str:
+        """Return the queue of a call that is held, or was taken by a worker; empty for others."""
+        query = "SELECT queue FROM held_call WHERE call_id = {0} AND reason <> 'ended'"
+        return next((queue for (queue,) in look_up(self.database, query, [(call_id,)])), "")
+
+    @reading
+    def holds_calls(self) -> bool:
+        """Return whether any call is held, or was taken from the held calls."""
+        return bool(select(self.database, [HeldCallRow.seq], limit=1))
+
+    @reading
+    def holds_run(self, run_id: str) -> bool:
+        """Return whether a call that a run has sent is held, or was taken from the held calls."""
+        query = "SELECT 1 FROM held_call WHERE run_id = {0} AND run_id <> call_id LIMIT 1"
+        return bool(look_up(self.database, query, [(run_id,)]))
+
+    @reading
+    def cancelled(self, keys: Iterable[str]) -> list[str]:
+        """Return the held calls that belong to cancelled calls, runs and canvases, given as for `Timers.expedite`."""
+        found: dict[str, None] = {}
+        for network, calls, groups in cancelled_names(keys):
+            for query, names in zip(_CANCELLED, (calls + groups, groups, groups), strict=True):
+                rows = look_up(self.database, query, [(name,) for name in names])
+                found |= {id_: None for id_, at in rows if network in ("", at.partition(".")[0])}
+        return list(found)
+
+    @writing
+    def take_out(self, ids: Sequence[str], target: str | None = "") -> list[Outgoing]:
+        """Move held calls to the outbox, for a queue or for those that they came from; return their messages.
+
+        With the target None they are deleted.
+        """
+        calls = remove_held(self.database, ids)
+        approvals = [call.message.id for call in calls if call.reason is HoldReason.APPROVAL]
+        for some in chunks(approvals):  # from now on they end like any queued call
+            where = [CallRow.id.in_(some), _is_waiting()]
+            update(self.database, CallRow, where, status=CallStatus.QUEUED)
+        back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
+        if target is not None:
+            put(self.database, [(outgoing.message.id, outgoing) for outgoing in back])
+        return back
+
+
+def _is_waiting() -> Any:
+    # The concatenation keeps the planner from using the index of all waiting calls.
+    return CallRow.status.concat("") == CallStatus.WAITING.value
+
+
+def _held_totals(database: Database, sockets: Sequence[tuple[str]]) -> Iterator[Total]:
+    rows = look_up(database, _HELD, sockets)
+    since = dict(look_up(database, _SINCE, [(first,) for *_, first in rows]))
+    timed = [(socket, reason) for socket, reason, *_ in rows if reason in _HAS_DUE_TIME]
+    due = {(socket, reason): moment(at) for socket, reason, at in look_up(database, _DUE, timed)}
+    for socket, reason, count, first in rows:
+        oldest = moment(since[first]) if first in since else None
+        yield Total(socket, reason, count, oldest, due.get((socket, reason)))
