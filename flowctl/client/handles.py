@@ -6,9 +6,9 @@ A handle only needs the ID of the call; `Flow.handle` returns one in any process
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic
 
@@ -51,6 +51,8 @@ class Trace:
     """All calls of a run; `str` returns the tree that `flowctl trace` prints."""
 
     calls: tuple[Call, ...]
+    waits: Mapping[str, str] = field(default_factory=dict)
+    """What its waiting calls wait for, by ID."""
 
     def __iter__(self) -> Iterator[Call]:
         return iter(self.calls)
@@ -59,7 +61,7 @@ class Trace:
         return len(self.calls)
 
     def __str__(self) -> str:
-        return trace_text(self.calls)
+        return trace_text(self.calls, waits=self.waits)
 
 
 def recorded_call(call_id: str) -> RecordedCall:
@@ -276,7 +278,10 @@ class Handle(Generic[T_co]):
         Raises:
             NotFound: no call of the run is recorded yet.
         """
-        return Trace(tuple(calls.trace(self._session.control, self.id)))
+        from flowctl.services.calls import queued, waits  # their imports take time
+
+        found = queued.run(self._session.control, self.id)
+        return Trace(tuple(found), waits.explain(self._session.control, found))
 
     def cancel(self, *, run: bool = False) -> bool:
         """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`.

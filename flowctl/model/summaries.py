@@ -45,6 +45,8 @@ class QueueRow(Struct, frozen=True):
     """The socket that a plug leads to; the name of the plug may contain a former one, or none."""
     delayed: int | None = None
     """Messages that wait for a delay or a retry."""
+    held_calls: int | None = None
+    """Messages that wait in the database for their partition, their turn or a decision."""
 
     @property
     def due(self) -> int:
@@ -53,8 +55,8 @@ class QueueRow(Struct, frozen=True):
 
     @property
     def held(self) -> int:
-        """The known number of messages, including those being processed and delayed ones."""
-        return self.due + (self.delayed or 0)
+        """The known number of messages, including those being processed, delayed and held ones."""
+        return self.due + (self.delayed or 0) + (self.held_calls or 0)
 
     @property
     def reader(self) -> str:

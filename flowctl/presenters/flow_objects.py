@@ -5,7 +5,12 @@ A page imports what only it needs, since a listing spends most of its time on im
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
 from flowctl.model.networks.embedding import with_totals
+from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
 from flowctl.presenters.selection import Page, Selection
 from flowctl.render.basics.table import Sheet, Table
@@ -53,6 +58,7 @@ def _processor(control: Control, name: str) -> Sheet:
     which = events.EventQuery(kind="processor", object=found.name, network=found.network)
     recorded = events.newest(control, which, limit=10)
     tables = (
+        *_waits(control, own),
         ("Deployments", fleet_views.deployments(claims, now)),
         ("Workers", fleet_views.workers(servers, now)),
         ("Events", traffic_views.events(recorded, now)),
@@ -77,6 +83,7 @@ def _socket(control: Control, name: str) -> Sheet:
     waiting = join_views.joins(joins.of_socket(control, found), now)
     moving = _levels(control, found.network, found.queue, dead_queue(found.queue))
     sheet = flow_views.socket_sheet(found, all_plugs, now, waiting, moving)
+    sheet = replace(sheet, tables=(*sheet.tables, *_waits(control, [found])))
     if found.spec.webhook is None:
         return sheet
     from flowctl.render.cluster.health import with_findings
@@ -84,6 +91,15 @@ def _socket(control: Control, name: str) -> Sheet:
 
     refused = refused_deliveries(control, found.network)
     return with_findings(sheet, [finding for finding in refused if finding.name == found.name])
+
+
+def _waits(control: Control, own: Sequence[Socket]) -> list[tuple[str, Table]]:
+    """Return the table of what waits at these sockets of one network, if anything does."""
+    from flowctl.render.calls.waits import waits
+    from flowctl.services.calls.waits import of_sockets
+
+    found = of_sockets(control, own, control.store.flows.plugs(own[0].network)) if own else []
+    return [("Waits", waits(found, control.clock.now()))] if found else []
 
 
 def _levels(control: Control, network: str, *names: str) -> Table:

@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.streams import Streams
     from flowctl.state.calls.timers import Timers
     from flowctl.state.calls.unrun_calls import UnrunCalls
+    from flowctl.state.calls.waits import Waits
     from flowctl.state.db.change_notifications import ChangeListener
     from flowctl.state.db.database import Database
     from flowctl.state.disk_space import DiskSpace
@@ -110,6 +111,8 @@ class Traffic:
     """Decisions about the calls that approvals hold."""
     streams: Streams = _repository("calls.streams", "Streams")
     """Values that streams have passed on."""
+    waits: Waits = _repository("calls.waits", "Waits")
+    """One view of held calls, values in joins and timers."""
     owners: CallOwners = _repository("calls.call_owners", "CallOwners")
     """Which worker runs a call, and the messages of long calls."""
     cancels: Cancels = _repository("calls.cancels", "Cancels")

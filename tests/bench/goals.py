@@ -82,9 +82,12 @@ def ratio(one: str, other: str) -> Value:
 
 def worst(*names: str) -> Value:
     """Take the largest; none where one is missing."""
+    return _largest(*map(of, names))
 
+
+def _largest(*values: Value) -> Value:
     def value(figures: Figures) -> float | None:
-        found = [figures.get(name) for name in names]
+        found = [read(figures) for read in values]
         known = [item for item in found if item is not None]
         return max(known) if known and len(known) == len(found) else None
 
@@ -209,6 +212,8 @@ GOALS = (
     Goal("7g", "CPU use of this agent, of one core", _unused_figure("% of a cpu"), 2, unit="%"),
     Goal("7h", "time from the first call of such a processor to its result", _unused_figure("first call, ms"), 150, unit="ms"),
     Goal("7i", "additional memory of schedulerd after the first tenth of 5,000,000 calls", _scheduler_growth, FLAT, unit="%"),
+    Goal("7j", "CPU use of daemons, worker and database with 100,000 waiting runs, compared with none", _largest(*(ratio(f"waits/{n}/with waiting runs, % of a cpu", f"waits/{n}/without waiting runs, % of a cpu") for n in (EMBEDDED, OURS))), 1.5, unit="x"),
+    Goal("7k", "waiting runs that use an executor, or are lost by retention, a restart or a restore", worst(*(f"waits/{n}/{what}" for n in (EMBEDDED, OURS) for what in ("busy executors", "lost by retention and a restart", "lost by a restore"))), 0),
     Goal("8a", "run time of `flowctl ls`, compared with starting Python", of("startup/commands/ls, times bare Python"), 12, unit="x"),
     Goal("8b", "run time of `flowctl --help`, compared with starting Python", of("startup/commands/--help, times bare Python"), 12, unit="x"),
     Goal("8c", "run time of a completion in the shell, compared with starting Python", of("startup/commands/completion, times bare Python"), 12, unit="x"),

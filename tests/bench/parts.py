@@ -27,6 +27,7 @@ from tests.bench import (
     typed,
     unused,
     waiting,
+    waits,
     workers,
 )
 from tests.bench.figures import Notes
@@ -58,6 +59,7 @@ PARTS = {
     "typed": Part(typed.measure, "a typed call beside a plain one"),
     "streams": Part(streams.measure, "the first value; a file of 2 GB, row by row", limit=3600.0),
     "batches": Part(batches.measure, "batches beside direct calls and Ray Serve"),
+    "waits": Part(waits.measure, "100,000 waiting runs beside none"),
     "unused": Part(unused.measure, "processors that nobody calls", limit=3600.0),
     "api": Part(api.measure, "the HTTP API beside the Python client"),
     "containers": Part(containers.measure, "functions in containers beside the same on the host"),

@@ -99,6 +99,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
         "batches": batches(figures),
         "streams": by_pair(figures, "streams", "what is measured", str),
+        "waits": by_pair(figures, "waits", "100,000 runs in delays and joins"),
         "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
         "workers": workers(figures),
         "endurance": endurance(figures),

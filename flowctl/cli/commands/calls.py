@@ -40,7 +40,7 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
 from flowctl.render.calls.traces import trace_document, trace_text
-from flowctl.services.calls import balancing, calls, canvases, queued, replays, streams
+from flowctl.services.calls import balancing, calls, canvases, queued, replays, streams, waits
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
@@ -374,12 +374,13 @@ def trace(
     with session.control() as control:
         found = queued.run(control, name.removeprefix("run/").removeprefix("call/"))
         again, values = replays.of_run(control, found), queued.large_results(control, found)
+        reasons = waits.explain(control, found)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit(trace_text(found, ascii_only=ascii_only, again=again, results=values))
+        emit(trace_text(found, ascii_only=ascii_only, again=again, results=values, waits=reasons))
     elif session.flags.output is OutputFormat.JSONL:
         show_lines(map(builtin, found), session.flags)
     elif session.flags.output is OutputFormat.CSV:
-        show_rows(trace_document(found)["calls"], session.flags)
+        show_rows(trace_document(found, waits=reasons)["calls"], session.flags)
     else:
         names = (f"call/{call.id}" for call in found)
-        show_object("trace", trace_document(found, again), session.flags, names)
+        show_object("trace", trace_document(found, again, reasons), session.flags, names)

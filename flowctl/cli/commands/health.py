@@ -29,6 +29,7 @@ from flowctl.text.formatting import harmless, plural
 status_app = command_app()
 why_app = command_app()
 doctor_app = command_app()
+_MOST_WAITS = 3
 
 
 @status_app.command(name="status", epilog="flowctl status")
@@ -59,6 +60,11 @@ def _page(session: Session, found: Status, now: datetime) -> str:
         f"queues     {_count(found.ready)} waiting{delayed}, {_dead(found.dead)}",
         f"calls      {found.failed:,} failed on record",
     ]
+    waits = sorted(found.waits, key=lambda wait: -wait.count)
+    texts = [harmless(wait.sentence(now)) for wait in waits[:_MOST_WAITS]]
+    if more := waits[_MOST_WAITS:]:
+        texts.append(f"{sum(wait.count for wait in more):,} more: flowctl ls waits")
+    lines += [f"{'' if number else 'waits':<11}{text}" for number, text in enumerate(texts)]
     parts = ["\n".join(lines) + "\n"]
     parts.append(grid(fleet_views.agents(found.agents, now), session.flags))
     parts.append(grid(flow_views.processors(found.processors, now), session.flags))

@@ -176,6 +176,7 @@ QUEUES = (
     Field("unacked", show=number, right=True),
     Field("consumers", show=number, right=True),
     Field("delayed", show=number, right=True),
+    Field("held_calls", show=number, right=True, title="HELD"),
     Field("reason"),
 )
 

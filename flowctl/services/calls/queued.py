@@ -16,15 +16,17 @@ from flowctl.errors import Denied, NotFound, StateDenied, TimedOut
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Result
-from flowctl.model.calls.messages import Failure, Timer
+from flowctl.model.calls.held_calls import HeldQuery
+from flowctl.model.calls.messages import Failure, Message, Timer
 from flowctl.model.calls.values import Value
+from flowctl.model.calls.waits import held_text
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId, is_id
 from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
 from flowctl.services import waiting
-from flowctl.services.calls import calls
+from flowctl.services.calls import calls, waits
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.monitoring import events
@@ -49,7 +51,7 @@ class QueuedCall(Struct, frozen=True, kw_only=True):
 
     call: Call
     waits: str = ""
-    """Where it waits, and why; empty for a recorded call."""
+    """Where it waits, and why; empty if it runs or has ended."""
     given: Value | None = None
 
 
@@ -65,14 +67,31 @@ def find(control: Control, name: str) -> QueuedCall:
         if not is_id(name):
             raise
     else:  # a call that a function sent is on record during its delay
-        timer = _timer_of(control, call.id) if call.status is CallStatus.QUEUED else None
-        return _find_delayed(control, timer) if timer else QueuedCall(call=call)
+        if call.status is CallStatus.QUEUED and (timer := _timer_of(control, call.id)):
+            return _find_delayed(control, timer)
+        return QueuedCall(call=call, waits=waits.explain(control, [call]).get(call.id, ""))
     if (account := control.store.accounts.cached) and account.role is Role.CALLER:
         raise NotFound("call", name, remedy=UNSEARCHED)
-    # In the order in which a message moves: timer, outbox, queue, record. So none is missed on its way.
+    # In the order in which a message moves: timer, outbox, queue, held call, record. So none is missed on its way.
     if timer := _timer_of(control, name):
         return _find_delayed(control, timer)
-    return _search(control, name)
+    return _find_held(control, name) or _search(control, name)
+
+
+def _find_held(control: Control, name: str) -> QueuedCall | None:
+    """Return a call that is held, or that a worker has taken from the held calls."""
+    queue = ""
+    with suppress(StateDenied):  # an account that may only call
+        queue = control.store.traffic.waits.queue_of(name)
+    if not queue:
+        return None
+    for held in waits.held_calls(control, HeldQuery(ids=[name])):
+        given = held.message if held.message.content_type else None
+        text = held_text(held, control.clock.now())
+        return QueuedCall(call=waits.call_of_held(held), waits=text, given=given)
+    message = Message.first(CallId(name), Value(b"", ""))
+    place = QueuePosition(queue=queue, message=message, delivered=True)
+    return structs.replace(_describe_queued(control, place, None), given=None)
 
 
 def _search(control: Control, name: str) -> QueuedCall:
@@ -95,6 +114,8 @@ def _search(control: Control, name: str) -> QueuedCall:
             place, remedy = None, UNSEARCHED
         if place:
             return _describe_queued(control, place, rows.get(place.queue))
+        if held := _find_held(control, name):
+            return held
         if call := _await_record(control, name, 0.0 if outside else timeout):
             return QueuedCall(call=call)
         if outside:
@@ -113,10 +134,11 @@ def _timer_of(control: Control, call_id: str) -> Timer | None:
 
 
 def delay_of(control: Control, call_id: str) -> str:
-    """Return a sentence about a call that waits for its delay; empty if it does not."""
+    """Return a sentence about a call that is delayed or held; empty if it is not."""
     timer = control.store.timers.find(call_id, with_payload=False)
     if timer is None or is_trash(timer.queue):
-        return ""
+        held = waits.held_calls(control, HeldQuery(ids=[call_id]))
+        return f"the call is {held_text(held[0], control.clock.now())}" if held else ""
     return f"the call is delayed until {clock_time(timer.due_at, 'seconds')}"
 
 
@@ -168,7 +190,7 @@ def run(control: Control, name: str) -> list[Call]:
         NotFound: there is neither such a run nor such a call.
     """
     try:
-        return calls.trace(control, name)
+        return waits.with_held(control, calls.trace(control, name))
     except NotFound:
         return [find(control, name).call]
 
@@ -192,15 +214,15 @@ def _describe_queued(control: Control, place: QueuePosition, row: QueueRow | Non
     message = place.message
     network = row.network if row else place.queue.partition(".")[0]
     socket = _socket(control, place.queue, row, network)
-    status, waits = _status_in_queue(control, place, row, network, socket)
+    status, why = _status_in_queue(control, place, row, network, socket)
     failure = None
     if status in (CallStatus.FAILED, CallStatus.CANCELLED):
-        failure = Failure(type=message.reason or status, message=waits)
+        failure = Failure(type=message.reason or status, message=why)
     call = call_of(
         message, network=network, socket=socket, status=status, worker="", agent="", outputs=0,
         failure=failure,
     )  # fmt: skip
-    return QueuedCall(call=call, waits=waits, given=Value(message.body, message.content_type))
+    return QueuedCall(call=call, waits=why, given=Value(message.body, message.content_type))
 
 
 def _socket(control: Control, queue: str, row: QueueRow | None, network: str) -> str:

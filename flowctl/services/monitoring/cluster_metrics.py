@@ -24,6 +24,7 @@ from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import GONE, AgentStatus, CallStatus
 from flowctl.planning.desired_concurrency import target_concurrency
+from flowctl.services.calls import waits
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.queues import queue_contents, queues
@@ -53,6 +54,7 @@ class ClusterMetrics(Collector):
         yield from _calls(processors, control.store.call_totals.read())
         yield from _processors(processors, control.store.fleet.workers())
         yield from _queues(control)
+        yield from _waits(control)
         yield _gauge(
             "alert_active",
             "Active alerts of flowctl",
@@ -156,6 +158,19 @@ def _queues(control: Control) -> Iterator[Metric]:
         yield _gauge("queue_unacknowledged_messages", text, _QUEUE, unacked)
     letters = ((values, depth.ready) for values, depth, is_dead in known if is_dead)
     yield _gauge("queue_dead_letters", "Messages of failed calls", _QUEUE, letters)
+
+
+def _waits(control: Control) -> Iterator[Metric]:
+    flows, now = control.store.flows, control.clock.now()
+    found = [
+        ((wait.network, wait.socket.partition(".")[0], wait.socket, wait.reason), wait)
+        for wait in waits.of_sockets(control, flows.sockets(), flows.plugs(), groups=0)
+    ]
+    labels = (*_PROCESSOR, "socket", "reason")
+    text = "Calls that are held, delayed or in a join"
+    yield _gauge("waiting_calls", text, labels, ((values, wait.count) for values, wait in found))
+    ages = ((values, (now - w.oldest_at).total_seconds()) for values, w in found if w.oldest_at)
+    yield _gauge("oldest_wait_seconds", "Time that the oldest of them has waited", labels, ages)
 
 
 def _agents(agents: Sequence[Agent]) -> Iterator[Metric]:

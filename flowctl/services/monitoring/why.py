@@ -17,6 +17,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.planning import findings
 from flowctl.planning.health import progress
+from flowctl.services.calls import waits
 from flowctl.services.cluster import fleet, locks, processors, running_calls
 from flowctl.services.control import Control
 from flowctl.services.monitoring import blocked_messages, checks, queue_rates
@@ -136,6 +137,11 @@ def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Findin
         if row.delayed:
             text = f"{plural(row.delayed, 'message')} in {row.name} delayed, or before a retry"
             yield findings.about_queue(row.name, name, text, f"flowctl queue peek {row.name}")
+    for wait in waits.list_waits(seen.control, processor.network, name):
+        if wait.oldest_at:  # not only timers
+            text = wait.sentence(seen.control.clock.now())
+            remedy = f"flowctl show wait {wait.name}"
+            yield findings.about(processor, text, remedy, severity=Severity.NOTICE)
     limit = blocked_messages.rate_limit(processor)
     if limit and any(row.due for row in rows):
         yield limit

@@ -1,4 +1,4 @@
-"""The content of queues as users see it: the messages at the broker, followed by the delayed ones.
+"""The content of queues as users see it: held calls, the messages at the broker, and the delayed ones.
 
 The functions are those of `Broker`. For accounts that may only publish, the scheduler calls them.
 Calls end when their messages are deleted, and are reopened when these return from the trash.
@@ -16,7 +16,7 @@ from flowctl.errors import NotFound, PublishFailed
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.naming import DEAD, is_trash
 from flowctl.services.control import Control
-from flowctl.services.queues import unrun_calls
+from flowctl.services.queues import held_calls, unrun_calls
 
 PAGE = 500
 """Delayed messages that are read at once."""
@@ -37,11 +37,23 @@ def depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
 
 
 def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
-    """Return ready messages, oldest first, and then delayed ones by their due time.
+    """Return held and then ready messages, oldest first, and then delayed ones by their due time.
 
     Raises:
         NotFound: there is no such queue.
     """
+    count = (
+        0
+        if _is_requested(control)
+        else control.store.traffic.held.depths([queue]).get(queue, (0,))[0]
+    )
+    held = held_calls.peek(control, queue, limit, offset) if offset < count else []
+    if len(held) >= limit:
+        return held
+    return held + _peek_queued(control, queue, limit - len(held), max(0, offset - count))
+
+
+def _peek_queued(control: Control, queue: str, limit: int, offset: int) -> list[Message]:
     found: list[Message] = []
     with _unless_only_delayed(control, queue):
         found = control.broker.peek(queue, limit=limit, offset=offset)
@@ -59,6 +71,12 @@ def browse(control: Control, queue: str) -> Iterator[list[Message]]:
     Raises:
         NotFound: there is no such queue.
     """
+    if not _is_requested(control):
+        yield from held_calls.pages(control, queue)
+    yield from _browse_queued(control, queue)
+
+
+def _browse_queued(control: Control, queue: str) -> Iterator[list[Message]]:
     with _unless_only_delayed(control, queue):
         yield from control.broker.browse(queue)
     if not _is_requested(control):
@@ -105,9 +123,11 @@ def end_trashed(control: Control, trash: str) -> None:
 
 
 def _move(control: Control, source: str, target: str, ids: Sequence[str] | None, limit: int) -> int:
-    count = 0
+    count = 0 if _is_requested(control) else held_calls.move(control, source, target, ids, limit)
+    if limit and count >= limit:
+        return count
     with _unless_only_delayed(control, source):
-        count = control.broker.move(source, target, ids=ids, limit=limit)
+        count += control.broker.move(source, target, ids=ids, limit=limit and limit - count)
     if (limit and count >= limit) or _is_requested(control):
         return count
     left = limit - count if limit else 0
@@ -115,7 +135,7 @@ def _move(control: Control, source: str, target: str, ids: Sequence[str] | None,
 
 
 def purge(control: Control, queue: str) -> int:
-    """Delete all ready and delayed messages and return their number.
+    """Delete all held, ready and delayed messages and return their number.
 
     Raises:
         NotFound: there is no such queue.
@@ -126,7 +146,7 @@ def purge(control: Control, queue: str) -> int:
     count += _remove_delayed(control, queue)
     # Workers may have received the first ones meanwhile.
     unrun_calls.end_purged(control, queue, [found[max(0, len(found) - count) :]])
-    return count
+    return count + _remove_held(control, queue)
 
 
 def remove(control: Control, queue: str, ids: Sequence[str]) -> int:
@@ -144,7 +164,7 @@ def remove(control: Control, queue: str, ids: Sequence[str]) -> int:
         message for message in found if message.id in (named if message.delayed_until else ready)
     ]
     unrun_calls.end_purged(control, queue, [gone])
-    return count
+    return count + _remove_held(control, queue, ids)
 
 
 def delete_all(control: Control, queues: Iterable[str]) -> int:
@@ -160,7 +180,7 @@ def _without_bodies(control: Control, queue: str) -> list[Message]:
     """Return the messages whose calls end if they are deleted from a queue; those in the trash have ended."""
     if _is_requested(control) or is_trash(queue):
         return []
-    pages = browse(control, queue)
+    pages = _browse_queued(control, queue)
     return [
         structs.replace(message, body=b"", content_type="") for page in pages for message in page
     ]
@@ -168,6 +188,10 @@ def _without_bodies(control: Control, queue: str) -> list[Message]:
 
 def _remove_delayed(control: Control, queue: str, ids: Sequence[str] | None = None) -> int:
     return 0 if _is_requested(control) else control.store.timers.remove(queue, ids)
+
+
+def _remove_held(control: Control, queue: str, ids: Sequence[str] | None = None) -> int:
+    return 0 if _is_requested(control) else held_calls.delete(control, queue, ids)
 
 
 def _is_requested(control: Control) -> bool:

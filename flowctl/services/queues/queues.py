@@ -114,7 +114,12 @@ def model_queue_names(control: Control) -> set[str]:
 
 def _with_depth(row: QueueRow, held: Depth) -> QueueRow:
     return structs.replace(
-        row, ready=held.ready, unacked=held.unacked, consumers=held.consumers, delayed=held.delayed
+        row,
+        ready=held.ready,
+        unacked=held.unacked,
+        consumers=held.consumers,
+        delayed=held.delayed,
+        held_calls=held.held,
     )
 
 
@@ -169,7 +174,7 @@ def _only(found: Sequence[str], word: str, known: Sequence[str]) -> str:
 
 
 def peek(control: Control, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
-    """Return messages of a queue, oldest first and delayed ones last, without removing them.
+    """Return messages of a queue, held ones first and delayed ones last, without removing them.
 
     A queue that does not exist yet is empty.
     """
@@ -307,7 +312,7 @@ def move(control: Control, source: str, target: str, ids: Sequence[str], *, limi
 def _few(control: Control, queue: str, limit: int) -> list[str]:
     """Return the IDs of the messages to move, for changes of users up to `MOST_KNOWN` messages."""
     depth = queue_contents.depths(control, [queue]).get(queue, Depth())
-    count = depth.ready + depth.delayed
+    count = depth.total - depth.unacked
     if control.author is None or min(count, limit or count) > MOST_KNOWN:
         return []
     return [message.id for message in all_messages(control, queue, limit)]
