@@ -6,9 +6,10 @@ A handle only needs the ID of the call; `Flow.handle` returns one in any process
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic
 
 from flowctl.client.durations import Duration, timeout_seconds
@@ -16,6 +17,7 @@ from flowctl.client.session import ClientSession
 from flowctl.client.values import value_of
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, Malformed, NotFound, Refused, TimedOut, Unavailable
+from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
@@ -23,7 +25,7 @@ from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.render.calls.traces import trace_text
-from flowctl.services.calls import calls, cancellations, streams
+from flowctl.services.calls import approvals, calls, cancellations, streams
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.calls.results import RecordedCall
@@ -49,6 +51,8 @@ class Trace:
     """All calls of a run; `str` returns the tree that `flowctl trace` prints."""
 
     calls: tuple[Call, ...]
+    waits: Mapping[str, str] = field(default_factory=dict)
+    """What its waiting calls wait for, by ID."""
 
     def __iter__(self) -> Iterator[Call]:
         return iter(self.calls)
@@ -57,7 +61,7 @@ class Trace:
         return len(self.calls)
 
     def __str__(self) -> str:
-        return trace_text(self.calls)
+        return trace_text(self.calls, waits=self.waits)
 
 
 def recorded_call(call_id: str) -> RecordedCall:
@@ -274,7 +278,10 @@ class Handle(Generic[T_co]):
         Raises:
             NotFound: no call of the run is recorded yet.
         """
-        return Trace(tuple(calls.trace(self._session.control, self.id)))
+        from flowctl.services.calls import queued, waits  # their imports take time
+
+        found = queued.run(self._session.control, self.id)
+        return Trace(tuple(found), waits.explain(self._session.control, found))
 
     def cancel(self, *, run: bool = False) -> bool:
         """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`.
@@ -288,6 +295,22 @@ class Handle(Generic[T_co]):
         """
         act = cancellations.cancel_run if run else cancellations.cancel
         return not act(self._session.control, self.id).unconfirmed
+
+    def approve(self, comment: str = "") -> None:
+        """Approve the call, or the only call of its run that waits for a decision.
+
+        Raises:
+            Refused: it waits for none, or not yet.
+            Denied: the account lacks the right `approve`.
+        """
+        self._decide(Verdict.APPROVED, comment)
+
+    def reject(self, comment: str = "") -> None:
+        """Reject it; waiting for its result then raises `CallFailed` of the kind `rejected`. See `approve`."""
+        self._decide(Verdict.REJECTED, comment)
+
+    def _decide(self, verdict: Verdict, comment: str) -> None:
+        approvals.decide(self._session.control, self.id, verdict, comment)
 
     async def astatus(self) -> str:
         """Return the same as `status`, without blocking the event loop."""
@@ -304,3 +327,37 @@ class Handle(Generic[T_co]):
     async def acancel(self, *, run: bool = False) -> bool:
         """Do the same as `cancel`, without blocking the event loop."""
         return await asyncio.to_thread(self.cancel, run=run)
+
+
+@dataclass(frozen=True, slots=True)
+class Approval:
+    """A call that waits for a decision."""
+
+    handle: Handle[Any]
+    value: Any
+    """None if the account may not read payloads."""
+    since: datetime
+    expires_at: datetime | None
+
+    def approve(self, comment: str = "") -> None:
+        """Let the value continue."""
+        self.handle.approve(comment)
+
+    def reject(self, comment: str = "") -> None:
+        """Send the value only over the plugs with `on: reject`."""
+        self.handle.reject(comment)
+
+
+def approvals_of(
+    session: ClientSession, socket: Record, limit: int, handle: Callable[[PendingCall], Handle[Any]]
+) -> list[Approval]:
+    """Return the oldest calls that wait at a socket."""
+    return [
+        Approval(
+            handle(recorded_call(found.id)),
+            found.value and value_of(found.value, session.control),
+            found.since,
+            found.expires_at,
+        )
+        for found in approvals.pending(session.control, socket.network, socket.name, limit)
+    ]

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from flowctl.state.accounts.tokens import Tokens
     from flowctl.state.backends.connections import Connections
     from flowctl.state.backup.dumps import Dumps
+    from flowctl.state.calls.approvals import Approvals
     from flowctl.state.calls.call_owners import CallOwners
     from flowctl.state.calls.calls import Calls
     from flowctl.state.calls.cancels import Cancels
@@ -34,6 +35,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.streams import Streams
     from flowctl.state.calls.timers import Timers
     from flowctl.state.calls.unrun_calls import UnrunCalls
+    from flowctl.state.calls.waits import Waits
     from flowctl.state.db.change_notifications import ChangeListener
     from flowctl.state.db.database import Database
     from flowctl.state.disk_space import DiskSpace
@@ -105,8 +107,12 @@ class Traffic:
     """Calls that wait for their partition, their turn or a decision."""
     partitions: Partitions = _repository("calls.partitions", "Partitions")
     """Decides which held call of a socket with a limit, `fair` or `debounce` runs next."""
+    approvals: Approvals = _repository("calls.approvals", "Approvals")
+    """Decisions about the calls that approvals hold."""
     streams: Streams = _repository("calls.streams", "Streams")
     """Values that streams have passed on."""
+    waits: Waits = _repository("calls.waits", "Waits")
+    """One view of held calls, values in joins and timers."""
     owners: CallOwners = _repository("calls.call_owners", "CallOwners")
     """Which worker runs a call, and the messages of long calls."""
     cancels: Cancels = _repository("calls.cancels", "Cancels")
