@@ -28,7 +28,7 @@ _RECORD_TIMEOUT = 1.0
 _QUIET = 60.0
 """Seconds in which further refusals for the same reason are not recorded: anybody can cause them."""
 _REASONS = {
-    HTTPStatus.BAD_REQUEST: "the body is not what its Content-Type says, or lacks the field of a join",
+    HTTPStatus.BAD_REQUEST: "the body is not a valid input, or not what its Content-Type says",
     HTTPStatus.REQUEST_TIMEOUT: "the body did not arrive in time",
     HTTPStatus.REQUEST_ENTITY_TOO_LARGE: "the body is too large; see --max-body of flowctl serve",
     HTTPStatus.UNSUPPORTED_MEDIA_TYPE: "the body has an unknown charset or Content-Encoding",

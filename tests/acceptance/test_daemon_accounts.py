@@ -207,6 +207,10 @@ def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
     try:
         (other,) = shop.send("price.receipt", [1])
         assert shop.values([other]) == ["1 EUR"]
+        large = json.dumps("x" * 2_000_000)
+        shop.command("call", "price.receipt", "-", stdin=large)
+        own = cluster.invoke("-n", "shop", "call", "price.total", "-", stdin=large, env=env)
+        assert len(own.stdout) > 8_000_000, own.stderr
         assert run("call", "price.total", "2", "--key", "a") == "8"
         assert run("result", run("send", "price.total", "3", "--delay", "1s"), "--wait") == "12"
         for words in (("call", "price.receipt", "1"), ("result", other)):
@@ -216,6 +220,8 @@ def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
         with closing(psycopg2.connect(urls["state"])) as database, database.cursor() as cursor:
             cursor.execute("SELECT DISTINCT socket FROM result LEFT JOIN call ON id = call_id")
             assert cursor.fetchall() == [("price.total",)]
+            cursor.execute("SELECT count(DISTINCT value_id) FROM value_chunk")
+            assert cursor.fetchall() == [(1,)]  # its result
         with pika.BlockingConnection(pika.URLParameters(urls["broker"].partition("?")[0])) as link:
             for exchange in ("", "flowctl.network.shop"):
                 channel = link.channel()

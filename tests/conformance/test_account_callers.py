@@ -7,6 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.stored_values import StoredValue
 from flowctl.state.accounts.account_rules import RULES
 from tests import stores
 from tests.accounts import OWNER, Team
@@ -41,8 +42,18 @@ def test_limited_accounts_have_few_privileges(team: Team) -> None:
     assert not privileges(team, "till", "SELECT") & {"secret", "event", "journal", "plug", "slot"}
     assert privileges(team, "till", "INSERT") >= {"timer"}
     assert not privileges(team, "till", "INSERT") & {"call", "outbox", "canvas", "dropped"}
-    for name in ("till", "grafana"):
-        assert privileges(team, name, "DELETE") == privileges(team, name, "UPDATE") == set()
+    for verb in ("UPDATE", "DELETE"):
+        assert privileges(team, "till", verb) <= {"stored_value", "value_chunk"}
+        assert privileges(team, "grafana", verb) == set()
+
+
+def test_a_caller_reads_no_stored_values_of_others(team: Team) -> None:
+    for name in (OWNER, "till"):
+        with team.store(name) as store:
+            store.values.begin(StoredValue(id=name, store="database", size=1), "shop")
+            store.values.add_chunk(name, 0, b"x")
+            assert store.values.complete(name)
+    assert team.sql("till", "SELECT value_id FROM value_chunk") == [("till",)]
 
 
 def test_a_caller_delays_only_its_own_messages(team: Team) -> None:

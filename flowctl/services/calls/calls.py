@@ -15,6 +15,7 @@ from flowctl.errors import (
     InvalidInput,
     NotFound,
     Refused,
+    StateDenied,
     StateUnavailable,
 )
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
@@ -259,8 +260,9 @@ def successor_of(control: Control, call: Call) -> Call:
 
 def _receiving_calls(control: Control, joined: Call) -> list[Call]:
     """Return the calls that may have received the value of a joined one: by a field, or in its run."""
-    if links := control.store.traffic.joins.links([joined.id], JOINED_BY):
-        return list(filter(None, [_status(control, CallId(links[0][1]))]))
+    with suppress(StateDenied):  # callers read no events, and depend on the reply
+        if links := control.store.traffic.joins.links([joined.id], JOINED_BY):
+            return list(filter(None, [_status(control, CallId(links[0][1]))]))
     same = CallFilter(network=joined.network, socket=joined.socket, run_id=joined.run_id)
     found, _ = control.store.traffic.calls.page(same)
     return [call for call in found if call.status is not CallStatus.JOINED]

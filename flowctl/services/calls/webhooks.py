@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from flowctl.errors import Misconfigured, NotFound, Refused
+from flowctl.errors import InvalidInput, Misconfigured, NotFound, Refused
 from flowctl.model.calls import field_paths, webhook_signatures
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Payload, SendOptions
@@ -18,6 +18,7 @@ from flowctl.model.calls.webhook_signatures import Headers
 from flowctl.model.ids import CallId, call_ids, is_id
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
+from flowctl.portable.references import references_in
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.calls import calls, http_bodies
 from flowctl.services.control import Control
@@ -119,6 +120,10 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
     if not key and scheme is not Scheme.NONE:  # such as a command of Slack, which has a unique body
         key = hashlib.sha256(body).hexdigest()
     payload = _with_headers(webhook, raw if webhook.raw else value, headers)
+    if payload.content_type != BYTES and references_in(payload.body):
+        raise InvalidInput(
+            "a delivery cannot refer to stored values", remedy="send the value itself"
+        )
     # By the ID of the socket, not by its queue: a repeat may arrive after a renaming.
     return Delivery(payload, SendOptions(key=key), call_ids(socket.id, key, [0]))
 

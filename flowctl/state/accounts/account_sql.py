@@ -65,6 +65,20 @@ BEGIN
 END
 $$;
 
+-- Whether a socket of the present caller has returned or yielded a stored value.
+CREATE OR REPLACE FUNCTION flowctl_was_returned(value_id text) RETURNS boolean
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
+BEGIN
+    RETURN EXISTS (
+        SELECT 1 FROM (
+            SELECT call_id, body FROM result UNION ALL SELECT call_id, body FROM stream_value
+        ) AS returned JOIN call ON call.id = call_id
+        WHERE position('"$flowctl"' IN body) > 0 AND position(convert_to(value_id, 'UTF8') IN body) > 0
+            AND call.network || '/' || call.socket = ANY ((SELECT flowctl_sockets())::text[])
+    );
+END
+$$;
+
 CREATE OR REPLACE FUNCTION flowctl_may(wanted text) RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = @schema, pg_temp AS $$
     SELECT COALESCE(
@@ -160,7 +174,7 @@ FOR EACH ROW EXECUTE FUNCTION flowctl_follow_account();
 
 _REMOVE = """
 DROP FUNCTION IF EXISTS flowctl_follow_account, flowctl_enter_author, flowctl_hides_payloads,
-    flowctl_may, flowctl_networks, flowctl_sockets CASCADE;
+    flowctl_may, flowctl_networks, flowctl_sockets, flowctl_was_returned CASCADE;
 DROP FUNCTION IF EXISTS flowctl_grant(account), flowctl_rights_of(account) CASCADE;
 """
 _REMOVED = "".join(
