@@ -56,7 +56,8 @@ def store_payloads(control: Control, network: str, payloads: Sequence[Payload]) 
             for item in payloads
         ]
         if files := sorted(Path(folder).iterdir()):
-            control.may_write(Right.SEND, network)
+            if not ((account := control.store.accounts.cached) and account.sockets):
+                control.may_write(Right.SEND, network)  # the database checks that of callers
             url = _reachable_store(control)
             with transfers.renewing(control, lambda: [file.stem for file in files]):
                 for file in files:

@@ -125,6 +125,8 @@ def _missing(value_id: str, reason: str) -> NotFound:
 
 def has_older_agents(control: Control) -> bool:
     """Return whether agents run whose workers would take a reference for an ordinary object."""
+    if (account := control.store.accounts.cached) and account.sockets:
+        return True  # a caller sees no agents, so there may be some
     return any(
         agent.resources.known_level < _LEVEL and agent.status is not AgentStatus.STOPPED
         for agent in control.store.fleet.agents()

@@ -534,7 +534,11 @@ _allow_callers(
 _allow_callers("call", f"network || '/' || socket = ANY ({_SOCKETS})")
 _allow_callers("result")
 _allow_callers("stream_value")
-_allow_callers("stored_value", privileges=f"SELECT, {_ALL}")
+_allow_callers(
+    "stored_value",
+    "position('@' || session_user || ' ' IN networks) > 0 OR flowctl_was_returned(id)",
+    f"SELECT, {_ALL}",
+)
 _allow_callers("value_chunk", privileges="SELECT, INSERT, DELETE")
 _allow_callers("value_store")
 _allow_callers("dropped")

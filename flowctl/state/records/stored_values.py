@@ -14,6 +14,7 @@ from peewee import SQL, fn
 from flowctl.model.cluster.stored_values import StoredValue, StoreSetting, StoreUsage
 from flowctl.portable.references import MARK, ids_in
 from flowctl.state.accounts.account_rules import RULES
+from flowctl.state.accounts.accounts import Accounts
 from flowctl.state.db.bulk_sql import chunks, delete_keys
 from flowctl.state.db.database import Repository, idempotent_writing, reading, snapshot, writing
 from flowctl.state.db.rows import count, delete, insert, load, select, server_time, update
@@ -79,7 +80,11 @@ class StoredValues(Repository):
     def begin(self, value: StoredValue, network: str) -> None:
         """Record a value before its content is written; this replaces an incomplete one."""
         self.discard(value.id)
-        row = structs.asdict(value) | {"networks": self._network_id(network)}
+        own = Accounts(self.database).current()
+        caller = (
+            f"@{own.name} " if own and own.sockets else ""
+        )  # it does not see all of its network
+        row = structs.asdict(value) | {"networks": self._network_id(network) + caller}
         insert(self.database, StoredValueRow, [row])
 
     @idempotent_writing
