@@ -5,12 +5,15 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import chdir
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from flowctl import CallFailed, Flow
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
 
 pytestmark = pytest.mark.process
@@ -110,11 +113,10 @@ def test_calls_in_flight_survive_a_crash_a_stuck_thread_and_new_code(
     assert [handle.result(60)[:2] for handle in handles] == [[number, 1] for number in range(10)]
     assert {handle.call.attempt for handle in handles} == {1}
     assert f"after {handles[3].id}\n" in cluster.flowctl("show", "call", handles[3].id)
-
-    def stored() -> bool:
-        return cluster.flowctl("ls", "calls", "--status", "finished").count("p.store") == 11
-
-    until(stored, "each call has sent its own message")
+    with cluster.control() as control:
+        page = partial(control.store.traffic.calls.page, CallFilter(status=(CallStatus.FINISHED,)))
+        senders = {handle.id for handle in handles}
+        until(lambda: senders <= {call.parent for call in page()[0]}, "each sent its own message")
 
 
 def test_batches_share_the_executor(flow: Flow) -> None:
