@@ -9,7 +9,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +18,8 @@ import psycopg2
 
 from flowctl import Flow
 from flowctl.model.states import WorkerStatus
+from flowctl.services.calls import calls
+from flowctl.services.networks.sockets import find
 from flowctl.state.backends.connections import TOO_MANY
 from tests.bench.figures import Notes
 from tests.bench.idle import family
@@ -28,8 +30,8 @@ from tests.faults.scenario import Site
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-AGENTS, PROCESSORS, MAX_CONNECTIONS = 10, 20, 100
-CALLS = 10
+AGENTS, PER_AGENT, MAX_CONNECTIONS = 10, 20, 100
+CALLS = 20
 """Calls for each worker; each waits half a second, so that all workers have one at the same time."""
 IDLE_SECONDS = 15.0
 """The longest interval of a worker's periodic work."""
@@ -37,7 +39,7 @@ PROCESSOR = """
   p{number}:
     source: {{code: "import time\\ndef f(x): time.sleep(x)"}}
     sockets: {{f: f}}
-    concurrency: {agents}
+    host: a{agent}
 """
 
 
@@ -48,7 +50,7 @@ def measure(home: Path, _notes: Notes, _options: Options) -> None:
 
 
 def main(
-    home: Path, agents: int = AGENTS, processors: int = PROCESSORS, limit: int = MAX_CONNECTIONS
+    home: Path, agents: int = AGENTS, per_agent: int = PER_AGENT, limit: int = MAX_CONNECTIONS
 ) -> None:
     """Start all workers at once, give all of them calls at once, then leave them idle."""
     notes = Notes(home / "notes", "workers")
@@ -57,12 +59,13 @@ def main(
         broker = stack.enter_context(servers.rabbit())
         database = stack.enter_context(servers.postgres(max_connections=limit))
         cluster = ManyWorkers(stack, home, database, broker)
-        cluster.start_daemons(agents, processors)
+        cluster.start_daemons(agents, per_agent)
+        count = agents * per_agent
         notes.keep("agents", agents)
-        notes.take("start", lambda: cluster.start_workers(agents, processors))
-        notes.take("all have calls", lambda: cluster.call_all(agents, processors))
+        notes.take("start", lambda: cluster.start_workers(agents, count))
+        notes.take("all have calls", lambda: cluster.call_all(count))
         notes.take("idle", cluster.watch_idle)
-        notes.take("idle/first call, ms", lambda: cluster.first_calls(processors))
+        notes.take("idle/first call, ms", lambda: cluster.first_calls(count))
         log = (database.folder / "server.out").read_text()
         notes.keep("connections that Postgres refused", len(TOO_MANY.findall(log)))
 
@@ -81,19 +84,26 @@ class ManyWorkers:
         self._observer = stack.enter_context(closing(psycopg2.connect(state)))
         self._observer.autocommit = True
         self._postgres = int((database.folder / "server.pid").read_text())
+        (self._rabbit,) = (p for p in psutil.process_iter() if p.name() == "beam.smp")
 
     def start_daemons(self, agents: int, slots: int) -> None:
         """Start the daemons, and wait until all agents have registered."""
         self._site.start_daemon("s", "schedulerd")
         for number in range(agents):
             self._site.start_daemon(f"a{number}", "agentd", "--cpus", str(slots))
+        # In a real cluster, they would not share two cpus with 200 processes that start.
+        for pid in (self._rabbit.pid, *(each.process.pid for each in self._site.daemons.values())):
+            with suppress(OSError):
+                Path(f"/proc/{pid}/autogroup").write_text("-10")
         fleet = self._site.control.store.fleet
         until(lambda: len(fleet.agents()) == agents, "all agents register", pause=0.5)
 
     def start_workers(self, agents: int, processors: int) -> dict[str, float]:
-        """Apply processors that run on every agent."""
+        """Apply processors with one worker each."""
         recipe, fleet = self._home / "many.yaml", self._site.control.store.fleet
-        specs = (PROCESSOR.format(number=number, agents=agents) for number in range(processors))
+        specs = (
+            PROCESSOR.format(number=number, agent=number % agents) for number in range(processors)
+        )
         recipe.write_text(f"version: 1\nnetwork: many\nprocessors:{''.join(specs)}")
 
         def running() -> int:
@@ -101,17 +111,17 @@ class ManyWorkers:
 
         with self._phase() as found:
             self._command("apply", str(recipe), "-y")
-            until(lambda: running() == agents * processors, "all workers run", timeout=600, pause=1)
+            until(lambda: running() == processors, "all workers run", timeout=600, pause=1)
         return found | {"running workers": running()}
 
-    def call_all(self, agents: int, processors: int) -> dict[str, float]:
+    def call_all(self, processors: int) -> dict[str, float]:
         """Give all workers calls, and run a command meanwhile."""
-        count = agents * processors * CALLS
+        control, count = self._site.control, processors * CALLS
+        sockets = [find(control, f"many/p{number}.f") for number in range(processors)]
         finished = "SELECT count(*) FROM call WHERE status = 'finished' AND attempt = 1"
         with self._phase() as found:
-            for _ in range(agents * CALLS):
-                for number in range(processors):
-                    self._flow[f"p{number}.f"].send(0.5)
+            for socket in sockets:
+                calls.send(control, socket, [calls.json_payload("0.5")] * CALLS)
             self._command("ls", "workers")
             until(lambda: self._number(finished) == count, "all calls finish", pause=0.5)
         return found | {
@@ -123,7 +133,7 @@ class ManyWorkers:
         """Return the load of servers and hosts without calls."""
         pause = threading.Event()
         pause.wait(IDLE_SECONDS)
-        (beam,) = (p for p in psutil.process_iter() if p.name() == "beam.smp")
+        beam = self._rabbit
         groups = {"Postgres": family(self._postgres), "RabbitMQ": [beam]}
         groups["the scheduler"] = self._site.hosts["s"].processes()
         groups["one host with its workers"] = self._site.hosts["a0"].processes()
@@ -144,9 +154,9 @@ class ManyWorkers:
         }
 
     def first_calls(self, processors: int) -> float:
-        """Return the median milliseconds of one call to each processor."""
+        """Return the median milliseconds of one call to each of some processors, which the client looks up first."""
         took = []
-        for number in range(processors):
+        for number in range(0, processors, 7):
             began = time.perf_counter()
             self._flow[f"p{number}.f"](0, timeout=60)
             took.append(1000 * (time.perf_counter() - began))
