@@ -7,9 +7,10 @@ The time that the admission of a call waits for is skipped, too.
 from __future__ import annotations
 
 import heapq
+from bisect import insort
 from collections import deque
 from collections.abc import Iterable, Sequence
-from itertools import count
+from itertools import count, starmap
 from math import inf
 from typing import NamedTuple
 
@@ -27,7 +28,7 @@ from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.model.calls.held_calls import HoldReason
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
@@ -99,8 +100,16 @@ class LocalQueue:
                 self.sent.append(outgoing)
             if outgoing.delay > 0:
                 self._add_later(outgoing.delay, outgoing)
+            elif self._waiting and self._rank(outgoing) < self._rank(self._waiting[-1]):
+                insort(self._waiting, outgoing, key=self._rank)
             else:
                 self._waiting.append(outgoing)
+
+    def _rank(self, outgoing: Outgoing) -> int:
+        if priority := outgoing.message.priority:
+            return rank_of(priority)
+        runner = self._runners.get(outgoing.queue)
+        return runner.triage.routes[outgoing.queue].rank if runner else rank_of("")
 
     def _add_later(self, seconds: float, item: Outgoing | _Timeout) -> None:
         heapq.heappush(self._later, (self.now + seconds, next(self._numbers), item))
@@ -178,9 +187,11 @@ class LocalQueue:
         """Do what the committer of a worker does; return the calls that continue their admission."""
         now = self._control.clock.now()
         self._ended += unrun_commits(decisions.skipped, decisions.refused, now)
-        self._ended += (commit_of(call, outcome) for call, outcome in decisions.ended)
+        self._ended += starmap(self._commit_of, decisions.ended)
         self._calls += len(decisions.ended)
         calls = [*decisions.lookups, *decisions.starts]  # no message is delivered twice here
+        for call in decisions.fetches[:1]:
+            self._runners[call.route.queue].values.prepare(call)
         for call, held in decisions.holds:
             if held.reason is HoldReason.APPROVAL:
                 self._control.store.traffic.held.hold([held])
@@ -218,7 +229,7 @@ class LocalQueue:
         self._calls += 1
         socket = call.route.socket
         if socket.spec.batch is None:
-            self._ended.append(commit_of(call, self._run(call)))
+            self._ended.append(self._commit_of(call, self._run(call)))
             return True
         batch = self._batches.setdefault(socket.queue, OpenBatch(socket.spec.batch))
         batch.add(call)
@@ -233,7 +244,7 @@ class LocalQueue:
                 member.start(clock.monotonic(), clock.now())
         batch = batch_of(members)
         ended, halves = divide(batch, self._run(batch), clock)
-        self._ended += (commit_of(call, outcome) for call, outcome in ended)
+        self._ended += starmap(self._commit_of, ended)
         for half in halves:
             self._run_batch(half)
 
@@ -246,6 +257,10 @@ class LocalQueue:
             ]
             self._control.store.traffic.recorder.begin(records)
         return self._runners[call.route.queue].run(call)
+
+    def _commit_of(self, call: ActiveCall, outcome: CallEnd) -> Commit:
+        self._runners[call.route.queue].values.finish(call, outcome)
+        return commit_of(call, outcome)
 
     def _commit(self) -> None:
         for commit in self._ended:

@@ -44,11 +44,13 @@ if TYPE_CHECKING:
     from flowctl.state.networks.journal import Journal
     from flowctl.state.networks.library import Library
     from flowctl.state.networks.project_files import ProjectFiles
+    from flowctl.state.networks.queue_traits import QueueTraits
     from flowctl.state.networks.secret import Secrets
     from flowctl.state.records.alerts import Alerts
     from flowctl.state.records.call_totals import CallTotals
     from flowctl.state.records.events import Events
     from flowctl.state.records.retention import Retention
+    from flowctl.state.records.stored_values import StoredValues
     from flowctl.state.renames.renaming import Renaming
     from flowctl.state.requests.requests import Requests
     from flowctl.state.requests.sent_messages import SentMessages
@@ -169,6 +171,8 @@ class Store:
     """The cancellations and plugs that each worker has read."""
     timers: Timers = _repository("calls.timers", "Timers")
     """Messages that wait for a delay or a retry."""
+    queue_traits: QueueTraits = _repository("networks.queue_traits", "QueueTraits")
+    """The priorities and expiries that senders have used in each queue."""
     events: Events = _repository("records.events", "Events")
     """Recorded events."""
     call_totals: CallTotals = _repository("records.call_totals", "CallTotals")
@@ -185,6 +189,8 @@ class Store:
     """New names for networks and processors."""
     retention: Retention = _repository("records.retention", "Retention")
     """Retention times."""
+    values: StoredValues = _repository("records.stored_values", "StoredValues")
+    """Large values that messages refer to, and their stores."""
     dumps: Dumps = _repository("backup.dumps", "Dumps")
     """Dumps of all tables."""
     sent_messages: SentMessages = _repository("requests.sent_messages", "SentMessages")

@@ -22,10 +22,12 @@ from tests.bench import (
     planner,
     recording,
     startup,
+    streams,
     trip,
     typed,
     unused,
     waiting,
+    workers,
 )
 from tests.bench.figures import Notes
 from tests.bench.options import Options
@@ -54,6 +56,7 @@ PARTS = {
     "trip": Part(trip.measure, "the steps of a round trip to an idle worker"),
     "payloads": Part(payloads.measure, "round trips with large values"),
     "typed": Part(typed.measure, "a typed call beside a plain one"),
+    "streams": Part(streams.measure, "the first value; a file of 2 GB, row by row", limit=3600.0),
     "batches": Part(batches.measure, "batches beside direct calls and Ray Serve"),
     "unused": Part(unused.measure, "processors that nobody calls", limit=3600.0),
     "api": Part(api.measure, "the HTTP API beside the Python client"),
@@ -63,6 +66,7 @@ PARTS = {
     "cockpit": Part(cockpit.measure, "the dashboards over SSH: CPU, bytes, keys"),
     "planner": Part(planner.measure, "10,000 deployments on 1,000 agents"),
     "large": Part(large.measure, "many processors, agents and calls", limit=3600.0),
+    "workers": Part(workers.measure, "200 workers on a Postgres with 100 connections"),
     "backlog": Part(backlog.measure, "a million messages that wait", limit=1800.0),
     "recording": Part(recording.measure, "what the databases take", by_default=False),
     "endurance": Part(

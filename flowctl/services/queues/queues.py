@@ -19,8 +19,7 @@ from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.journal import Shift
 from flowctl.model.cluster.queue_requests import page_after
 from flowctl.model.networks.flow import Plug, Socket, Topology
-from flowctl.model.networks.limits import QueueLimits
-from flowctl.model.networks.naming import DEAD, dead_queue, nearest, target_place, with_queue
+from flowctl.model.networks.naming import DEAD, TRASH, dead_queue, nearest, target_place, with_queue
 from flowctl.model.summaries import QueueRow
 from flowctl.services import change_log
 from flowctl.services.control import Control
@@ -43,28 +42,19 @@ PAGE = 500
 def socket_specs(socket: Socket) -> list[QueueSpec]:
     """Return how the queue of a socket and its dead letters are declared."""
     dead = dead_queue(socket.queue)
-    return [_spec(socket.queue, socket.spec.queue, dead), QueueSpec(name=dead)]
+    return [QueueSpec.of(socket.queue, socket.spec.queue, dead), QueueSpec(name=dead)]
 
 
 def plug_spec(plug: Plug) -> QueueSpec:
     """Return how the queue of a plug is declared; expired messages go to the dead letters of the target."""
     dead = dead_queue(".".join(target_place(plug.network, plug.spec)))
-    return _spec(plug.queue, plug.spec.queue, dead)
+    return QueueSpec.of(plug.queue, plug.spec.queue, dead)
 
 
 def specs_of(sockets: Iterable[Socket], plugs: Iterable[Plug]) -> list[QueueSpec]:
     """Return how all queues of these sockets and plugs are declared."""
     found = [spec for socket in sockets for spec in socket_specs(socket)]
     return found + [plug_spec(plug) for plug in with_queue(plugs)]
-
-
-def _spec(name: str, limits: QueueLimits, dead: str) -> QueueSpec:
-    return QueueSpec(
-        name=name,
-        ttl=limits.ttl,
-        max_length=limits.max_length,
-        dead_letter=dead if limits.ttl else "",
-    )
 
 
 def of_topology(topology: Topology) -> list[str]:
@@ -78,6 +68,15 @@ def list_queues(control: Control, network: str = "") -> list[QueueRow]:
         return list_with_orphans(control, network)
     except BrokerUnavailable:
         return rows_of(control, scope(control, network))
+
+
+def every_queue(control: Control) -> list[str]:
+    """Return all queues, in the order in which users move messages: from dead letters, to the trash."""
+    known = {row.name for row in rows_of(control)}
+    known |= {row.name for row in orphaned_queues.rows(control, "", known)}
+    known |= control.broker.depth([name + orphaned_queues.ASIDE for name in known]).keys()
+    known |= {trash.queue for trash in control.store.journal.trash()}
+    return sorted(known, key=lambda name: (TRASH in name, not name.endswith(DEAD), name))
 
 
 def list_with_orphans(control: Control, network: str = "") -> list[QueueRow]:
