@@ -31,7 +31,7 @@ from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
 AGENTS, PER_AGENT, MAX_CONNECTIONS = 10, 20, 100
-CALLS = 20
+CALLS = 10
 """Calls for each worker; each waits half a second, so that all workers have one at the same time."""
 IDLE_SECONDS = 15.0
 """The longest interval of a worker's periodic work."""

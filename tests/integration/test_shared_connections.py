@@ -108,8 +108,11 @@ def test_a_borrowed_connection_gives_the_same_rows_and_errors(worker: Open) -> N
         borrower.revision()
 
 
-def test_connections_follow_the_work(worker: Open, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_connections_follow_the_work(
+    worker: Open, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(lending, "_LIMIT_INTERVAL", 0.0)
+    monkeypatch.setattr(sharing, "REVIEW_INTERVAL", 0.1)
     workers, over, seen = [worker() for _ in range(12)], Event(), set()
 
     def work(store: Store) -> int:
@@ -127,7 +130,7 @@ def test_connections_follow_the_work(worker: Open, monkeypatch: pytest.MonkeyPat
         finally:
             over.set()
     assert query(workers[0], "SELECT count(*) FROM note") == sum(counts)
-    assert len({backend(store) for store in workers}) <= 3
+    assert len(list(tmp_path.glob("*.lock"))) == 3  # one for each connection that was ever tried
     monkeypatch.setattr(sharing, "BUSY", 1000.0)
     monkeypatch.setattr(sharing, "CALM_AFTER", 0.1)
     until(lambda: len({backend(store) for store in workers}) == 1, "calm workers share one")
@@ -150,8 +153,7 @@ def test_a_lost_connection_is_replaced_once(worker: Open, shared_postgres: Postg
 def test_a_killed_or_suspended_worker_stops_no_other(
     url: str, tmp_path: Path, worker: Open, monkeypatch: pytest.MonkeyPatch, role: str, fate: int
 ) -> None:
-    for module in (lending, sharing):
-        monkeypatch.setattr(module, "PATIENCE", 0.2)
+    monkeypatch.setattr(sharing, "PATIENCE", 0.2)
     if role == "borrower":
         worker().revision()
     with in_transaction(url, tmp_path) as other:

@@ -21,8 +21,6 @@ from flowctl.state.backends.statement_timeout import LIMIT
 from flowctl.state.backends.worker_channel import WorkerChannel, WorkerSockets
 from flowctl.state.db.drivers import Kind
 
-PATIENCE = 2.0
-"""Seconds that a borrower waits for its turn before it tries another connection."""
 SILENCE = 10.0
 """Seconds after which a borrower that sends nothing, as if it is suspended, loses its turn."""
 _LIMIT_INTERVAL = 10.0
@@ -59,7 +57,7 @@ class OwnConnection:
         self.cursor = self._connection.cursor
         self._timeout = driver.at_work()
 
-    def begin(self) -> bool:
+    def begin(self, _patience: float = 0.0) -> bool:
         """Wait for the connection and keep it until `end`; return False if it is lost."""
         self._turn.acquire()
         if self._connection.closed:
@@ -146,10 +144,10 @@ class BorrowedConnection:
     def __init__(self, channel: WorkerChannel, number: int) -> None:
         self._channel, self.number = channel, number
 
-    def begin(self) -> bool:
-        """Wait for the connection and keep it until `end`; return False if it is lost or stays in use."""
+    def begin(self, patience: float) -> bool:
+        """Keep the connection until `end`; return False if it is lost, or in use for `patience` seconds."""
         try:
-            self._channel.set_timeout(time_left(PATIENCE))
+            self._channel.set_timeout(time_left(patience))
             self._channel.send(_BEGIN)
             self._channel.receive()
         except OSError:

@@ -18,8 +18,8 @@ from typing import Any
 from psycopg2 import OperationalError
 
 from flowctl.clock import SystemClock, time_left
-from flowctl.state.backends.lending import PATIENCE, BorrowedConnection, OwnConnection
-from flowctl.state.backends.postgres import CONNECTING, PostgresDriver
+from flowctl.state.backends.lending import BorrowedConnection, OwnConnection
+from flowctl.state.backends.postgres import PostgresDriver
 from flowctl.state.backends.worker_channel import WorkerSockets
 from flowctl.state.db.drivers import DriverError
 from flowctl.system.backoff import Backoff
@@ -30,6 +30,8 @@ BUSY = 0.1
 REVIEW_INTERVAL = 1.0
 CALM_AFTER = 10.0
 """Seconds after which a worker that is no longer busy closes a further connection."""
+PATIENCE, LONGEST_WAIT = 2.0, 15.0
+"""Seconds that a borrower waits for its turn: before it tries another connection, and then at that one."""
 _GLANCE = 0.1
 """Seconds for the answer of another lender, while the present connection works."""
 _PAUSES = Backoff(0.002, 0.1)
@@ -49,7 +51,7 @@ class SharedPostgresDriver(PostgresDriver):
         self._present: Connection | None = None
         self._in_use: Connection
         self._began = self._used = self._review_at = 0.0
-        self._busy_at = -inf
+        self._reviewed, self._busy_at, self._is_loaded = _now(), -inf, False
 
     def connect(self) -> Any:
         """Return what stands for the connection: each unit of work finds one when it begins."""
@@ -84,42 +86,43 @@ class SharedPostgresDriver(PostgresDriver):
                 self._review(self._present)
         self._began = _now()
         present = self._present
-        self._in_use = present if present and present.begin() else self._begin_on_another()
+        self._in_use = present if present and present.begin(PATIENCE) else self._begin_on_another()
 
     def __exit__(self, *_error: object) -> None:
         self._in_use.end()
         self._used += _now() - self._began
-        if self._used >= BUSY * REVIEW_INTERVAL and self._busy_at < self._began - REVIEW_INTERVAL:
-            self._busy_at, self._review_at = self._began, 0.0
 
     def _begin_on_another(self) -> Connection:
-        for _ in poll(_PAUSES, timeout=time_left(CONNECTING), jitter=0.5):
+        failed = self._present and self._present.number
+        for _ in poll(_PAUSES, timeout=time_left(LONGEST_WAIT), jitter=0.5):
             self._change_to(None)
-            self._change_to(found := self._find(is_late=_now() - self._began >= PATIENCE))
-            if found and found.begin():
+            is_late = _now() - self._began >= PATIENCE
+            self._change_to(found := self._find(failed, is_late=is_late))
+            if found and found.begin(LONGEST_WAIT if is_late else PATIENCE):
                 return found
+            failed = found and found.number
         self._change_to(None)
         raise OperationalError("the connections that the workers of this agent share do not answer")
 
-    def _find(self, *, is_late: bool) -> Connection | None:
-        numbers = self._sockets.numbers()
-        if not is_late:
-            return self._borrow(numbers, time_left(PATIENCE)) or self._open([0])
-        # The lender may be suspended or blocked, so a second connection is always allowed.
-        random.shuffle(numbers)
+    def _find(self, failed: int | None, *, is_late: bool) -> Connection | None:
+        # A lender may be suspended or blocked, so a second connection is always allowed.
+        allowed = [0, 1] if is_late else [0]
         with suppress(self.errors):
-            if opened := self._open([0, 1]):
+            if is_late and (opened := self._open(allowed)):
                 return opened
-        return self._borrow(numbers, time_left(PATIENCE)) or self._open([0, 1])
+        numbers = sorted(self._sockets.numbers(), key=lambda number: number == failed)
+        return self._borrow(numbers, time_left(PATIENCE)) or self._open(allowed)
 
     def _review(self, present: Connection) -> None:
         """Spread busy workers over the allowed connections, and gather calm ones at the first."""
         now = _now()
-        self._used, self._review_at = 0.0, now + REVIEW_INTERVAL
+        was_loaded, self._is_loaded = self._is_loaded, self._used >= BUSY * (now - self._reviewed)
+        self._used, self._reviewed, self._review_at = 0.0, now, now + REVIEW_INTERVAL
+        # Twice in a row: after a change, all idle workers read at once and wait for each other.
+        if is_busy := was_loaded and self._is_loaded:
+            self._busy_at = now
         is_calm = now - self._busy_at >= CALM_AFTER
-        wants_own = (
-            isinstance(present, BorrowedConnection) and now - self._busy_at < 2 * REVIEW_INTERVAL
-        )
+        wants_own = is_busy and isinstance(present, BorrowedConnection)
         if not (present.number or wants_own):
             return
         limit = 1 if is_calm else _limit(present)
@@ -154,7 +157,7 @@ class SharedPostgresDriver(PostgresDriver):
 
 
 def _limit(connection: Connection) -> int:
-    if not connection.begin():
+    if not connection.begin(PATIENCE):
         connection.close()
         raise OperationalError("the connection does not answer")
     try:
