@@ -19,7 +19,7 @@ from msgspec import structs
 
 from flowctl.broker.base import Broker, Depth, QueuePosition, QueueSpec
 from flowctl.clock import Clock
-from flowctl.errors import BrokerDenied, FlowError
+from flowctl.errors import BrokerDenied, FlowError, NotFound
 from flowctl.model.calls.held_messages import HeldMessages
 from flowctl.model.calls.messages import LOW, PRIORITIES, Message, Outgoing, rank_of
 from flowctl.model.networks.naming import (
@@ -128,7 +128,8 @@ class PriorityBroker:
 
     def _read(self, queues: Iterable[str]) -> dict[str, list[str]]:
         """Return the parts of each queue in the order of delivery; without the database, those known last."""
-        names = list(queues)
+        # A part is not found by its own name, which locks and rights would not recognize.
+        names = [name for name in queues if name == whole_queue(name)]
         if names != [LEADER_QUEUE]:  # workers that are cut off from the database read this one
             with suppress(FlowError):
                 self._priorities = self._store.queue_traits.priorities()
@@ -139,7 +140,8 @@ class PriorityBroker:
 
     def _present_parts(self, queue: str) -> list[str]:
         """Return the parts that exist, or else the queue, for which the broker then raises `NotFound`."""
-        parts = self._all_parts([queue])
+        if not (parts := self._all_parts([queue])):
+            raise NotFound("queue", queue)
         present = self.physical.depth(parts) if parts[1:] else {}
         return [part for part in parts if part in present] or [queue]
 
@@ -148,7 +150,11 @@ class PriorityBroker:
         specs = list(queues)
         parts = self._read(spec.name for spec in specs)
         self.physical.declare(
-            [structs.replace(spec, name=part) for spec in specs for part in parts[spec.name]]
+            [
+                structs.replace(spec, name=part)
+                for spec in specs
+                for part in parts.get(spec.name, ())
+            ]
         )
 
     def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
@@ -221,6 +227,8 @@ class PriorityBroker:
         self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
     ) -> int:
         """Move ready messages, which keep their priorities."""
+        if target != whole_queue(target):
+            raise NotFound("queue", target)
         parts, count = self._present_parts(source), 0
         if parts == [source] and target in self._priorities and source != target:
             return self._sort_into(source, target, ids, limit)

@@ -16,7 +16,7 @@ RECIPE = """network: model
 processors:
   p:
     concurrency: 1
-    source:
+    source: &code
       code: |
         import asyncio, os, time
         def double(values):
@@ -42,6 +42,12 @@ processors:
       describe: {batch: {size: 3, wait: 1m}}
       hold: {batch: {size: 2, wait: 1m}}
       keep: keep
+  shared:
+    concurrency: 4
+    calls_per_executor: 4
+    source: *code
+    sockets:
+      double: {batch: {size: 4}}
 plugs:
   - p.describe -> p.keep
 """
@@ -83,6 +89,14 @@ def test_one_bad_value_makes_one_dead_letter(
         letters = until(lambda: control.broker.peek("model.p.double.dead"), "a dead letter")
         assert [letter.body.decode() for letter in letters] == [f'"{bad}"']
         control.broker.purge("model.p.double.dead")
+
+
+def test_a_crash_among_several_batches_in_one_executor_fails_one_call(flow: Flow) -> None:
+    crashing, *others = flow.shared.double.send_many(["crash", *range(7)])
+    assert [handle.result(120) for handle in others] == list(range(0, 14, 2))
+    assert {handle.call.attempt for handle in others} == {1}
+    with pytest.raises(CallFailed, match="exited with 3"):
+        crashing.result(120)
 
 
 def test_only_the_slow_value_times_out(flow: Flow) -> None:

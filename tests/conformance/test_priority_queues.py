@@ -9,6 +9,7 @@ import pytest
 from flowctl.broker.base import Broker, QueueSpec
 from flowctl.clock import SystemClock
 from flowctl.config.settings import load
+from flowctl.errors import NotFound
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions
 from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, new_id
@@ -54,6 +55,8 @@ def test_the_parts_of_a_queue_are_read_moved_and_deleted_as_one(
     assert [(row.name, row.ready) for row in queues.list_queues(control)] == [(queue, 5), (dead, 0)]
     assert (found := whole.locate("l1", [queue]))
     assert (found.queue, found.ahead) == (queue, 4)
+    with pytest.raises(NotFound):
+        whole.purge(f"{queue}:high")
     copies: list[Outgoing] = []
     whole.export([queue], copies.extend)
     assert [copy.queue for copy in copies] == [queue] * 5

@@ -16,9 +16,10 @@ from msgspec import structs
 from agentd.worker.call.active_call import ActiveCall, CallState
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.limits import Batch
+from flowctl.portable.references import full_size
 
 MAX_BYTES = 64 << 20
-"""Of all inputs of a batch; a single value may be larger."""
+"""Of all inputs of a batch, with the stored values that they refer to; a single value may be larger."""
 _REDELIVERED_WAIT = 0.05
 """Most seconds that a call waits for others if it may have done so in another worker."""
 _rank = attrgetter("route.rank")
@@ -48,7 +49,7 @@ class OpenBatch:
         """Remove and return the calls of the next batch."""
         calls, count, total = self.withdraw(), 0, 0
         for call in calls[: self.rule.size]:
-            total += len(call.input.body)
+            total += full_size(call.input.body)
             if count and total > MAX_BYTES:
                 break
             count += 1
@@ -71,7 +72,7 @@ class OpenBatch:
         due = call.delivered + wait
         self.due = min(self.due, due) if self.calls else due
         insort(self.calls, call, key=_rank)
-        self._bytes += len(call.input.body)
+        self._bytes += full_size(call.input.body)
         if self.is_full():
             self.due = min(self.due, call.delivered)
 

@@ -121,7 +121,7 @@ def test_a_batch_that_cannot_work_is_refused(text: str, message: str) -> None:
 
 
 def waiting(delivered: float, size: int = 1, rank: int = 1) -> Any:
-    value, route = SimpleNamespace(body=range(size)), SimpleNamespace(rank=rank)
+    value, route = SimpleNamespace(body=bytes(size)), SimpleNamespace(rank=rank)
     return SimpleNamespace(delivered=delivered, redelivered=False, input=value, route=route)
 
 
