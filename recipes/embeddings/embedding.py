@@ -7,7 +7,7 @@ from typing import Any
 import numpy as np
 import onnxruntime
 from huggingface_hub import hf_hub_download
-from tokenizers import Tokenizer
+from tokenizers import Padding, Tokenizer, Truncation
 
 MODEL = "Xenova/all-MiniLM-L6-v2"
 
@@ -19,9 +19,9 @@ class Model:
         self._session = onnxruntime.InferenceSession(
             hf_hub_download(MODEL, "onnx/model_quantized.onnx")
         )
-        self._tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
-        self._tokenizer.enable_truncation(128)
-        self._tokenizer.enable_padding()
+        tokenizer = Tokenizer.from_file(hf_hub_download(MODEL, "tokenizer.json"))
+        tokenizer.truncation, tokenizer.padding = Truncation(128), Padding()
+        self._tokenizer = tokenizer.compile()
 
     def embed(self, passages: list[dict[str, Any]]) -> list[dict[str, Any]]:
         """Add a vector of length 1 to each passage of a batch."""

@@ -18,7 +18,7 @@ processors:
     sockets: {passages: {stream: true}}
   model:
     source: {path: ., module: "embedding:Model"}
-    requirements: [huggingface-hub, numpy, onnxruntime, tokenizers]
+    requirements: [huggingface-hub, numpy, onnxruntime, "tokenizers>=1,<2"]
     sockets:
       embed: {batch: {size: 32, wait: 50ms}}
   table:

@@ -21,6 +21,9 @@ def test_values_are_read_in_limited_pages_and_deleted_with_their_call(store: Sto
     assert store.traffic.outbox.unsent_message("m") == outgoing("m")
     pages = [streams.page([ID], start) for start in (0, 1, 3)]
     assert pages == [(values[:1], True), (values[1:], False), ([], False)]
+    streams.commit(
+        [Yielded(ID, 3, values[2:] * 4500, ())], (), lambda: None
+    )  # several transactions
     store.traffic.recorder.commit([finished_commit(ID)])
     assert store.traffic.calls.delete(CallFilter()) == 1
     assert streams.lengths([ID]) == {"a": 0}

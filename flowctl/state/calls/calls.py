@@ -18,6 +18,7 @@ from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas import forget_canvases, patterns_of
+from flowctl.state.calls.streams import shorten
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot, writing
 from flowctl.state.db.fields import moment
@@ -364,19 +365,24 @@ class Calls(Repository):
         gone = 0
         while gone < limit:
             some = self._delete(where, min(_CHUNK, limit - gone), with_cancellations)
-            if not some:
+            if some == 0:
                 break
-            gone += some
+            gone += some or 0
         return gone
 
     @writing
-    def _delete(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int:
-        """Delete some calls with everything that refers to them, in one short transaction."""
+    def _delete(self, where: Sequence[Any], limit: int, with_cancellations: bool) -> int | None:
+        """Delete some calls with everything that refers to them, in one short transaction.
+
+        Return None if it could only delete a part of the values of their streams.
+        """
         query = CallRow.select(CallRow.id, CallRow.network, CallRow.status, SQL(IS_UNRUN)).where(
             *where
         )
         rows = self.database.rows(query.order_by(CallRow.at).limit(limit))
         ids = [id_ for id_, *_ in rows]
+        if shorten(self.database, ids):
+            return None
         if with_cancellations:
             # The message of a call that no worker has ended may still be queued.
             forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])

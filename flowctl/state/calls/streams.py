@@ -11,7 +11,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.state.calls.outbox import forget, load_unsent, put
 from flowctl.state.db.bulk_sql import insert_new, look_up
-from flowctl.state.db.database import Repository, idempotent_writing, reading
+from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.rows import delete, select
 from flowctl.state.db.traffic_tables import StreamValueRow
 
@@ -21,6 +21,8 @@ _LAST = (
 )
 _PAGE, _PAGE_BYTES = 1000, 1 << 20
 """Limits of one read; a larger value is read alone."""
+_DELETED = 2000
+"""Values that one transaction deletes: millions would exceed its time limit."""
 _UNRECORDED = Value(b"", "")
 """Stands for the last value of a call whose values are not recorded."""
 
@@ -77,3 +79,13 @@ class Streams(Repository):
         found = select(self.database, [row.body, row.content_type], *where, order=order)
         values = [Value(body, content_type) for body, content_type in found if content_type]
         return values, bool(values) and (len(found) < len(sizes) or len(found) == _PAGE)
+
+
+def shorten(database: Database, ids: Sequence[str]) -> bool:
+    """Delete the last values of a long stream among these calls; return False if none is long."""
+    row = StreamValueRow
+    for call_id, last in look_up(database, _LAST, [(id_,) for id_ in ids]):
+        if last >= _DELETED:
+            start = max(_DELETED, last - _DELETED)
+            return bool(delete(database, row, row.call_id == call_id, row.position >= start))
+    return False
