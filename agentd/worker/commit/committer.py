@@ -11,6 +11,7 @@ calls are found finished and only the committed outputs are published again, und
 from __future__ import annotations
 
 import threading
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -365,8 +366,10 @@ class Committer:
         if not items:
             return
         fit, refused = [], []
+        suspects = [item.message.id for item in items if item.suspect]
+        lost_starts = self._control.store.events.lost_starts(suspects) if suspects else Counter()
         for item in items:
-            if failure := crash_loop_failure(item, self._control.store.events.lost_starts):
+            if failure := crash_loop_failure(item, lost_starts):
                 refused.append((item, failure))
             else:
                 fit.append(item)

@@ -370,14 +370,25 @@ class Admission:
             else:
                 has_left = take(call)
             if not has_left:
-                if decision is Action.FETCH:
-                    decisions.fetches += islice(waiting, _FETCHED_AHEAD)
+                if decision is not None:
+                    self._include_next(decision, decisions)
                 return
             waiting.popleft()
             if self.socket_rates and self._holds(call, decision):
                 continue
             if rate.per_second:
                 rate.take()
+
+    def _include_next(self, decision: Decision, decisions: Decisions) -> None:
+        """Apply what the first call waits for to those behind it, where one at a time would be slow."""
+        mine = self.assignment
+        if decision is Action.FETCH:
+            decisions.fetches += islice(self.waiting, _FETCHED_AHEAD)
+        elif decision is Action.COUNT_START and mine and mine.processor.spec.calls_per_executor > 1:
+            for call in islice(self.waiting, 1, mine.deployment.concurrency):
+                if call.suspect and call.state is _WAITING:
+                    call.suspect = False
+                    decisions.starts.append(call)
 
     def _holds(self, call: ActiveCall, decision: Decision | None) -> bool:
         """Keep a call that waits for the rate of its socket, or else count it."""

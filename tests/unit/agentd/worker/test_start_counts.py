@@ -83,7 +83,7 @@ def test_suspect_call_starts_after_its_start_is_recorded(
     one = came_back(DOUBTED_AFTER + 1)
     keeper.count_starts([one])
     assert runnable.get(timeout=TIMEOUT) == [one]
-    assert store.events.lost_starts("c1", 9) == 1
+    assert store.events.lost_starts(["c1"])["c1"] == 1
 
 
 def test_call_that_always_loses_its_worker_is_abandoned(
