@@ -29,7 +29,7 @@ from agentd.worker.intake.cancellations import Cancellations
 from agentd.worker.intake.partition_demand import taken_calls
 from agentd.worker.intake.triage import Key, key_of, local_delivery
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason
-from flowctl.model.calls.messages import Outgoing, rank_of
+from flowctl.model.calls.messages import Message, Outgoing, rank_of
 from flowctl.model.local_run import Ending, LocalRunOrder
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import dead_queue
@@ -70,6 +70,8 @@ class LocalQueue:
         self._waiting: deque[Outgoing] = deque()
         self._later: list[tuple[float, int, Outgoing | _Timeout]] = []
         self.cancellations = Cancellations()
+        self._expiries: dict[str, float] = {}
+        """The simulated time at which each call with `expires` does so."""
         self._keyed: set[Key] = set()
         self._numbers = count(1)
         self.now = self._admission_time = 0.0
@@ -101,12 +103,18 @@ class LocalQueue:
                 self._keyed.add(key_of(message))
             if self.sent is not None and message.attempt == 1:
                 self.sent.append(outgoing)
+            self._note_expiry(message)
             if outgoing.delay > 0:
                 self._add_later(outgoing.delay, outgoing)
             elif self._waiting and self._rank(outgoing) < self._rank(self._waiting[-1]):
                 insort(self._waiting, outgoing, key=self._rank)
             else:
                 self._waiting.append(outgoing)
+
+    def _note_expiry(self, message: Message) -> None:
+        if message.expires and message.sent_at:
+            lifetime = (message.expires - message.sent_at).total_seconds()
+            self._expiries.setdefault(message.id, self.now + lifetime)
 
     def _rank(self, outgoing: Outgoing) -> int:
         if priority := outgoing.message.priority:
@@ -174,6 +182,8 @@ class LocalQueue:
             self._dead_letters += outgoing.queue in self._dead
             return
         calls = list(runner.triage.sort([local_delivery(outgoing)], {}).calls.values())
+        for call in calls:
+            call.has_expired = self.now >= self._expiries.get(call.message.id, inf)
         self._admit(self._admissions[outgoing.queue], calls)
 
     def _take_held(self) -> None:

@@ -137,8 +137,8 @@ def test_limited_accounts_wait_for_runs_and_retry_failures(shop: Stage) -> None:
         urgent = ("-n", "shop", "call", "price.total", "5", "--priority", "high", "--expires", "1h")
         assert people["operator"].flowctl(*urgent) == "20\n"
         peek = ("-n", "shop", "queue", "peek", "price.total-till.receipt")
-        until(lambda: len(people["operator"].json(*peek)) == 2, "its output waits")
-        assert [item["body"] for item in people["operator"].json(*peek)] == [20, 8]
+        until(lambda: len(people["operator"].json(*peek)["items"]) == 2, "its output waits")
+        assert [item["body"] for item in people["operator"].json(*peek)["items"]] == [20, 8]
     finally:
         shop.cluster.invoke("user", "delete", "shop-viewer", "shop-operator", "-y")
         shop.command("start", "till", "--wait")

@@ -246,6 +246,8 @@ MESSAGES = (
     Field("size", lambda message: full_size(message.body), _size, right=True),
     Field("reason", show=_short),
     Field("origin", wide=True),
+    Field("priority", wide=True),
+    Field("expires", show=_time, wide=True),
 )
 _UNDELAYED = tuple(replace(field, wide=field.wide or field.show is _due) for field in MESSAGES)
 

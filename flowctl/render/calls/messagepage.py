@@ -35,6 +35,8 @@ def _details(message: Message, queue: str, now: datetime, reason: str) -> Iterat
         ("id", message.id),
         ("run", message.run_id),
         ("sent", sent if message.sent_at else ""),
+        ("priority", message.priority),
+        ("expires", clock_time(message.expires) if message.expires else ""),
         ("plug", message.plug),
         ("parent", message.parent),
         ("argument", message.argument),
