@@ -17,7 +17,7 @@ def test_planning_pass_gives_a_one_line_summary():
 
 def test_planner_reports_missing_capacity():
     snapshot = fleet([processor("a", concurrency=2), processor("b")], [agent("h1", 1)])
-    description = describe(snapshot, plan(snapshot), [RUNNING], 0, observe=False)
+    description = describe(snapshot, plan(snapshot), [RUNNING] * 2, 0, observe=False)
     assert description.endswith("a needs 2 slots, 1 free on 1 agent (and 1 more)")
 
 
