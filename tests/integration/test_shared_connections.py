@@ -153,7 +153,7 @@ def test_a_lost_connection_is_replaced_once(worker: Open, shared_postgres: Postg
 def test_a_killed_or_suspended_worker_stops_no_other(
     url: str, tmp_path: Path, worker: Open, monkeypatch: pytest.MonkeyPatch, role: str, fate: int
 ) -> None:
-    monkeypatch.setattr(sharing, "PATIENCE", 0.2)
+    monkeypatch.setattr(sharing, "FIRST_WAIT", 0.2)
     if role == "borrower":
         worker().revision()
     with in_transaction(url, tmp_path) as other:

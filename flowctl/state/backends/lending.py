@@ -57,7 +57,7 @@ class OwnConnection:
         self.cursor = self._connection.cursor
         self._timeout = driver.at_work()
 
-    def begin(self, _patience: float = 0.0) -> bool:
+    def begin(self, _timeout: float = 0.0) -> bool:
         """Wait for the connection and keep it until `end`; return False if it is lost."""
         self._turn.acquire()
         if self._connection.closed:
@@ -144,10 +144,10 @@ class BorrowedConnection:
     def __init__(self, channel: WorkerChannel, number: int) -> None:
         self._channel, self.number = channel, number
 
-    def begin(self, patience: float) -> bool:
-        """Keep the connection until `end`; return False if it is lost, or in use for `patience` seconds."""
+    def begin(self, timeout: float) -> bool:
+        """Keep the connection until `end`; return False if it is lost, or in use for `timeout` seconds."""
         try:
-            self._channel.set_timeout(time_left(patience))
+            self._channel.set_timeout(time_left(timeout))
             self._channel.send(_BEGIN)
             self._channel.receive()
         except OSError:

@@ -30,7 +30,7 @@ BUSY = 0.1
 REVIEW_INTERVAL = 1.0
 CALM_AFTER = 10.0
 """Seconds after which a worker that is no longer busy closes a further connection."""
-PATIENCE, LONGEST_WAIT = 2.0, 15.0
+FIRST_WAIT, LONGEST_WAIT = 2.0, 15.0
 """Seconds that a borrower waits for its turn: before it tries another connection, and then at that one."""
 _GLANCE = 0.1
 """Seconds for the answer of another lender, while the present connection works."""
@@ -86,7 +86,9 @@ class SharedPostgresDriver(PostgresDriver):
                 self._review(self._present)
         self._began = _now()
         present = self._present
-        self._in_use = present if present and present.begin(PATIENCE) else self._begin_on_another()
+        self._in_use = (
+            present if present and present.begin(FIRST_WAIT) else self._begin_on_another()
+        )
 
     def __exit__(self, *_error: object) -> None:
         self._in_use.end()
@@ -96,9 +98,9 @@ class SharedPostgresDriver(PostgresDriver):
         failed = self._present and self._present.number
         for _ in poll(_PAUSES, timeout=time_left(LONGEST_WAIT), jitter=0.5):
             self._change_to(None)
-            is_late = _now() - self._began >= PATIENCE
+            is_late = _now() - self._began >= FIRST_WAIT
             self._change_to(found := self._find(failed, is_late=is_late))
-            if found and found.begin(LONGEST_WAIT if is_late else PATIENCE):
+            if found and found.begin(LONGEST_WAIT if is_late else FIRST_WAIT):
                 return found
             failed = found and found.number
         self._change_to(None)
@@ -111,7 +113,7 @@ class SharedPostgresDriver(PostgresDriver):
             if is_late and (opened := self._open(allowed)):
                 return opened
         numbers = sorted(self._sockets.numbers(), key=lambda number: number == failed)
-        return self._borrow(numbers, time_left(PATIENCE)) or self._open(allowed)
+        return self._borrow(numbers, time_left(FIRST_WAIT)) or self._open(allowed)
 
     def _review(self, present: Connection) -> None:
         """Spread busy workers over the allowed connections, and gather calm ones at the first."""
@@ -157,7 +159,7 @@ class SharedPostgresDriver(PostgresDriver):
 
 
 def _limit(connection: Connection) -> int:
-    if not connection.begin(PATIENCE):
+    if not connection.begin(FIRST_WAIT):
         connection.close()
         raise OperationalError("the connection does not answer")
     try:
