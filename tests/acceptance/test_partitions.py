@@ -85,11 +85,12 @@ def test_calls_are_stored_while_all_executors_are_busy_and_outlast_their_limit(
     cluster.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
 
 
-def test_a_rate_applies_to_each_partition(flow: Flow) -> None:
+def test_a_rate_applies_to_each_partition(flow: Flow, cluster: Cluster) -> None:
     handles = flow.p.paced.send_many([{"account": "a", "tenant": n} for n in range(6)])
     times = [handle.result(60) for handle in handles]
     sent_at = handles[0].call.sent_at
     assert sent_at is not None
+    assert "10 in 1" in cluster.flowctl("show", "socket", "p.paced")
     assert max(times) - sent_at.timestamp() >= 0.5
 
 

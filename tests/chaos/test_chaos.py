@@ -7,6 +7,7 @@ import pytest
 from tests.chaos.awaited import CALLS
 from tests.chaos.messages import MESSAGES
 from tests.chaos.pairs import Servers, pair
+from tests.chaos.partitions import PARTITIONS
 from tests.chaos.runner import wreak
 
 
@@ -32,4 +33,13 @@ def test_no_offered_call_is_lost_whichever_process_is_killed(tmp_path: Path) -> 
     with pair("embedded", tmp_path) as (cluster, _):
         verdict = wreak(CALLS, cluster, seconds=300, kills=12, pause=0.7, seed=20261226)
     assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], []), verdict.sentence()
+    assert verdict.accepted > 0
+
+
+@pytest.mark.slow
+@pytest.mark.process
+def test_limits_and_order_hold_whichever_process_is_killed(tmp_path: Path) -> None:
+    with pair("embedded", tmp_path) as (cluster, _):
+        verdict = wreak(PARTITIONS, cluster, seconds=300, kills=8, pause=0.5, rate=100, seed=3)
+    assert (verdict.lost, verdict.wrong) == ([], []), verdict.sentence()
     assert verdict.accepted > 0

@@ -3,21 +3,29 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import closing
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 
 import pytest
 from msgspec import structs
 
+from flowctl.errors import Denied
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HeldCall, HeldQuery, HoldReason, TakenCall
-from flowctl.model.calls.messages import Message, Outgoing, SendOptions
+from flowctl.model.calls.messages import DEFAULT_OPTIONS, Message, Outgoing, SendOptions
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
-from flowctl.model.networks.flow import SocketSpec
+from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.limits import Debounce, Fairness, PartitionLimit, Rate
 from flowctl.model.states import CallStatus
-from flowctl.state.store import Store
+from flowctl.state.requests.message_spool import MessageSpool
+from flowctl.state.store import Store, open_store
+from tests import stores
+from tests.accounts import Team
+from tests.servers.postgres import PostgresServer
 
 SOCKET = "shop.p.sync"
 ONE = PartitionLimit(by="key", concurrency=1)
@@ -33,17 +41,18 @@ class Line:
         self.taken: dict[str, TakenCall] = {}
 
     def send(self, names: str, *, is_repeat: bool = False, **options: object) -> set[CallId]:
-        calls = [self._held(name, SendOptions(**options)) for name in names.split()]  # type: ignore[arg-type]
+        calls = [self.held(name, SendOptions(**options)) for name in names.split()]  # type: ignore[arg-type]
         repeats = [call.message.id for call in calls] if is_repeat else []
         return self.partitions.hold({self.socket: self.spec}, calls, repeats, self.now)
 
-    def _held(self, name: str, options: SendOptions) -> HeldCall:
+    def held(self, name: str, options: SendOptions = DEFAULT_OPTIONS) -> HeldCall:
         spec, key = self.spec, name.rstrip("0123456789")
         reason = HoldReason.LIMIT if spec.limit else HoldReason.FAIR
+        message = Message.first(CallId(name), Value(b"1"), options, sent_at=self.now)
         return HeldCall(
-            message=Message.first(CallId(name), Value(b"1"), options), socket=self.socket,
+            message=message, socket=self.socket,
             queue=self.socket, reason=HoldReason.DEBOUNCE if spec.debounce else reason, since=self.now,
-            due_at=self.now + timedelta(seconds=spec.debounce.wait) if spec.debounce else options.expires,
+            due_at=self.now + timedelta(seconds=spec.debounce.wait) if spec.debounce else message.expires,
             partition=key, limit_name=spec.limit_name(self.socket), limit_partition=key, fair_partition=key,
         )  # fmt: skip
 
@@ -150,6 +159,14 @@ def test_a_redelivered_message_runs_once(store: Store) -> None:
     assert (line.run(2), line.take()) == ("a3 a4", "")
 
 
+def test_a_repeat_with_another_partition_blocks_no_call_behind_it(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1")
+    repeat = structs.replace(line.held("b1"), message=line.held("a1").message)
+    line.partitions.hold({SOCKET: line.spec}, [repeat, line.held("b2")])
+    assert line.take() == "a1 b2"
+
+
 def test_a_retry_keeps_the_place_of_an_ordered_partition(store: Store) -> None:
     line = Line(store, limit=ONE)
     line.send("a1 a2")
@@ -198,7 +215,7 @@ def test_sockets_share_a_limit_even_if_one_is_stopped_after_its_outcome(store: S
 def test_removed_and_expired_calls_let_the_others_continue(store: Store) -> None:
     line = Line(store, limit=ONE)
     line.send("a1 a2")
-    line.send("a3", expires=line.now + timedelta(seconds=5))
+    line.send("a3", lifetime=5)
     store.traffic.held.remove(["a1"])
     assert (line.take(), line.take(after=6)) == ("a2", "a3")
     assert [call.has_expired for call in line.taken.values()] == [False, True]
@@ -243,3 +260,51 @@ def test_a_busy_partition_runs_after_the_maximum(store: Store, longest: float, l
         line.send(f"a{number}")
         line.now += timedelta(seconds=4)
     assert line.take() == f"a{last}"
+
+
+def test_places_and_order_follow_new_names_and_a_restore(store: Store, tmp_path: Path) -> None:
+    stores.apply(store, NetworkSpec(name="shop", processors=(stores.processor("p", "sync"),)))
+    line = Line(store, limit=ONE)
+    line.send("a1 a2 a3")
+    line.take()
+    store.renaming.processor("shop", "p", "q")
+    store.renaming.network("shop", "store", [])
+    assert store.traffic.held.release_orphans() == 0
+    chunks: list[bytes] = []
+    store.sent_messages.keep_sent("ana")
+    with closing(MessageSpool(line.now)) as spool:
+        spool.take([Outgoing(queue="store.q.sync", message=line.held("a3").message)])
+        store.dumps.back_up(chunks.append, spool, "0.1")
+    store.sent_messages.forget_sent("ana")
+    with closing(open_store(f"sqlite:///{tmp_path}/other.db")) as other:
+        other.dumps.restore(iter(b"".join(chunks).decode().splitlines()), "backup")
+        line = Line(other, "store.q.sync", limit=ONE)
+        line.send("a4")
+        line.partitions.recover([line.socket], ["w"])
+        assert (line.run(4), other.traffic.outbox.unsent_message("a3")) == ("a1 a2 a3 a4", None)
+    store.flows.delete_network("store", purge=True)
+    assert store.dump()["held_call"] == []
+
+
+def test_only_agents_let_calls_run_and_partitions_are_payloads(
+    shared_postgres: PostgresServer,
+) -> None:
+    with closing(Team(shared_postgres)) as team:
+        team.add("held_agent", Role.AGENT)
+        team.add("held_operator", Role.OPERATOR)
+        team.add("held_blind", hides_payloads=True)
+        team.add("held_stranger", networks=("other",))
+        with team.store("held_agent") as agent, team.store("held_operator") as operator:
+            line = Line(agent, limit=ONE, debounce=Debounce(wait=1))
+            line.send("a1 a2 b1")
+            assert (line.take(0, after=1), line.take(0)) == ("", "")
+            assert agent.traffic.calls.get("a1").status == "superseded"
+            with pytest.raises(Denied):
+                Line(operator, limit=ONE).take()
+            assert len(operator.traffic.held.remove(["b1"])) == 1
+            with team.store("held_blind") as blind, team.store("held_stranger") as stranger:
+                assert blind.traffic.held.depths([SOCKET]) == {SOCKET: (1, 0)}
+                assert stranger.traffic.held.depths([SOCKET]) == {}
+                with pytest.raises(Denied):
+                    blind.traffic.held.counts(HeldQuery(), by_partition=True)
+            assert line.run(1) == "a2"

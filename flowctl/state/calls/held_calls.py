@@ -41,6 +41,14 @@ _DEPTH = (
     "SELECT {0}, COUNT(*), COUNT(CASE reason WHEN 'running' THEN 1 END) FROM held_call"
     " WHERE queue = {0} AND reason <> 'ended'"
 )
+_IS_LAST = (
+    "next_start = 0 AND (SELECT seq FROM held_call AS next WHERE next.reason = 'limit'"
+    " AND next.limit_name = held_call.limit_name AND next.limit_partition = held_call.limit_partition"
+    " ORDER BY next.priority, next.seq LIMIT 1) IS NULL"
+)
+"""With an order and a limit, so that Postgres reads one entry of the index whatever its statistics are."""
+_BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off"
+"""The table grows and shrinks a thousandfold within seconds, so the statistics of Postgres are mostly wrong."""
 _MOST_RELEASED = 2000
 _MOST_WRITTEN = 16 * 1024 * 1024
 """Bytes of messages in one statement."""
@@ -172,6 +180,8 @@ def _held_call(row: Row) -> HeldCall:
 def lock_held(database: Database, sockets: Iterable[str]) -> None:
     """Lock the held calls of the networks of these sockets until the transaction ends."""
     lock_places(database, {("held", socket.partition(".")[0]) for socket in sockets})
+    if database.driver.lock:
+        database.execute(_BY_INDEX)
 
 
 def insert_held(database: Database, calls: Sequence[tuple[HeldCall, int]]) -> None:
@@ -245,14 +255,18 @@ def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
 
 
 def end_places(database: Database, places: Sequence[Place]) -> None:
-    """Mark the rows of running calls as ended, unless their leases have passed to other workers."""
+    """End the rows of running calls, unless their leases have passed to other workers.
+
+    A row remains as `ENDED` if a call waits for its place, or if it has the next start of its partition.
+    """
     for lease in {place.lease for place in places}:
         own = numbers(place.seq for place in places if place.lease == lease)
-        database.execute(
-            "UPDATE held_call SET reason = 'ended', due_at = 0, message = NULL WHERE"
-            f" seq IN ({own}) AND reason = 'running' AND lease = {database.driver.parameter}",
-            [lease],
+        where = (
+            f"WHERE seq IN ({own}) AND reason = 'running' AND lease = {database.driver.parameter}"
         )
+        database.execute(f"DELETE FROM held_call {where} AND {_IS_LAST}", [lease])
+        ended = "reason = 'ended', due_at = 0, message = NULL"
+        database.execute(f"UPDATE held_call SET {ended} {where}", [lease])
 
 
 def numbers(values: Iterable[int]) -> str:

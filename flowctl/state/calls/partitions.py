@@ -43,6 +43,7 @@ from flowctl.state.calls.places import (
     next_turns,
     read_places,
     set_numbers,
+    unclaimed_places,
 )
 from flowctl.state.db.bulk_sql import Row, chunks, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
@@ -67,17 +68,17 @@ _SHARED_DUE = (
 _DUE = "SELECT seq, reason, socket, limit_name, limit_partition, next_start "
 _READY = (
     "SELECT priority, turn, seq, socket, limit_name, limit_partition FROM held_call"
-    " WHERE socket = {0} AND reason = 'fair' ORDER BY priority, turn, seq LIMIT {1}"
+    " WHERE socket = {0} AND reason = 'fair' ORDER BY priority, turn, seq"
 )
-_EXISTS = "EXISTS (SELECT 1 FROM held_call WHERE socket = {{0}} AND reason {})"
-_IS_USED = _EXISTS.format("IN ('debounce', 'limit', 'fair', 'running', 'retry')")
-_OUTLOOK = (
-    "SELECT {0}, "
-    + _EXISTS.format("= 'fair'")
-    + ", "
-    + _IS_USED
-    + f", (SELECT due_at {_OWN_DUE} LIMIT 1)"
+# With an order, Postgres reads one entry of the index whatever its statistics are.
+_EXISTS = (
+    "((SELECT seq FROM held_call WHERE socket = {{0}} AND reason {}"
+    " ORDER BY reason, priority, turn, seq LIMIT 1) IS NOT NULL)"
 )
+_IS_READY = _EXISTS.format("= 'fair'")
+_IS_USED = " OR ".join(map(_EXISTS.format, ("> 'ended'", "= 'debounce'")))
+"""In the alphabet, `fair`, `limit`, `retry` and `running` follow `ended`."""
+_OUTLOOK = f"SELECT {{0}}, {_IS_READY}, {_IS_USED}, (SELECT due_at {_OWN_DUE} LIMIT 1)"
 _LEASES = (
     "SELECT DISTINCT lease, expires_at FROM held_call LEFT JOIN call_owner ON call_owner.call_id = lease"
     " WHERE socket = {0} AND reason = 'running'"
@@ -141,19 +142,7 @@ class Partitions(Repository):
         }
         now = now or server_time(database)
         calls = [_arrived(call, now) for call in calls if call.message.id not in ended]
-        ready = [call for call in calls if call.reason is HoldReason.FAIR]
-        lines = [(c.socket, rank_of(c.message.priority), c.fair_partition) for c in ready]
-        turns = iter(next_turns(database, lines))
-        insert_held(
-            database, [(c, next(turns) if c.reason is HoldReason.FAIR else 0) for c in calls]
-        )
-        limited = (call for call in calls if call.reason is HoldReason.LIMIT)
-        _fill(
-            database,
-            sockets,
-            {(c.socket, c.limit_name, c.limit_partition) for c in limited},
-            micros(now),
-        )
+        _insert(database, sockets, calls, micros(now))
         return ended
 
     @reading
@@ -244,23 +233,32 @@ def _arrived(call: HeldCall, now: datetime) -> HeldCall:
     return structs.replace(call, since=now, due_at=due_at)
 
 
+def _insert(database: Database, sockets: Sockets, calls: list[HeldCall], now: int) -> None:
+    """Write new calls; one that finds a free place, and no call waiting for it, gets it at once."""
+    limited = [(n, call) for n, call in enumerate(calls) if call.reason is HoldReason.LIMIT]
+    limits = {(c.limit_name, c.limit_partition): sockets[c.socket].limit for _, c in limited}
+    free, doubted = unclaimed_places(database, limits, now), {}
+    for number, call in sorted(limited, key=lambda item: rank_of(item[1].message.priority)):
+        if free.get(key := (call.limit_name, call.limit_partition)):
+            free[key] -= 1
+            calls[number] = structs.replace(
+                call, reason=HoldReason.FAIR, partition=call.fair_partition, due_at=None
+            )
+        elif key in free:  # the call that got the place may be a repeat, which is not written
+            doubted[key] = limits[key]
+    ready = [call for call in calls if call.reason is HoldReason.FAIR]
+    lines = [(c.socket, rank_of(c.message.priority), c.fair_partition) for c in ready]
+    turns = iter(next_turns(database, lines))
+    insert_held(database, [(c, next(turns) if c.reason is HoldReason.FAIR else 0) for c in calls])
+    fill_places(database, doubted, now)
+
+
 def _shared_limits(sockets: Sockets) -> dict[str, str]:
     """Return one socket for each limit with a name."""
     return {
         name: socket for socket, spec in sockets.items()
         if (name := spec.limit_name(socket)) not in ("", socket)
     }  # fmt: skip
-
-
-def _fill(
-    database: Database, sockets: Sockets, partitions: Collection[tuple[str, str, str]], now: int
-) -> None:
-    """Fill the places of partitions, each given with a socket that has its limit."""
-    limits = {
-        (name, partition): spec.limit if (spec := sockets.get(socket)) else None
-        for socket, name, partition in partitions
-    }
-    fill_places(database, limits, now)
 
 
 def _due_rows(database: Database, sockets: Sockets, now: int) -> list[_Due]:
@@ -297,7 +295,7 @@ def _continue_due(
         [HoldReason.FAIR, RUNNING],
     )
     limited = {row[2:5] for row in due if row.limit_name and row.reason != HoldReason.DEBOUNCE}
-    _fill(database, sockets, limited.union(passed), now)
+    fill_places(database, {row[1:]: sockets[row[0]].limit for row in limited.union(passed)}, now)
     # Last: an ended row has the last turn of its partition, and the time of its next start.
     change("DELETE FROM held_call", [ENDED], f"next_start <= {now}")
     if any(row.next_start > now for row in due):
@@ -308,7 +306,9 @@ def _continue_due(
 def _choose(database: Database, sockets: Sequence[str], most: int) -> list[Row]:
     """Return the rows of `_READY` whose turn has come."""
     by_socket: dict[str, list[Row]] = {socket: [] for socket in sockets}
-    for row in sorted(look_up(database, _READY, [(socket, most) for socket in sockets])):
+    for row in sorted(
+        look_up(database, f"{_READY} LIMIT {most}", [(socket,) for socket in sockets])
+    ):
         by_socket[row[3]].append(row)
     in_turn = [row for rows in zip_longest(*by_socket.values()) for row in rows if row]
     return sorted(in_turn, key=lambda row: row[0])[:most]

@@ -7,6 +7,7 @@ index, however many calls are held.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from itertools import chain
 
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.planning.partitions import TURN, Places, entry_turn, free_places, latest_start
@@ -29,7 +30,7 @@ _PLACES = (
 _NEXT = (
     "SELECT seq, limit_name, limit_partition, socket, priority, fair_partition FROM held_call"
     " WHERE reason = 'limit' AND limit_name = {0} AND limit_partition = {1}"
-    " ORDER BY priority, seq LIMIT {2}"
+    " ORDER BY priority, seq"
 )
 _LAST_TURN = (
     "SELECT socket, priority, fair_partition, turn FROM held_call"
@@ -53,11 +54,24 @@ def read_places(database: Database, limits: Limits, now: int) -> dict[Partition,
     return {row[:2]: Places(row[2], row[3], row[4] or 0) for row in rows}
 
 
+def unclaimed_places(database: Database, limits: Limits, now: int) -> dict[Partition, int]:
+    """Return the free places of the partitions that have some; 0 where calls wait for them."""
+    places = read_places(database, limits, now)
+    free = {key: n for key in limits if (n := free_places(limits[key], places[key], now))}
+    for row in look_up(database, f"{_NEXT} LIMIT 1", list(free)):
+        free[row[1:3]] = 0
+    return free
+
+
 def fill_places(database: Database, limits: Limits, now: int) -> None:
     """Give the free places of these partitions to their first waiting calls."""
     places = read_places(database, limits, now)
-    looks = [(*key, free) for key in limits if (free := free_places(limits[key], places[key], now))]
-    rows = sorted(look_up(database, _NEXT, looks))
+    looks: dict[int, list[Partition]] = {}
+    for key, limit in limits.items():
+        looks.setdefault(free_places(limit, places[key], now), []).append(key)
+    # For a limit that is a parameter, Postgres would plan to read a tenth of the rows.
+    found = (look_up(database, f"{_NEXT} LIMIT {free}", looks[free]) for free in looks if free)
+    rows = sorted(chain.from_iterable(found))
     turns = next_turns(database, [row[3:] for row in rows])
     # The time of the next start must outlast the call that ended.
     values = [

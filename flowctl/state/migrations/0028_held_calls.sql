@@ -25,7 +25,7 @@ CREATE TABLE held_call (
 );
 CREATE UNIQUE INDEX held_call_id ON held_call (call_id, attempt) WHERE reason <> 'ended';
 CREATE INDEX held_call_socket ON held_call (socket, reason, priority, turn, seq);
-CREATE INDEX held_call_queue ON held_call (queue, reason);
+CREATE INDEX held_call_queue ON held_call (queue, reason) WHERE reason <> 'ended';
 CREATE INDEX held_call_due ON held_call (socket, due_at) WHERE due_at IS NOT NULL;
 CREATE INDEX held_call_run ON held_call (run_id) WHERE run_id <> call_id;
 CREATE INDEX held_call_canvas ON held_call (canvas) WHERE canvas <> '';
