@@ -30,7 +30,7 @@ TITLES = {
     "editing": "Graph editor", "cockpit": "Cockpit over SSH",
     "trip": "Steps of a round trip", "payloads": "Sizes of values",
     "typed": "Typed calls", "planner": "Planning", "containers": "Containers",
-    "batches": "Batches", "waits": "Waiting runs", "streams": "Streams",
+    "batches": "Batches", "partitions": "Limits by a field", "waits": "Waiting runs", "streams": "Streams",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
     "workers": "Many workers",
     "large": "Large", "backlog": "A million messages that wait", "run": "This run",

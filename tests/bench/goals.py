@@ -241,4 +241,11 @@ GOALS = (
     Goal("11d", "speed of this canvas, compared with the fastest other system", _against_fastest_peer("deep"), 1, False, unit="x"),
     Goal("12a", "additional time of a call if its function runs in a container", of("containers/call/more, %"), 10, unit="%"),
     Goal("12b", "time for `flowctl scale NAME=2 --wait` of a processor in a container, local image", of("containers/scale, s/container"), 1, unit="s"),
+    Goal("13a", "start of a call of another partition while 100,000 are held and an executor is free", worst(*(f"partitions/{n}/start beside 100,000 held, ms" for n in (EMBEDDED, OURS))), 100, unit="ms"),
+    Goal("13b", "start of such a call directly behind a burst of 100,000", worst(*(f"partitions/{n}/start behind a burst, s" for n in (EMBEDDED, OURS))), 15, unit="s"),
+    Goal("13c", "calls per second with a limit and 10,000 partitions, including their sending", of(f"partitions/{OURS}/calls a second, 1,000 held"), 2000, False, unit="/s"),
+    Goal("13d", "the same with SQLite", of(f"partitions/{EMBEDDED}/calls a second, 1,000 held"), 2000, False, unit="/s"),
+    Goal("13e", "this rate, compared with a partitioned queue of DBOS", ratio(f"partitions/{OURS}/calls a second, 1,000 held", "partitions/DBOS, Postgres/calls a second, 1,000 held"), 1, False, unit="x"),
+    Goal("13f", "this rate with 1,000,000 held calls, compared with 1,000", ratio(f"partitions/{OURS}/calls a second, 1,000,000 held", f"partitions/{OURS}/calls a second, 1,000 held"), 0.9, False, unit="x"),
+    Goal("13g", "the same with SQLite", ratio(f"partitions/{EMBEDDED}/calls a second, 1,000,000 held", f"partitions/{EMBEDDED}/calls a second, 1,000 held"), 0.9, False, unit="x"),
 )  # fmt: skip

@@ -97,6 +97,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
+        "partitions": partitions(figures),
         "batches": batches(figures),
         "streams": by_pair(figures, "streams", "what is measured", str),
         "waits": by_pair(figures, "waits", "100,000 runs in delays and joins"),
@@ -382,6 +383,19 @@ def workers(figures: Figures) -> str:
         for what in figures.below("workers/")
     ]
     return _table(rows, ["`max_connections = 100`, no pooler", "RabbitMQ + Postgres"])
+
+
+def partitions(figures: Figures) -> str:
+    """Rates with 10,000 partitions, and the delay of a call of another partition than the held ones."""
+    columns = [
+        "calls a second, 1,000 held", "calls a second, 1,000,000 held",
+        "start beside 100,000 held, ms", "start behind a burst, s",
+    ]  # fmt: skip
+    rows = [
+        [who, *(_cell(figures, f"partitions/{who}/{what}") for what in columns)]
+        for who in dict.fromkeys(name.partition("/")[0] for name in figures.below("partitions/"))
+    ]
+    return _table(rows, ["10,000 partitions, concurrency 1", *columns])
 
 
 def batches(figures: Figures) -> str:

@@ -264,10 +264,28 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         "retries": str(spec.retry.max) if spec.retry else "",
         "rate": f"{spec.rate.calls:g} in {duration(spec.rate.per)}" if spec.rate else "",
         "priority": spec.priority,
+        **_partitions(spec),
         "batch": f"{spec.batch.size} within {duration(spec.batch.wait)}" if spec.batch else "",
         "stream": "yes" if spec.stream else "",
     }
     return tuple((key, text) for key, text in found.items() if text)
+
+
+def _partitions(spec: SocketSpec) -> dict[str, str]:
+    found: dict[str, list[object]] = {}
+    if limit := spec.limit:
+        found["limit"] = [
+            limit.concurrency and f"{limit.concurrency} at once",
+            limit.rate and f"{limit.rate.calls:g} in {duration(limit.rate.per)}",
+            limit.by and f"by {limit.by}",
+            limit.name and f"shared as {limit.name}",
+        ]
+    if spec.fair:
+        found["fair"] = [f"by {spec.fair.by}"]
+    if debounce := spec.debounce:
+        waits = f"{duration(debounce.wait)}, at most {duration(debounce.longest)}"
+        found["debounce"] = [waits, debounce.by and f"by {debounce.by}"]
+    return {key: ", ".join(str(part) for part in parts if part) for key, parts in found.items()}
 
 
 def _webhook(socket: Socket) -> tuple[tuple[str, str], ...]:

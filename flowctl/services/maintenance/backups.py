@@ -51,7 +51,7 @@ CALLS_TIMEOUT = 900.0
 """Seconds to wait for running calls; a worker stores the message of a call after five minutes."""
 _SKEW = timedelta(seconds=5)
 """Maximum difference between the clocks of hosts."""
-_MESSAGE_TABLES = ("outbox", "timer")
+_MESSAGE_TABLES = ("outbox", "timer", "held_call")
 
 Progress = Callable[[str], object]
 
