@@ -256,7 +256,7 @@ def test_the_timeout_of_a_join_survives_a_crash(control: Control, schedulers: Sc
     control.store.traffic.joins.arrive(
         [Arrival(slot=slot, call=call, mode="zip", needs=("a", "b"))]
     )
-    name = schedulers.start(FLOWCTL_FAILPOINT="scheduler.timed_out:kill")
+    name = schedulers.start(FLOWCTL_FAILPOINT="scheduler.expired:kill")
     assert schedulers.running.pop(name).wait(TIMEOUT) == -signal.SIGKILL
     schedulers.start(FLOWCTL_SWEEP_AFTER="1")
     dead = dead_queue(found.queue)

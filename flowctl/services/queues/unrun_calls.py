@@ -79,7 +79,7 @@ def end_overdue_values(control: Control, socket: Socket) -> float:
     left = {call: timeout - (now - since).total_seconds() for call, since in first}
     if due := [call for call, seconds in left.items() if seconds <= 0]:
         consequences = end_values(control, socket, due)
-        reach("scheduler.timed_out")
+        reach("scheduler.expired")
         _publish(control, *consequences)
     return max(0.0, min(left.values(), default=timeout))
 

@@ -228,7 +228,8 @@ def _is_in_run(state: str) -> Any:
         & (fn.SUM(other.outputs) == fn.SUM(has_parent))
         & (fn.MIN(other.parent) == "")
     )
-    return fn.EXISTS(run.columns(other.run_id).group_by(other.run_id).having(has_ended))
+    is_output = CallRow.parent != ""  # a sender's other arguments may be queued
+    return is_output & fn.EXISTS(run.columns(other.run_id).group_by(other.run_id).having(has_ended))
 
 
 def _no_gather() -> Any:

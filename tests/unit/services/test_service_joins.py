@@ -128,13 +128,13 @@ def test_plugs_are_scanned_once_for_all_joins_of_a_socket(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     looks: list[str] = []
-    look = joins._required_inputs
+    look = joins.required_inputs
 
     def record_lookup(socket: Socket, plugs: Iterable[Plug]) -> tuple[str, ...]:
         looks.append(socket.name)
         return look(socket, plugs)
 
-    monkeypatch.setattr(joins, "_required_inputs", record_lookup)
+    monkeypatch.setattr(joins, "required_inputs", record_lookup)
     for number in range(5):
         wait(control, f"l{number}", "left", number, key=f"run{number}")
     assert len(joins.list_joins(control)) == 5
