@@ -98,7 +98,7 @@ def _waits(control: Control, own: Sequence[Socket]) -> list[tuple[str, Table]]:
     from flowctl.render.calls.waits import waits
     from flowctl.services.calls.waits import of_sockets
 
-    found = of_sockets(control, own, control.store.flows.plugs(own[0].network)) if own else []
+    found = of_sockets(control, own, plugs.list_plugs(control, own[0].network)) if own else []
     return [("Waits", waits(found, control.clock.now()))] if found else []
 
 
