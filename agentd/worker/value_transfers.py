@@ -26,7 +26,7 @@ from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.messages import Failure
 from flowctl.portable.references import MARK, full_size, ids_in
 from flowctl.services.control import Control
-from flowctl.services.values.transfers import RENEWAL
+from flowctl.services.values.transfers import RENEWAL, delete_expired
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
 
@@ -35,6 +35,8 @@ log = logging.getLogger(__name__)
 _THREADS = 3
 """For each direction."""
 _RETRIES = Backoff(0.2, 5.0)
+_CLEAN_EVERY = 60.0
+"""Seconds between deletions of expired values, for a scheduler that cannot change their store."""
 _KEPT = 64 << 20
 """Bytes of an input up to which its values stay for a moment: the next call may need them, too."""
 
@@ -65,7 +67,7 @@ class ValueTransfers:
         self._recent: set[str] = set()
         """The values of the calls that were released since the last renewal."""
         self._renewal: Future[None] | None = None
-        self._renew_at = 0.0
+        self._renew_at = self._clean_at = 0.0
         self._troubles: dict[int, str] = {}
         """Why each thread waits."""
 
@@ -160,13 +162,9 @@ class ValueTransfers:
                     return act(self._folder(), argument)
                 except (NotFound, Malformed, TooLarge):
                     raise
-                except OSError as error:
-                    self._set_trouble(thread, f"calls with large values wait: {error}")
-                except FlowError as error:
-                    remedy = f"; {error.remedy}" if error.remedy else ""
-                    self._set_trouble(
-                        thread, f"calls with large values wait: {error.message}{remedy}"
-                    )
+                except (FlowError, OSError) as error:
+                    why = filter(None, (str(error), getattr(error, "remedy", "")))
+                    self._set_trouble(thread, f"calls with large values wait: {'; '.join(why)}")
         finally:
             self._set_trouble(thread, "")
         raise InterruptedError("the worker has stopped")
@@ -204,6 +202,9 @@ class ValueTransfers:
         recent.update(*(ids_in(call.input.body) for call in held if MARK in call.input.body))
         if recent:
             self._renewal = self._background.submit(self._control.store.values.mark_used, recent)
+            if now >= self._clean_at:
+                self._clean_at = now + _CLEAN_EVERY
+                self._fetching.submit(delete_expired, self._control)
 
     def _delete(self, ids: set[str], calls: Sequence[str]) -> None:
         ids = ids.difference(*(used for _, used in self.users.values()))
@@ -229,4 +230,4 @@ def _has_failed(transfer: Future[None]) -> bool:
 def _failure(error: Exception) -> Failure:
     if not isinstance(error, FlowError | OSError):
         log.error("a transfer failed", exc_info=error)
-    return Failure(type="value", message=getattr(error, "message", None) or str(error))
+    return Failure(type="value", message=str(error))

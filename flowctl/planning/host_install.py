@@ -25,7 +25,7 @@ LEAST = (3, 11)
 CURRENT, ORDER, HOME = "current", "order.json", "home"
 SECRET_KEYS = "secret.keys"
 """The keys that decrypt secrets of functions, in the folder of a new release until it is activated."""
-EXTRAS = "postgres,uv"
+EXTRAS = "postgres,s3,uv"
 """uv builds the environments of processors where Debian split `ensurepip` off."""
 
 PROBE = f"""

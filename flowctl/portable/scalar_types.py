@@ -10,7 +10,7 @@ import re
 import reprlib
 import sys
 from datetime import date, datetime, time, timedelta
-from pathlib import PurePath
+from pathlib import Path, PurePath
 from typing import Any, Callable, NamedTuple
 
 _NUMBER = r"(?:(\d+(?:\.\d+)?){})?"
@@ -67,7 +67,7 @@ def scalar(cls: type) -> Converter | None:
     if issubclass(cls, enum.Enum):
         return _enum(cls)
     if issubclass(cls, PurePath):
-        return _text(cls, str, cls, "a path", {}, accepts=PurePath)
+        return _text(cls, str, cls, "a path", {}, accepts=PurePath, reads=(type(Path()),))
     if cls.__module__ == "numpy":
         return _numpy(cls)
     place = cls.__module__, cls.__name__  # `uuid` and `decimal` take time to load

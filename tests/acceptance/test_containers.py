@@ -44,10 +44,13 @@ def sleep(seconds):
     subprocess.Popen(["sleep", "1000"], start_new_session=True)
     time.sleep(seconds)
 
+def double(data):
+    return data * 2
+
 def fill(size):
     return len(bytearray(os.urandom(1)) * size)
 """
-SOCKETS = {name: name for name in ("show", "crash", "sleep", "fill")}
+SOCKETS = {name: name for name in ("show", "crash", "sleep", "fill", "double")}
 PROGRAM = """
 while read -r value; do
     echo "called with $value $PIN" >&2
@@ -131,6 +134,11 @@ def shop(engine: Podman, tmp_path_factory: pytest.TempPathFactory) -> Iterator[S
     finally:
         made.stop()
     until(lambda: not made.containers(), "all containers are removed")
+
+
+def test_large_values_enter_and_leave_a_container(shop: Shop) -> None:
+    text = "x" * (2 << 20)
+    assert shop.flowctl("call", "price.double", "-", "--bytes", stdin=text) == text * 2
 
 
 def test_a_call_in_a_container(shop: Shop) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import io
 import json
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,6 +12,8 @@ import pytest
 
 from flowctl import CallFailed, Flow, funnel, pipeline, segment
 from flowctl.portable.references import LARGE
+from flowctl.services.values import collection
+from tests.api import Api
 from tests.cluster import Cluster, until
 
 pytestmark = pytest.mark.process
@@ -161,3 +164,51 @@ def test_no_file_stays_with_the_worker(cluster: Cluster, flow: Flow) -> None:
     assert flow.p.same(b"x" * SIZE, timeout=60) == b"x" * SIZE
     folder = next(cluster.settings.paths.run.glob("*/*.scratch/.values"))
     until(lambda: not list(folder.glob("*/*")), "the files are deleted")
+
+
+def test_http_takes_bytes_and_returns_an_array_as_npy(cluster: Cluster, flow: Flow) -> None:
+    token = cluster.flowctl("token", "add", "web", "--role", "operator").strip()
+    api, binary = Api(cluster), {"Content-Type": "application/octet-stream"}
+    try:
+        path = "/v1/networks/big/sockets/p.same"
+        assert api("POST", path, token, headers=binary, data=b"x" * SIZE).content == b"x" * SIZE
+        handle = flow.p.same.send(array := np.arange(10_000))
+        handle.result(60)
+        response = api("GET", f"/v1/calls/{handle.id}/result", token)
+    finally:
+        api.stop()
+    assert response.headers["content-type"] == "application/x-npy"
+    np.testing.assert_array_equal(np.load(io.BytesIO(response.content)), array)
+
+
+def test_calls_wait_in_their_order_while_the_store_cannot_be_used(
+    cluster: Cluster, flow: Flow, tmp_path: Path
+) -> None:
+    cluster.flowctl("store", "set", str(shared := tmp_path / "shared"))
+    shared.rename(tmp_path / "unmounted")
+    large, small = flow.p.blob.send(SIZE), flow.p.blob.send(1)
+    until(lambda: f"store {shared} is not available" in cluster.invoke("why", "p").stdout, "why")
+    assert not small.done
+    cluster.flowctl("store", "set", "default")
+    assert (large.result(60), small.result(60)) == (b"x" * SIZE, b"x")
+
+
+@pytest.mark.parametrize("point", ["value.written", "value.stored"])
+def test_a_worker_that_is_killed_while_it_stores_loses_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, point: str
+) -> None:
+    monkeypatch.setattr(collection, "LEAST_AGE", 0.0)
+    cluster = Cluster(tmp_path, env={"FLOWCTL_FAILPOINT": f"{point}:kill:1:{tmp_path / 'killed'}"})
+    try:
+        cluster.start().flowctl("apply", "-", "-y", stdin=RECIPE)
+        with Flow("big", state=cluster.settings.state, broker=cluster.settings.broker) as flow:
+            sent = flow.p.source.send(SIZE)
+            assert result_at(flow, sent.id, "p.size") == SIZE
+            files = cluster.settings.paths.data / "values"
+            assert len(list(files.iterdir())) == 2
+            with cluster.control() as control:
+                assert collection.collect_now(control) == 1
+            assert len(list(files.iterdir())) == 1
+            assert sent.result(60) == b"x" * SIZE
+    finally:
+        cluster.stop()

@@ -33,6 +33,9 @@ def who(n):
     open("file", "w").close()
     return [os.geteuid(), os.getegid(), getpass.getuser(), os.environ["HOME"]]
 
+def double(data):
+    return data * 2
+
 def sleep(n):
     subprocess.Popen(["sleep", "1000"], start_new_session=True)
     time.sleep(1000)
@@ -75,7 +78,11 @@ def cluster() -> Iterator[Cluster]:
 
 
 def apply(cluster: Cluster, *options: str, **fields: Any) -> None:
-    processor = {"source": {"code": CODE}, "sockets": {"who": "who", "sleep": "sleep"}, **fields}
+    processor = {
+        "source": {"code": CODE},
+        "sockets": {"who": "who", "sleep": "sleep", "double": "double"},
+        **fields,
+    }
     recipe = {"version": 1, "network": "shop", "processors": {"price": processor}}
     cluster.flowctl("apply", "-", "-y", *options, stdin=json.dumps(recipe))
 
@@ -90,6 +97,12 @@ def test_code_runs_as_the_user_of_its_recipe(cluster: Cluster) -> None:
     output = cluster.flowctl("show", "call", sent)
     for line in ("called", "by a program", "from a program"):
         assert line in output
+
+
+def test_the_user_reads_and_writes_large_values(cluster: Cluster) -> None:
+    apply(cluster, "--wait", run_as="nobody")
+    text = "x" * (2 << 20)
+    assert cluster.flowctl("call", "price.double", "-", "--bytes", stdin=text) == text * 2
 
 
 def test_cancelling_ends_all_processes_of_the_user(cluster: Cluster) -> None:

@@ -10,10 +10,6 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-import boto3
-from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError
-
 from tests.cluster import until
 from tests.servers.ports import free_port
 
@@ -36,6 +32,9 @@ class MinioServer:
         self._process: subprocess.Popen[bytes] | None = None
 
     def client(self) -> Any:
+        import boto3
+        from botocore.config import Config
+
         return boto3.Session(*CREDENTIALS.values()).client(
             "s3",
             endpoint_url=f"http://{self._address}",
@@ -71,6 +70,8 @@ class MinioServer:
         return self
 
     def _has_bucket(self) -> bool:
+        from botocore.exceptions import BotoCoreError, ClientError
+
         with closing(self.client()) as client:
             try:
                 if not client.list_buckets()["Buckets"]:

@@ -14,7 +14,7 @@ from packaging.requirements import Requirement
 from tests.servers import postgres
 from tests.servers.podman import PROGRAMS, Podman
 
-_EXTRAS = ("api", "postgres", "uv")
+_EXTRAS = ("api", "postgres", "s3", "uv")
 """Those of the Containerfile."""
 _CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
 _POSTGRES = """\

@@ -23,7 +23,7 @@ class StoredValue(Struct, frozen=True, kw_only=True):
     is_complete: bool = False
     """False while it is written or deleted."""
     unused_since: datetime | None = None
-    """When a collection first found no reference to it."""
+    """When a collection first found no reference to it; the year 1970 once it has expired."""
 
 
 class StoreSetting(Struct, frozen=True, kw_only=True):

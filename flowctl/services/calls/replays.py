@@ -27,6 +27,7 @@ from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
 from flowctl.services.calls import schedules
+from flowctl.services.calls.calls import sendable
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
@@ -152,7 +153,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     if _is_pattern(old):
         raise _not_in_recipe(old)
     socket = control.store.flows.socket(place, network)
-    call_id = CallId(new_id())
+    call_id, edited = CallId(new_id()), edited and sendable(control, network, [edited])[0]
     message = _new_message(control, old, call_id, RunId(call_id), edited)
     _send(control, socket, in_single_scatters(message, scatters(control, socket)))
     _note(control, old, "replayed", f"as {call_id}")
@@ -176,6 +177,8 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
         raise _not_in_recipe(calls[0])
     _refuse_cancelled(control, calls)
     call_changes.check_locks(control, calls)
+    if edited and calls:
+        (edited,) = sendable(control, present[calls[0].id][0], [edited])
     found: list[Repeat] = []
     try:
         found.extend(_retry(control, calls, edited))

@@ -120,8 +120,15 @@ def input_of(control: Control, name: str) -> SocketInputs:
     """
     found = queued.find(control, name)
     given = found.given or replays.read_input(control, found.call)
-    given = self_contained(control, given)  # the trial has another store
-    return SocketInputs(socket=found.call.socket, payloads=(_payload(found.call, given),))
+    return SocketInputs(
+        socket=found.call.socket, payloads=(whole(control, _payload(found.call, given)),)
+    )
+
+
+def whole(control: Control, payload: Payload) -> Payload:
+    """Return an input with the large values that it refers to: a trial has another store."""
+    value = self_contained(control, payload)
+    return Payload(value.body, value.content_type, argument=payload.argument)
 
 
 def _payload(call: Call, given: Value) -> Payload:

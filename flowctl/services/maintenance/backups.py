@@ -196,8 +196,7 @@ def restore(
     """
     control.may_write()
     former: list[str] = []
-    is_current = replace and len(set(control.store.schema())) == 1
-    values = control.store.values.list_values() if is_current else []
+    values = collection.contents_outside(control) if replace else []
     if control.store.schema()[0]:
         _refuse_daemons(control)
         former = queues.every_queue(control) if replace else []
@@ -215,7 +214,7 @@ def restore(
     if replace:
         # After the database: until then, the former messages can still be needed.
         control.broker.clear({*former, *queues.every_queue(control)})
-        collection.delete_contents(control, values)
+        collection.delete_contents(values)
     _declare(control)
     return loaded
 

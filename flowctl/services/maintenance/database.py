@@ -76,4 +76,8 @@ def load_dump(control: Control, lines: Iterator[str], name: str) -> dict[str, in
 def drop(control: Control) -> None:
     """Delete all state; queues at the broker are kept."""
     control.may_write()
+    from flowctl.services.values import collection
+
+    values = collection.contents_outside(control)
     control.store.drop()
+    collection.delete_contents(values)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import lru_cache
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
@@ -79,7 +79,8 @@ class Bucket:
         place = {"Bucket": self._name, "Key": self._prefix + value.id}
         with _as_os_error():
             self._client.delete_object(**place)
-            if not value.is_complete:
+        if value.size >= self._transfer.multipart_threshold:
+            with suppress(OSError), _as_os_error():  # a policy may not allow it
                 found = self._client.list_multipart_uploads(Bucket=self._name, Prefix=place["Key"])
                 for upload in found.get("Uploads", ()):
                     self._client.abort_multipart_upload(**place, UploadId=upload["UploadId"])

@@ -1,16 +1,17 @@
 """Deletes the stored values that nothing refers to.
 
 A search reads all payloads of the database, then all queues, then the database again, in the order in which
-messages move. Workers and senders report the values that they hold every two seconds. A value is deleted
-when searches have missed it for a while, and nobody has reported it meanwhile.
+messages move. Workers and senders report the values that they hold every two seconds. A value is unused
+when searches have missed it for a while, and nobody has reported it meanwhile. It then expires. If this
+host cannot change its store, as a scheduler without the keys for secrets, workers delete its content.
 """
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
+from functools import cache, partial
 
 from flowctl.errors import BrokerUnavailable, FlowError
 from flowctl.model.calls.messages import Outgoing
@@ -19,20 +20,19 @@ from flowctl.model.cluster.stored_values import DATABASE, StoredValue
 from flowctl.portable.references import ids_in
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
-from flowctl.services.values.stores import open_value_store, store_errors
-from flowctl.services.values.transfers import RENEWAL
+from flowctl.services.values.stores import ValueStore, open_value_store
+from flowctl.services.values.transfers import RENEWAL, delete_expired
 from flowctl.system.polling import poll
 
 LEAST_AGE = 2.5 * RENEWAL
 """Seconds between the two searches that precede a deletion at least."""
 
-log = logging.getLogger(__name__)
-
 
 def _find_unused(control: Control) -> tuple[list[StoredValue], list[StoredValue]]:
     """Return the values that a search misses, and those that it finds; queues are read only if needed."""
     values = control.store.values
-    stored = values.list_values()
+    expired = {value.id for value in values.expired()}
+    stored = [value for value in values.list_values() if value.id not in expired]
     missing = {value.id for value in stored} - values.referenced() if stored else set()
 
     def take(copies: list[Outgoing]) -> None:
@@ -50,7 +50,7 @@ def count_unused(control: Control) -> int:
     """Return how many values are unused now; for accounts that cannot search, as of the last search."""
     if _may_search(control):
         with suppress(BrokerUnavailable):
-            return len(_find_unused(control)[0])
+            return len(_find_unused(control)[0]) + len(control.store.values.expired())
     return sum(bool(value.unused_since) for value in control.store.values.list_values())
 
 
@@ -73,36 +73,41 @@ def collect(control: Control, before: datetime) -> int:
     if not _may_search(control):
         return 0
     before = min(before, control.clock.now() - timedelta(seconds=LEAST_AGE))
-    unused = _search(control)
-    if not any(value.unused_since and value.unused_since <= before for value in unused):
-        return 0
+    marks = [value.unused_since for value in _search(control)]
+    if not any(mark and mark <= before for mark in marks):
+        return delete_expired(control)
     # Workers report the messages that they received during the search; other readers return theirs.
     _pause(control)
-    deleted, failures = 0, dict[str, FlowError]()
-    for value in _search(control):
-        if value.store not in failures and value.unused_since:
-            try:
-                deleted += _delete_if_unused(control, value, before)
-            except FlowError as error:
-                failures[value.store] = error
-                log.warning("unused values stay: %s; %s", error.message, error.remedy)
-    return deleted
+    control.store.values.expire([value.id for value in _search(control)], before)
+    return delete_expired(control)
 
 
 def collect_now(control: Control) -> int:
     """Delete all values that are unused now, and return their number; this takes some seconds if there are any."""
-    if not (_may_search(control) and _search(control)):
+    if not _may_search(control):
         return 0
+    if not _search(control):
+        return delete_expired(control)
     _pause(control)
     return collect(control, control.clock.now())
 
 
-def delete_contents(control: Control, former: Sequence[StoredValue]) -> None:
-    """Delete what stores outside of the database hold of values whose rows are gone."""
-    for value in former:
-        if value.store != DATABASE:
-            with suppress(FlowError, OSError):
-                open_value_store(control, value.store).delete(value)
+def contents_outside(control: Control) -> list[tuple[ValueStore, StoredValue]]:
+    """Return the values in other stores than the database, for `delete_contents` after their rows are gone."""
+    if len(set(control.store.schema())) > 1:
+        return []
+    found, opened = [], cache(partial(open_value_store, control))
+    for value in control.store.values.list_values():
+        with suppress(FlowError, OSError):
+            found += [(opened(value.store), value)] if value.store != DATABASE else []
+    return found
+
+
+def delete_contents(contents: Sequence[tuple[ValueStore, StoredValue]]) -> None:
+    """Delete values from their stores, as far as these can be reached."""
+    with suppress(OSError):
+        for store, value in contents:
+            store.delete(value)
 
 
 def _search(control: Control) -> list[StoredValue]:
@@ -117,12 +122,3 @@ def _search(control: Control) -> list[StoredValue]:
 def _pause(control: Control) -> None:
     for _ in poll(LEAST_AGE, attempts=2, clock=control.clock):
         pass
-
-
-def _delete_if_unused(control: Control, value: StoredValue, before: datetime) -> bool:
-    with store_errors(control, value.store):
-        store = open_value_store(control, value.store)
-        if is_unused := control.store.values.begin_deletion(value.id, before):
-            store.delete(value)
-            control.store.values.discard(value.id)
-    return is_unused

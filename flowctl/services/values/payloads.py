@@ -13,11 +13,10 @@ from typing import Any, TypeVar
 
 from msgspec import structs
 
-from flowctl.errors import InvalidInput, Malformed, Misconfigured, Refused
+from flowctl.errors import InvalidInput, Malformed, Misconfigured, Refused, StateUnavailable
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import ObjectPayload, Payload
 from flowctl.model.calls.values import BYTES, JSON, MAX_SENT, Value
-from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.stored_values import DATABASE
 from flowctl.portable.references import (
     KEY,
@@ -38,14 +37,16 @@ V = TypeVar("V", bound=Value)
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
-def store_payloads(control: Control, network: str, payloads: Sequence[Payload]) -> list[Payload]:
+def store_payloads(
+    control: Control, network: str, payloads: Sequence[Payload], socket: str
+) -> list[Payload]:
     """Return payloads for messages: what is large is stored, and replaced by a reference.
 
     Raises:
         InvalidInput: a value cannot be sent; nothing was stored.
         Unavailable: the store is full or unreachable.
     """
-    is_needed = cache(lambda: not transfers.has_older_agents(control))
+    is_needed = cache(lambda: _stores_plain_values(control))
     with tempfile.TemporaryDirectory(prefix="flowctl-") as folder:
         written = [
             _write(item, folder)
@@ -56,13 +57,20 @@ def store_payloads(control: Control, network: str, payloads: Sequence[Payload]) 
             for item in payloads
         ]
         if files := sorted(Path(folder).iterdir()):
-            if not ((account := control.store.accounts.cached) and account.sockets):
-                control.may_write(Right.SEND, network)  # the database checks that of callers
+            control.may_send(network, socket)
             url = _reachable_store(control)
             with transfers.renewing(control, lambda: [file.stem for file in files]):
                 for file in files:
                     transfers.put(control, url, network, file)
     return written
+
+
+def _stores_plain_values(control: Control) -> bool:
+    """Return whether to store what a message could still carry; a sender may reach only the broker."""
+    try:
+        return not transfers.has_older_agents(control)
+    except StateUnavailable:
+        return False
 
 
 def _write(payload: Payload, folder: str) -> Payload:

@@ -123,6 +123,24 @@ def _missing(value_id: str, reason: str) -> NotFound:
     return NotFound("value", value_id, message=f"the large value {value_id} {reason}")
 
 
+def delete_expired(control: Control) -> int:
+    """Delete the expired values in the stores that this host can change, and return their number."""
+    deleted, unusable = 0, set[str]()
+    for value in control.store.values.expired():
+        if value.store in unusable:
+            continue
+        try:
+            with store_errors(control, value.store):
+                open_value_store(control, value.store).delete(value)
+        except FlowError as error:
+            unusable.add(value.store)
+            log.info("unused values are left to other hosts: %s", error.message)
+        else:
+            control.store.values.discard(value.id)
+            deleted += 1
+    return deleted
+
+
 def has_older_agents(control: Control) -> bool:
     """Return whether agents run whose workers would take a reference for an ordinary object."""
     if (account := control.store.accounts.cached) and account.sockets:

@@ -17,6 +17,7 @@ from flowctl.state.accounts.account_rules import RULES
 from flowctl.state.accounts.accounts import Accounts
 from flowctl.state.db.bulk_sql import chunks, delete_keys
 from flowctl.state.db.database import Repository, idempotent_writing, reading, snapshot, writing
+from flowctl.state.db.fields import EPOCH
 from flowctl.state.db.rows import count, delete, insert, load, select, server_time, update
 from flowctl.state.db.tables import NetworkRow, table_name
 from flowctl.state.db.traffic_tables import LeaseRow
@@ -81,16 +82,16 @@ class StoredValues(Repository):
         """Record a value before its content is written; this replaces an incomplete one."""
         self.discard(value.id)
         own = Accounts(self.database).current()
-        caller = (
-            f"@{own.name} " if own and own.sockets else ""
-        )  # it does not see all of its network
+        # A caller does not see all values of its network.
+        caller = f"@{own.name} " if own and own.sockets else ""
         row = structs.asdict(value) | {"networks": self._network_id(network) + caller}
         insert(self.database, StoredValueRow, [row])
 
     @idempotent_writing
     def complete(self, value_id: str) -> bool:
         """Record that the content of a value is written; False if it was collected meanwhile."""
-        where = [StoredValueRow.id == value_id]
+        is_kept = StoredValueRow.unused_since.is_null() | (StoredValueRow.unused_since > EPOCH)
+        where = [StoredValueRow.id == value_id, is_kept]
         update(self.database, StoredValueRow, where, is_complete=True, unused_since=None)
         return bool(count(self.database, StoredValueRow, *where))
 
@@ -138,7 +139,7 @@ class StoredValues(Repository):
     def mark_used(self, ids: Collection[str]) -> None:
         """Record that something refers to these values."""
         for some in chunks(sorted(ids)):
-            where = [StoredValueRow.id.in_(some), StoredValueRow.unused_since.is_null(False)]
+            where = [StoredValueRow.id.in_(some), StoredValueRow.unused_since > EPOCH]
             update(self.database, StoredValueRow, where, unused_since=None)
 
     @idempotent_writing
@@ -149,10 +150,16 @@ class StoredValues(Repository):
             update(self.database, StoredValueRow, where, unused_since=now)
 
     @idempotent_writing
-    def begin_deletion(self, value_id: str, before: datetime) -> bool:
-        """Make a value incomplete if it has been unused since `before`; return whether it has."""
-        where = [StoredValueRow.id == value_id, StoredValueRow.unused_since <= before]
-        return bool(update(self.database, StoredValueRow, where, is_complete=False))
+    def expire(self, ids: Collection[str], before: datetime) -> None:
+        """Give up those of these values that have been unused since `before`; this cannot be undone."""
+        for some in chunks(sorted(ids)):
+            where = [StoredValueRow.id.in_(some), StoredValueRow.unused_since <= before]
+            update(self.database, StoredValueRow, where, is_complete=False, unused_since=EPOCH)
+
+    @reading
+    def expired(self) -> list[StoredValue]:
+        """Return the values that were given up, and whose content is still to be deleted."""
+        return self._load(StoredValueRow.unused_since == EPOCH)
 
     @reading
     def is_backed_up(self) -> bool:

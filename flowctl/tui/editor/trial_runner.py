@@ -164,9 +164,9 @@ class TrialRunner:
         self._last[start.address], self._cancelled = payload, cancelled
         self._began[start.spec.name] = start.socket
         environ = screen.cockpit.environ
-        given = [SocketInputs(socket=start.socket, payloads=(payload,))]
 
         def run(control: Control) -> None:
+            given = [SocketInputs(socket=start.socket, payloads=(trials.whole(control, payload),))]
             recipe, feeds = embedded_recipes.whole(
                 Recipe(spec=start.spec, source=""), given, lambda: nullcontext(control)
             )

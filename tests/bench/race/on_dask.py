@@ -7,6 +7,7 @@ import json
 import sys
 import time
 
+import passing
 import work
 from dask.distributed import Client
 
@@ -47,6 +48,15 @@ def deep(client, count):
     time_canvas(client, chain, count)
 
 
+def large(client, size):
+    """Pass bytes from one worker process to another."""
+    first, second = client.nthreads()
+    for count in (1, size):
+        made = client.submit(passing.make, count, workers=first, pure=False)
+        took = client.submit(passing.take, made, workers=second, pure=False).result(timeout=300)
+    print(json.dumps(took))
+
+
 def time_canvas(client, canvas, count):
     client.submit(work.mark, 0, pure=False).result(timeout=60)
     began = time.perf_counter()
@@ -56,7 +66,9 @@ def time_canvas(client, canvas, count):
 
 def main(verb, count, processes="1"):
     with Client(n_workers=int(processes), threads_per_worker=1, dashboard_address=None) as client:
-        {item.__name__: item for item in (send, flows, trips, wide, deep)}[verb](client, int(count))
+        {item.__name__: item for item in (send, flows, trips, wide, deep, large)}[verb](
+            client, int(count)
+        )
 
 
 if __name__ == "__main__":

@@ -12,6 +12,7 @@ import time
 # Read at the import: no reports to the makers, and no address but the loopback.
 os.environ |= {"RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
 
+import passing
 import ray
 import work
 from ray._private.node import Node
@@ -61,6 +62,14 @@ def deep(count):
     time_canvas(chain, count)
 
 
+def large(size):
+    """Pass bytes from one worker process to another."""
+    first, second = (ray.remote(passing.Steps).remote() for _ in range(2))
+    for count in (1, size):
+        took = ray.get(second.take.remote(first.make.remote(count)), timeout=300)
+    print(json.dumps(took))
+
+
 def time_canvas(canvas, count):
     ray.get(mark.remote(0), timeout=60)
     began = time.perf_counter()
@@ -73,7 +82,9 @@ def main(verb, count, processes="1"):
         os.environ["HOME"] = folder  # for its token
         options = {"include_dashboard": False, "log_to_driver": False, "_temp_dir": folder}
         with ray.init(address="local", num_cpus=int(processes), **options):
-            {item.__name__: item for item in (send, flows, trips, wide, deep)}[verb](int(count))
+            {item.__name__: item for item in (send, flows, trips, wide, deep, large)}[verb](
+                int(count)
+            )
 
 
 if __name__ == "__main__":

@@ -1,0 +1,184 @@
+"""Values as JSON with references: each type returns as it was, from a standard format."""
+
+from __future__ import annotations
+
+import io
+import json
+import pickle
+from base64 import b64encode
+from pathlib import Path
+from typing import Any, BinaryIO
+
+import numpy as np
+import numpy.typing as npt
+import pandas as pd
+import polars as pl
+import pyarrow as pa
+import pytest
+
+from agentd.runtime import values as runtime_values
+from flowctl.model.calls.field_paths import find
+from flowctl.model.calls.values import Value
+from flowctl.portable import references
+from flowctl.portable.conversion import converter
+from flowctl.portable.references import LARGE, full_size, ids_in, split_list
+from flowctl.portable.scalar_types import Mismatch
+from flowctl.portable.value_files import WRITTEN, ValueReader, ValueWriter
+
+
+class Folder:
+    def __init__(self, path: Path) -> None:
+        (files := path / "files").mkdir()
+        self.files = files
+        self.reader = ValueReader(lambda name: f"{files}/{name}{WRITTEN}", str(path))
+
+    def dump(self, value: object) -> bytes:
+        return ValueWriter(str(self.files)).dump(value)
+
+    def trip(self, value: object) -> Any:
+        return self.reader.load(self.dump(value))
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Folder:
+    return Folder(tmp_path)
+
+
+def test_the_executor_has_the_same_constants() -> None:
+    assert (runtime_values.MARK, runtime_values.LARGE) == (references.MARK, LARGE)
+
+
+@pytest.mark.parametrize("rows", [0, 3, 20_000])
+def test_tables_return_as_they_were_and_can_be_changed(folder: Folder, rows: int) -> None:
+    frame = pd.DataFrame(
+        {
+            "n": range(rows),
+            "kind": pd.Categorical(["a"] * rows),
+            "at": pd.date_range("2030-01-01", periods=rows, freq="s", tz="UTC"),
+        },
+        index=pd.Index([f"r{n}" for n in range(rows)], name="key"),
+    )
+    polars = pl.DataFrame({"n": range(rows), "text": ["ü"] * rows})
+    table = pa.table({"n": pa.array(range(rows), pa.int32())})
+    batch = pa.record_batch({"n": pa.array(range(rows), pa.int32())})
+    series = pd.Series(range(rows))
+    found = folder.trip([frame, frame["n"], series, polars, polars["n"], table, batch])
+    pd.testing.assert_frame_equal(found[0], frame, check_categorical=bool(rows))
+    pd.testing.assert_series_equal(found[1], frame["n"])
+    pd.testing.assert_series_equal(found[2], series)
+    for after, before in zip(found[3:], (polars, polars["n"], table, batch), strict=True):
+        assert type(after) is type(before)
+        assert after.equals(before)
+    found[0].iloc[:1, 0] = 7
+    assert len(list(folder.files.iterdir())) == (7 if rows > 3 else 0)
+
+
+@pytest.mark.parametrize("count", [0, 4, 40_000])
+@pytest.mark.parametrize("dtype", ["float32", ">i8", "U3", "datetime64[s]", "i4,f8"])
+def test_arrays_return_as_they_were(folder: Folder, count: int, dtype: str) -> None:
+    array = np.arange(count).astype(dtype).reshape(2, -1 if count else 0).T
+    found = folder.trip(array)
+    np.testing.assert_array_equal(found, array, strict=True)
+    assert type(found) is np.ndarray
+    assert found.flags.writeable
+
+
+def test_the_files_have_standard_formats(folder: Folder) -> None:
+    array, table = np.ones(10_000), pl.DataFrame({"n": range(10_000)})
+    first, second = (
+        folder.files / f"{name}{WRITTEN}" for name in ids_in(folder.dump([array, table]))
+    )
+    np.testing.assert_array_equal(np.load(first), array)
+    assert pa.ipc.open_file(second).read_all().num_rows == 10_000
+
+
+def test_a_changed_array_leaves_its_file_unchanged(folder: Folder) -> None:
+    body = folder.dump(np.zeros(10_000))
+    folder.reader.load(body)[:] = 1
+    assert not folder.reader.load(body).any()
+
+
+def test_pickle_is_never_read(folder: Folder) -> None:
+    np.save(file := io.BytesIO(), np.array([object()]), allow_pickle=True)
+    for data in (file.getvalue(), pickle.dumps([1])):
+        body = {
+            "$flowctl": "",
+            "type": "numpy.ndarray",
+            "size": 1,
+            "data": b64encode(data).decode(),
+        }
+        with pytest.raises(ValueError, match="pickle"):
+            folder.reader.load(json.dumps(body).encode())
+
+
+@pytest.mark.parametrize("size", [0, 5, 100_000])
+def test_paths_and_open_files(folder: Folder, tmp_path: Path, size: int) -> None:
+    (path := tmp_path / "a b.txt").write_bytes(content := b"\r\n" * size)
+    with path.open("rb") as binary:
+        binary.read(1)
+        copy, rest, text = folder.trip([path, binary, io.StringIO("ü" * size)])
+    assert (copy.name, copy.read_bytes()) == (path.name, content)
+    assert (rest.read(), text.read()) == (content[1:], "ü" * size)
+    folder.reader.close()
+    assert (copy.exists(), rest.closed) == (False, True)
+
+
+def test_the_name_of_a_file_cannot_leave_its_folder(folder: Folder, tmp_path: Path) -> None:
+    body = b'{"$flowctl": "", "type": "file", "size": 0, "name": "../../x", "data": ""}'
+    assert folder.reader.load(body).parent.parent == tmp_path
+
+
+@pytest.mark.parametrize(
+    ("value", "reason"),
+    [
+        (np.array([object()]), "would need pickle"),
+        (np.ma.array([1], mask=[True]), "would lose its mask"),
+        (Path("/"), "is not a file"),
+        ({1}, "set is not JSON serializable"),
+        (float("nan"), "Out of range"),
+    ],
+)
+def test_what_cannot_be_sent_leaves_no_file(folder: Folder, value: object, reason: str) -> None:
+    with pytest.raises((TypeError, ValueError), match=reason):
+        folder.dump([np.ones(10_000), value])
+    assert not list(folder.files.iterdir())
+
+
+def test_small_members_of_a_large_object_stay_in_the_message(folder: Folder) -> None:
+    value = {"order": {"id": 7, "text": "x" * LARGE, "type": "a"}, "array": np.ones(5000)}
+    body = folder.dump(value)
+    assert len(body) < 400
+    assert LARGE + 40_000 < full_size(body) < LARGE + 41_000
+    assert (find("order.id", Value(body)), find("order.text.type", Value(body))) == (7, None)
+    assert folder.reader.load(body)["order"] == value["order"]
+
+
+def test_a_stored_list_names_the_values_inside_it(folder: Folder) -> None:
+    body = folder.dump(["x" * LARGE, b"y" * 100_000])
+    assert {f"{name}{WRITTEN}" for name in ids_in(body)} == {f.name for f in folder.files.iterdir()}
+    assert folder.reader.load(body) == ["x" * LARGE, b"y" * 100_000]
+
+
+def test_the_chunks_of_a_stored_list_are_read_alone(folder: Folder) -> None:
+    items = [{"n": n, "text": 'ü ],"' * 2000, "data": b"\0"} for n in range(101)]
+    chunks = split_list(json.loads(folder.dump(items)), 40) or []
+    parts = [part for chunk in chunks for part in split_list(chunk, 15) or ()]
+    found = folder.reader.load(json.dumps(parts).encode())
+    assert list(map(len, found)) == [15, 15, 10, 15, 15, 10, 15, 6]
+    assert [item for part in found for item in part] == items
+
+
+@pytest.mark.parametrize("value", [{"$flowctl": 1}, {"$flowctl": "x", "type": "bytes", "size": 1}])
+def test_other_objects_with_the_key_stay_json(folder: Folder, value: object) -> None:
+    assert folder.trip(value) == value
+
+
+def test_annotations_check_the_type() -> None:
+    array = np.ones(2)
+    assert converter(dict[str, npt.NDArray[np.float64]]).dump({"a": array})["a"] is array
+    assert converter(pd.DataFrame | None).load(None) is None
+    assert converter(BinaryIO).dump(file := io.BytesIO()) is file
+    assert converter(Path).dump(Path("/a")) == "/a"
+    assert converter(Path).load(Path("/a")) == Path("/a")
+    with pytest.raises(Mismatch, match=r"expected pandas\.DataFrame"):
+        converter(pd.DataFrame).load(pl.DataFrame())
