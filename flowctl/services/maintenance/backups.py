@@ -51,7 +51,7 @@ CALLS_TIMEOUT = 900.0
 """Seconds to wait for running calls; a worker stores the message of a call after five minutes."""
 _SKEW = timedelta(seconds=5)
 """Maximum difference between the clocks of hosts."""
-_MESSAGE_TABLES = ("outbox", "timer")
+_MESSAGE_TABLES = ("outbox", "timer", "held_call")
 
 Progress = Callable[[str], object]
 
@@ -196,8 +196,7 @@ def restore(
     """
     control.may_write()
     former: list[str] = []
-    is_current = replace and len(set(control.store.schema())) == 1
-    values = control.store.values.list_values() if is_current else []
+    values = collection.contents_outside(control) if replace else []
     if control.store.schema()[0]:
         _refuse_daemons(control)
         former = queues.every_queue(control) if replace else []
@@ -215,7 +214,7 @@ def restore(
     if replace:
         # After the database: until then, the former messages can still be needed.
         control.broker.clear({*former, *queues.every_queue(control)})
-        collection.delete_contents(control, values)
+        collection.delete_contents(values)
     _declare(control)
     return loaded
 
