@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING, Any, Generic
 
 from flowctl.client.durations import Duration, timeout_seconds
@@ -23,6 +24,7 @@ from flowctl.model.calls.values import NULL, Value
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket as Record
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.portable.references import MARK
 from flowctl.portable.scalar_types import Converter, Mismatch
 from flowctl.render.calls.traces import trace_text
 from flowctl.services.calls import approvals, calls, cancellations, streams
@@ -136,14 +138,19 @@ class Handle(Generic[T_co]):
         if self._has_failed:
             await asyncio.to_thread(self._refresh, timeout)
         if self.is_known:
-            return self._value()
+            return await self._avalue()
         if not self._pending.expects_reply:
             await asyncio.to_thread(self._refuse_unrecorded)
         try:
             await self._pending.wait_async(self._session.control, timeout)
         except TimedOut as error:
             raise self._late(timeout) from error
-        return self._value()
+        return await self._avalue()
+
+    async def _avalue(self) -> T_co:
+        result = self._pending.answer and self._pending.answer.result
+        is_large = result is not None and MARK in result.body
+        return await asyncio.to_thread(self._value) if is_large else self._value()
 
     def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
         """Yield the values of a socket with `stream: true` as they come, each once, from number `start` on.
@@ -171,7 +178,8 @@ class Handle(Generic[T_co]):
         try:
             while page := await reader.next_page_async(timeout):
                 for value in page:
-                    yield self._load(value, self._yields)
+                    load = partial(self._load, value, self._yields)
+                    yield await asyncio.to_thread(load) if MARK in value.body else load()
         except TimedOut as error:
             raise self._late(timeout, reader) from error
         calls.refuse_failed(await asyncio.to_thread(reader.outcome))

@@ -99,6 +99,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
         "partitions": partitions(figures),
         "batches": batches(figures),
+        "values": large_values(figures),
         "streams": by_pair(figures, "streams", "what is measured", str),
         "waits": by_pair(figures, "waits", "100,000 runs in delays and joins"),
         "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
@@ -405,6 +406,14 @@ def batches(figures: Figures) -> str:
         for who in figures.below("batches/")
     ]
     return _table(rows, ["20 ms a call and 0.1 ms a value, batches of 32", "values a second"])
+
+
+def large_values(figures: Figures) -> str:
+    """The time of 1 GB from one step to the next, by store or system."""
+    columns = ["time, s", "written and read directly, s", "worker, MB"]
+    names = [name.rpartition("/")[0] for name in figures.below("values/") if "/time, s" in name]
+    rows = [[name, *(_cell(figures, f"values/{name}/{c}") for c in columns)] for name in names]
+    return _table(rows, ["1 GB between two steps", *columns])
 
 
 def waiting(figures: Figures) -> str:

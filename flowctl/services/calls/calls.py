@@ -187,7 +187,7 @@ def messages(
 
     `ids` are the ids of the calls (`call_ids`), where the key belongs to more than this socket.
     """
-    payloads = sendable(control, socket.network, payloads)
+    payloads = sendable(control, socket.network, payloads, socket.name)
     if socket.task and socket.task.result and not options.is_checked:
         from flowctl.services.calls import argument_checks  # its imports take time
 
@@ -227,13 +227,15 @@ def _check_join_field(socket: Socket, payloads: Sequence[Payload]) -> None:
             )
 
 
-def sendable(control: Control, network: str, payloads: Sequence[Payload]) -> Sequence[Payload]:
+def sendable(
+    control: Control, network: str, payloads: Sequence[Payload], socket: str = ""
+) -> Sequence[Payload]:
     """Return payloads that messages can carry; large values are stored."""
     for item in payloads:
         if len(item.body) > LARGE or type(item) is ObjectPayload:
             from flowctl.services.values.payloads import store_payloads  # its imports take time
 
-            return store_payloads(control, network, payloads)
+            return store_payloads(control, network, payloads, socket)
     return payloads
 
 
