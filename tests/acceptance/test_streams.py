@@ -161,7 +161,7 @@ def test_retry_and_dead_letter_continue_after_the_values_that_left(net: Stage, f
     net.command("errors", "retry", handle.id)
     assert list(flow.handle(handle.id).stream(TIMEOUT, start=2)) == ["dead-2"]
     check_once(net, "dead")
-    assert handle.call.outputs == 6  # three values on two plugs
+    assert handle.call.outputs == 7  # three values on two plugs, and the end for the gather
 
 
 @KINDS

@@ -82,11 +82,11 @@ class Stream:
             return values
         return list(takewhile(lambda item: waiting.isdisjoint(ids_in(item[0].body)), values))
 
-    def remove(self, count: int, plugs: Sequence[Plug]) -> None:
+    def remove(self, count: int, plugs: StreamPlugs) -> None:
         """Remove the first values, which have left over these plugs."""
         for value, _ in self.values[:count]:
-            names = [plug.name for plug in plugs if accepts(plug, value, None)]
-            self.sent += len(names)
+            names = {plug.name for plug in plugs.plugs if accepts(plug, value, None)}
+            self.sent += len(names | plugs.gathered)
             self.used.update(names)
         del self.values[:count]
         self.position += count
@@ -114,6 +114,8 @@ class StreamPlugs:
             for plug in (route.outbound if plugs is None else plugs)
             if plug.spec.kind is PlugKind.RESULT
         ]
+        self.gathered = assignment.gathered_streams & {plug.name for plug in self.plugs}
+        """Those that lead to a gather of the stream: they get a message for every position."""
         self._assignment, self._socket, self._message = assignment, route.socket, message
 
     def paced_queues(self) -> list[str]:
@@ -126,17 +128,16 @@ class StreamPlugs:
         """Return the messages for values from a position on; `outer` are the scatters of the call."""
         sent = []
         for plug in self.plugs:
-            is_gathered = plug.name in self._assignment.gathered_streams
             for position, value in zip(count(start), values):
                 if accepts(plug, value, None):
                     sent.append(self._send(plug, position, UNKNOWN_TOTAL, value, outer))
-                elif is_gathered:
+                elif plug.name in self.gathered:
                     sent.append(self._send(plug, position, UNKNOWN_TOTAL, _NO_VALUE, outer))
         return sent
 
     def end(self, total: int, used: set[str], outer: tuple[Gather, ...]) -> list[Outgoing]:
         """Return the messages by which gathers learn the number of values: an empty last position."""
-        own, any_ = self._assignment.gathered_streams, self._assignment.gathering
+        own, any_ = self.gathered, self._assignment.gathering
         ends = [
             self._send(p, total, total + 1, _NO_VALUE, outer) for p in self.plugs if p.name in own
         ]

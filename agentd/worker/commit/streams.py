@@ -98,7 +98,7 @@ def commit_values(
     done = CommittedValues([], [message.as_repeat() for message in repeats], [])
     for (call, stream, values, plugs), yielded in zip(taken, batch, strict=True):
         stream.left, call.is_recorded = left[call.message.id], True
-        stream.remove(len(values), plugs.plugs)
+        stream.remove(len(values), plugs)
         done.calls.append(call)
         done.outgoing.extend(yielded.outgoing)
         if portions := sum(ends_portion for _, ends_portion in values):
@@ -148,7 +148,9 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
             stream.left = control.store.traffic.streams.lengths([call.message.id])[call.message.id]
         plugs = StreamPlugs(assignment, call.route, call.message, control.clock.now())
         total = max(stream.left, stream.position)
-        finished.outgoing += tuple(plugs.end(total, stream.used, _scatters(call)))
+        ends = plugs.end(total, stream.used, _scatters(call))
+        finished.outgoing += tuple(ends)
+        stream.sent += len(ends)  # a run is complete when each output has its call
     finished.is_reported, stream.has_ended = call.is_recorded, True
     finished.call = structs.replace(finished.call, outputs=finished.call.outputs + stream.sent)
 

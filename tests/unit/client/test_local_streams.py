@@ -41,6 +41,29 @@ def collect(values: list[Decimal]) -> list[Decimal]:
     return values
 
 
+@app.task(stream=True)
+def counts(most: int) -> Iterator[int]:
+    yield from range(most)
+
+
+@app.task(stream=True)
+def numbers(count: int) -> Iterator[int]:
+    yield from range(count)
+
+
+@app.task
+def inner(values: list[int]) -> list[int]:
+    return values
+
+
+@app.task
+def outer(lists: list[list[int]]) -> list[list[int]]:
+    return lists
+
+
+app.plug(counts, numbers)
+app.plug(numbers, inner, gather="tasks.numbers")
+app.plug(inner, outer, gather="tasks.counts")
 app.plug(prices, double)
 app.plug(double, collect, gather="tasks.prices")
 app.plug(shrinking, collect, gather="tasks.shrinking")
@@ -75,3 +98,8 @@ def test_failed_stream_keeps_its_values_and_completes_no_gather(local_flow: Loca
         [20, 22],
         [],
     )
+
+
+def test_end_of_a_stream_passes_the_gather_of_an_inner_one(local_flow: LocalFlow) -> None:
+    counts.send(3)
+    assert local_flow.results(outer) == [[[], [0], [0, 1]]]
