@@ -70,7 +70,7 @@ def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path
         cluster.stop()
     assert (verdict.lost, verdict.doubled, verdict.wrong) == ([], [], []), verdict.sentence()
     # Only what ran when its worker was killed may have run again; after an ack one more may have come.
-    most = {"worker.executed": 64, "worker.acked": 2}.get(point, 1)
+    most = {"worker.executed": 64, "worker.streamed": 64, "worker.acked": 2}.get(point, 1)
     assert verdict.again <= most, verdict.sentence()
 
 

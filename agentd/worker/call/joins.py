@@ -40,6 +40,8 @@ def is_join(item: ActiveCall) -> bool:
         return item.message.content_type not in (ABSENT, ARGUMENTS, BOUND)
     if item.route.inbound is None:
         return bool(item.message.argument)
+    if _gathers(item) and item.message.content_type == ABSENT:
+        return _find(item) is not None  # else it is for a gather further on
     return bool(_argument(item) or _gathers(item))
 
 
