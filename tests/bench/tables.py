@@ -97,7 +97,9 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
+        "partitions": partitions(figures),
         "batches": batches(figures),
+        "values": large_values(figures),
         "streams": by_pair(figures, "streams", "what is measured", str),
         "waits": by_pair(figures, "waits", "100,000 runs in delays and joins"),
         "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
@@ -384,6 +386,19 @@ def workers(figures: Figures) -> str:
     return _table(rows, ["`max_connections = 100`, no pooler", "RabbitMQ + Postgres"])
 
 
+def partitions(figures: Figures) -> str:
+    """Rates with 10,000 partitions, and the delay of a call of another partition than the held ones."""
+    columns = [
+        "calls a second, 1,000 held", "calls a second, 1,000,000 held",
+        "start beside 100,000 held, ms", "start behind a burst, s",
+    ]  # fmt: skip
+    rows = [
+        [who, *(_cell(figures, f"partitions/{who}/{what}") for what in columns)]
+        for who in dict.fromkeys(name.partition("/")[0] for name in figures.below("partitions/"))
+    ]
+    return _table(rows, ["10,000 partitions, concurrency 1", *columns])
+
+
 def batches(figures: Figures) -> str:
     """The rate of a function with batches, by who calls it."""
     rows = [
@@ -391,6 +406,14 @@ def batches(figures: Figures) -> str:
         for who in figures.below("batches/")
     ]
     return _table(rows, ["20 ms a call and 0.1 ms a value, batches of 32", "values a second"])
+
+
+def large_values(figures: Figures) -> str:
+    """The time of 1 GB from one step to the next, by store or system."""
+    columns = ["time, s", "written and read directly, s", "worker, MB"]
+    names = [name.rpartition("/")[0] for name in figures.below("values/") if "/time, s" in name]
+    rows = [[name, *(_cell(figures, f"values/{name}/{c}") for c in columns)] for name in names]
+    return _table(rows, ["1 GB between two steps", *columns])
 
 
 def waiting(figures: Figures) -> str:
