@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from bisect import insort
 from collections.abc import Iterable, Sequence
+from copy import copy
 from dataclasses import dataclass, field
 from operator import attrgetter
-
-from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall, CallState
 from flowctl.model.calls.values import Value
@@ -84,6 +83,6 @@ class OpenBatch:
 def batch_of(members: Sequence[ActiveCall]) -> ActiveCall:
     """Return the call that runs these calls of one socket; its message is a copy of the first one's."""
     first, inputs = members[0], Value(b"".join([member.input.body for member in members]))
-    batch = ActiveCall([], structs.replace(first.message), first.route, first.received_at)
+    batch = ActiveCall([], copy(first.message), first.route, first.received_at)
     batch.state, batch.input, batch.members = CallState.READY, inputs, members
     return batch
