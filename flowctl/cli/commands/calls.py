@@ -66,6 +66,9 @@ Key = Annotated[
     str,
     typer.Option("--key", help="Idempotency key: if it is already on record, nothing runs again."),
 ]
+IsAsync = Annotated[
+    bool, typer.Option("--async", help="Print the call ID without waiting; see `flowctl result`.")
+]
 Priority = Annotated[
     str,
     typer.Option(
@@ -99,10 +102,7 @@ def call(
     priority: Priority = "",
     expires: Expires = None,
     each: Each = False,
-    is_async: Annotated[
-        bool,
-        typer.Option("--async", help="Print the call ID without waiting; see `flowctl result`."),
-    ] = False,
+    is_async: IsAsync = False,
     is_timed: timing.IsTimed = False,
 ) -> None:
     """Call a socket, a function or a canvas, and print the result.
