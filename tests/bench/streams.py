@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import statistics
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
@@ -86,10 +86,11 @@ def _read_file(cluster: Cluster, flow: Flow, rows: int) -> dict[str, float]:
     with cluster.control() as control:
         workers = [w for w in cluster.workers(control) if w.processor in ("csv-files", "next")]
         parents = [psutil.Process(worker.pid) for worker in workers]
-        processes = [*parents, *(child for parent in parents for child in parent.children())]
         began, sizes, handle = time.monotonic(), [], flow["csv-files.read"].send(str(file))
         while not handle.done:
-            sizes.append(sum(process.memory_full_info().pss for process in processes) / 1e6)
+            with suppress(psutil.NoSuchProcess):  # the restart ends an executor
+                every = [*parents, *(child for parent in parents for child in parent.children())]
+                sizes.append(sum(process.memory_full_info().pss for process in every) / 1e6)
             time.sleep(0.5)
         handle.result()
         seconds = time.monotonic() - began
