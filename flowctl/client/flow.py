@@ -124,7 +124,7 @@ class Flow:
 
     def waits(self, processor: str = "") -> list[Wait]:
         """Return what waits in the database, by socket and reason, as `flowctl ls waits` does."""
-        from flowctl.services.calls import waits  # its imports take time
+        from flowctl.services.monitoring import waits  # its imports take time
 
         return waits.list_waits(self._session.control, processor=processor)
 

@@ -75,7 +75,7 @@ def _sockets(control: Control, which: Selection) -> Table:
 
 def _socket(control: Control, name: str) -> Sheet:
     from flowctl.render.calls import joins as join_views
-    from flowctl.services.calls import joins
+    from flowctl.services.monitoring import joins
 
     found = sockets.find(control, name)
     all_plugs = plugs.list_plugs(control, found.network)
@@ -96,7 +96,7 @@ def _socket(control: Control, name: str) -> Sheet:
 def _waits(control: Control, own: Sequence[Socket]) -> list[tuple[str, Table]]:
     """Return the table of what waits at these sockets of one network, if anything does."""
     from flowctl.render.calls.waits import waits
-    from flowctl.services.calls.waits import of_sockets
+    from flowctl.services.monitoring.waits import of_sockets
 
     found = of_sockets(control, own, plugs.list_plugs(control, own[0].network)) if own else []
     return [("Waits", waits(found, control.clock.now()))] if found else []
@@ -114,7 +114,7 @@ def _levels(control: Control, network: str, *names: str) -> Table:
 
 def _joins(control: Control, which: Selection) -> Table:
     from flowctl.render.calls import joins as join_views
-    from flowctl.services.calls import joins
+    from flowctl.services.monitoring import joins
 
     found = joins.list_joins(control, which.network, which.processor)
     return join_views.joins(found, control.clock.now())
@@ -122,7 +122,7 @@ def _joins(control: Control, which: Selection) -> Table:
 
 def _join(control: Control, name: str) -> Sheet:
     from flowctl.render.calls import joins as join_views
-    from flowctl.services.calls import joins
+    from flowctl.services.monitoring import joins
 
     row, values = joins.find(control, name)
     return join_views.join_sheet(row, values, control.clock.now())

@@ -14,9 +14,9 @@ from flowctl.render.basics.table import MOST_COUNTED, Sheet, Table, page_footer,
 from flowctl.render.calls import call_tables as traffic_views
 from flowctl.render.calls.traces import trace_document
 from flowctl.render.networks import flow_tables as flow_views
-from flowctl.services.calls import calls, queued, waits
+from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
-from flowctl.services.monitoring import events
+from flowctl.services.monitoring import events, waits
 from flowctl.services.object_names import scope
 from flowctl.services.records import call_pages
 from flowctl.services.records.call_pages import ROWS

@@ -26,10 +26,10 @@ from flowctl.model.networks.naming import is_trash
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import CallRecords, QueueRow
 from flowctl.services import waiting
-from flowctl.services.calls import calls, waits
+from flowctl.services.calls import calls
 from flowctl.services.cluster import health
 from flowctl.services.control import Control
-from flowctl.services.monitoring import events
+from flowctl.services.monitoring import events, waits
 from flowctl.services.queues import queues, trash
 from flowctl.services.waiting import ConditionState
 from flowctl.text.formatting import clock_time, plural

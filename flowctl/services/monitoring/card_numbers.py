@@ -15,10 +15,9 @@ from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
 from flowctl.planning.findings import BRIEF_JOIN, silent_agent
-from flowctl.services.calls import waits
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
-from flowctl.services.monitoring import flow_graphs
+from flowctl.services.monitoring import flow_graphs, waits
 from flowctl.services.monitoring.flow_graphs import FlowMeter, Reading, group_by
 from flowctl.services.monitoring.folded_graphs import totals
 

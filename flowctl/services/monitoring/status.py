@@ -9,10 +9,9 @@ from flowctl.model.calls.waits import Wait
 from flowctl.model.cluster.fleet import Agent, Lease
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus
-from flowctl.services.calls import waits
 from flowctl.services.cluster import locks
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages, checks
+from flowctl.services.monitoring import blocked_messages, checks, waits
 from flowctl.text.formatting import harmless
 
 

@@ -101,7 +101,7 @@ class Waits(Repository):
             StateDenied: payloads are hidden.
         """
         row, number, step = HeldCallRow, fn.COUNT(SQL("*")), 1
-        where = [row.socket == socket, row.reason == reason]
+        where: list[Any] = [row.socket == socket, row.reason == reason]
         if total > _MOST_COUNTED:
             step = next((n for n in _STEPS if total / n < _MOST_COUNTED / 4), _STEPS[-1])
             where.append(SQL(f"seq / {step} * {step} = seq"))
@@ -185,7 +185,7 @@ def _is_waiting() -> Any:
 
 def _held_totals(database: Database, sockets: Sequence[tuple[str]]) -> Iterator[Total]:
     rows = look_up(database, _HELD, sockets)
-    since = dict(look_up(database, _SINCE, [(first,) for *_, first in rows]))
+    since = {row[0]: row[1] for row in look_up(database, _SINCE, [(row[-1],) for row in rows])}
     timed = [(socket, reason) for socket, reason, *_ in rows if reason in _HAS_DUE_TIME]
     due = {(socket, reason): moment(at) for socket, reason, at in look_up(database, _DUE, timed)}
     for socket, reason, count, first in rows:

@@ -16,8 +16,9 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import summarize_run
 from flowctl.render.calls.callpage import call_lines
 from flowctl.render.calls.waterfall import KEY, waterfall, with_colored_bar
-from flowctl.services.calls import calls, queued, waits
+from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
+from flowctl.services.monitoring import waits
 from flowctl.text.formatting import duration, plural
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read

@@ -1,0 +1,144 @@
+"""Joins with their waiting values and missing arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from datetime import datetime, timedelta
+
+from flowctl.errors import NotFound
+from flowctl.model.calls.field_paths import canonical
+from flowctl.model.calls.joining import (
+    Gathering,
+    Slot,
+    WaitingValues,
+    fed_arguments,
+    field_key,
+    required_inputs,
+)
+from flowctl.model.networks.flow import Socket, join_text
+from flowctl.model.networks.naming import nearest
+from flowctl.model.summaries import JoinRow
+from flowctl.services.control import Control
+from flowctl.services.networks import sockets
+from flowctl.services.object_names import scope
+
+
+def list_joins(control: Control, network: str = "", processor: str = "") -> list[JoinRow]:
+    """Return the joins with waiting values, the one with the oldest value first."""
+    chosen = scope(control, network)
+    known = {_place(item): item for item in control.store.flows.sockets(chosen, processor)}
+    traffic = control.store.traffic
+    found = _join_rows(control, known, traffic.joins.piles(chosen))
+    found += [
+        _gather(known[gathering.socket], gathering)
+        for gathering in traffic.joins.gatherings(chosen)
+        if gathering.socket in known
+    ]
+    return sorted(found, key=_oldest)
+
+
+def of_socket(control: Control, socket: Socket) -> list[JoinRow]:
+    """Return the joins of one socket, including an empty one."""
+    traffic, place = control.store.traffic, _place(socket)
+    found = _join_rows(control, {place: socket}, traffic.joins.piles(socket=place))
+    found += [_gather(socket, gathering) for gathering in traffic.joins.gatherings(socket=place)]
+    if not found:
+        plugs = control.store.flows.plugs(socket.network)
+        if socket.spec.wait_all or fed_arguments(socket, plugs):
+            found = [_row(socket, "", {}, required_inputs(socket, plugs), None)]
+    return sorted(found, key=_oldest)
+
+
+def with_keys(control: Control, socket: Socket, keys: Sequence[str]) -> list[JoinRow]:
+    """Return some joins of a socket, by their keys in the database, oldest first."""
+    place = _place(socket)
+    piles = control.store.traffic.joins.piles(socket=place, keys=keys) if keys else []
+    return _join_rows(control, {place: socket}, piles)
+
+
+def find(control: Control, name: str) -> tuple[JoinRow, list[Slot]]:
+    """Return one join with its waiting values: `SOCKET@KEY`, or `SOCKET` for its oldest.
+
+    Raises:
+        NotFound: there is no such socket, or nothing waits there under this key.
+    """
+    address, _, key = name.partition("@")
+    socket = sockets.find(control, address)
+    place, keys = _place(socket), [key, field_key(canonical(key))]
+    piles = control.store.traffic.joins.piles(socket=place, keys=keys) if key else []
+    if chosen := _join_rows(control, {place: socket}, piles):
+        return chosen[0], control.store.traffic.joins.waiting_values(place, piles[0].key)
+    found = of_socket(control, socket)
+    if not key and found and found[0].key and found[0].rule != "gather":
+        return find(control, f"{address}@{found[0].key}")
+    chosen = [row for row in found if row.key == key or (not key and row is found[0])]
+    if not chosen:
+        near = nearest(key, [row.key for row in found])
+        raise NotFound(
+            "join", name, near=f"{address}@{near}" if near else "", remedy="flowctl ls joins"
+        )
+    return chosen[0], control.store.traffic.joins.waiting_values(_place(socket), chosen[0].key)
+
+
+def _place(socket: Socket) -> str:
+    return f"{socket.network}.{socket.name}"
+
+
+def _join_rows(
+    control: Control, known: dict[str, Socket], piles: Iterable[WaitingValues]
+) -> list[JoinRow]:
+    grouped: dict[tuple[str, str], list[WaitingValues]] = {}
+    for pile in piles:
+        if pile.socket in known:
+            grouped.setdefault((pile.socket, pile.key), []).append(pile)
+    plugs = control.store.flows.plugs() if grouped else []
+    required = {
+        place: required_inputs(known[place], plugs) for place in {place for place, _ in grouped}
+    }
+    return [
+        _row(
+            known[place],
+            some[0].field or key,
+            {pile.argument: pile.count for pile in some},
+            required[place],
+            min(pile.oldest_at for pile in some),
+        )
+        for (place, key), some in grouped.items()
+    ]
+
+
+def _row(
+    socket: Socket,
+    key: str,
+    waiting: dict[str, int],
+    required: Iterable[str],
+    oldest_at: datetime | None,
+) -> JoinRow:
+    timeout = timedelta(seconds=socket.spec.join.timeout)
+    return JoinRow(
+        network=socket.network,
+        socket=socket.name,
+        rule=join_text(socket.spec),
+        key=key,
+        waiting=waiting,
+        missing=tuple(name for name in required if name not in waiting),
+        oldest_at=oldest_at,
+        times_out_at=oldest_at + timeout if oldest_at and timeout else None,
+    )
+
+
+def _gather(socket: Socket, found: Gathering) -> JoinRow:
+    return JoinRow(
+        network=socket.network,
+        socket=socket.name,
+        rule="gather",
+        key=found.key,
+        waiting={"values": found.arrived},
+        missing=(f"{found.total - found.arrived:,} of {found.total:,}",),
+        oldest_at=found.oldest_at,
+    )
+
+
+def _oldest(row: JoinRow) -> tuple[bool, float, str]:
+    at = row.oldest_at
+    return at is None, at.timestamp() if at else 0.0, row.name

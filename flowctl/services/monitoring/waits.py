@@ -1,0 +1,166 @@
+"""Who waits for what: held calls, values in joins and delayed messages, by socket and for single calls."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from functools import partial
+
+from msgspec import structs
+
+from flowctl.errors import NotFound, StateDenied
+from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.held_calls import HeldCall, HeldQuery
+from flowctl.model.calls.waits import JOIN, PARTITIONED, REASONS, Wait, WaitGroup, held_text
+from flowctl.model.networks.flow import JoinMode, Plug, Socket
+from flowctl.model.networks.naming import with_queue
+from flowctl.model.states import CallStatus
+from flowctl.services.control import Control
+from flowctl.services.monitoring import joins
+from flowctl.services.networks import sockets as socket_records
+from flowctl.services.object_names import scope
+from flowctl.text.formatting import age, clock_time, one_line
+
+GROUPS = 5
+"""Partitions or joins of each wait in a listing."""
+_MOST_EXPLAINED = 200
+"""Calls of a trace whose held messages, timers and joins are read."""
+
+
+def list_waits(
+    control: Control, network: str = "", processor: str = "", *, groups: int = GROUPS
+) -> list[Wait]:
+    """Return what waits in a network, or in all, by socket and reason."""
+    flows, chosen = control.store.flows, scope(control, network)
+    return of_sockets(control, flows.sockets(chosen, processor), flows.plugs(chosen), groups=groups)
+
+
+def of_sockets(
+    control: Control, sockets: Sequence[Socket], plugs: Iterable[Plug], *, groups: int = GROUPS
+) -> list[Wait]:
+    """Return what waits at sockets, and on the plugs to them; with `groups` 0 no partitions."""
+    known = {socket.queue: socket for socket in sockets}
+    targets = {plug.queue: f"{plug.network}.{plug.spec.target}" for plug in with_queue(plugs)}
+    places = known | {queue: known[name] for queue, name in targets.items() if name in known}
+    latest = [name for name, socket in known.items() if socket.spec.join.mode is JoinMode.LATEST]
+    found: dict[tuple[str, str], Wait] = {}
+    for place, reason, count, oldest, due in control.store.traffic.waits.totals(
+        known, places, latest
+    ):
+        socket = places[place]
+        if other := found.get((socket.queue, reason)):
+            count, oldest = count + other.count, oldest or other.oldest_at
+            due = min(filter(None, (due, other.due_at)), default=None)
+        found[socket.queue, reason] = Wait(
+            network=socket.network, socket=socket.name, reason=reason, count=count,
+            oldest_at=oldest, due_at=due,
+        )  # fmt: skip
+    order = sorted(found, key=lambda key: (key[0], [*REASONS].index(key[1])))
+    return [_with_groups(control, known[key[0]], found[key], groups) for key in order]
+
+
+def _with_groups(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
+    if wait.reason == JOIN:
+        return _with_joins(control, socket, wait, most or 1)
+    if most and wait.reason in PARTITIONED:
+        with suppress(StateDenied):  # payloads are hidden
+            found, is_estimate = control.store.traffic.waits.partitions(
+                socket.queue, wait.reason, wait.count, most
+            )
+            if any(group.name for group in found):
+                return structs.replace(wait, groups=tuple(found), is_estimate=is_estimate)
+    return wait
+
+
+def _with_joins(control: Control, socket: Socket, wait: Wait, most: int) -> Wait:
+    traffic = control.store.traffic
+    keys = traffic.waits.oldest_joins(socket.queue, most)
+    rows = joins.with_keys(control, socket, keys)
+    if not rows:  # only gathers
+        oldest = traffic.joins.gatherings(socket=socket.queue, limit=1)
+        return structs.replace(wait, oldest_at=oldest[0].oldest_at if oldest else None)
+    return structs.replace(
+        wait,
+        oldest_at=rows[0].oldest_at,
+        due_at=rows[0].times_out_at,
+        missing=tuple(dict.fromkeys(name for row in rows for name in row.missing)),
+        groups=tuple(
+            WaitGroup(row.key, sum(row.waiting.values()), row.oldest_at)
+            for row in rows
+            if row.oldest_at and row.key not in keys  # the value of a field
+        ),
+    )
+
+
+def find(control: Control, name: str, *, groups: int) -> Wait:
+    """Return a wait by `SOCKET@REASON`, or the largest of a socket.
+
+    Raises:
+        NotFound: there is no such socket, or nothing waits there for this reason.
+    """
+    address, _, reason = name.partition("@")
+    socket = socket_records.find(control, address)
+    found = of_sockets(control, [socket], control.store.flows.plugs(socket.network), groups=groups)
+    if not (chosen := [wait for wait in found if reason in ("", wait.reason)]):
+        raise NotFound("wait", name, message=f"nothing waits at {name}", remedy="flowctl ls waits")
+    return max(chosen, key=lambda wait: wait.count)
+
+
+def held_calls(
+    control: Control,
+    query: HeldQuery,
+) -> list[HeldCall]:
+    """Return held calls; without their payloads and partitions if these are hidden, and none to accounts that only call."""
+    read = partial(control.store.traffic.held.calls, query, limit=_MOST_EXPLAINED)
+    for with_payload in (True, False):
+        with suppress(StateDenied):
+            return read(with_payload=with_payload)
+    return []
+
+
+def call_of_held(held: HeldCall) -> Call:
+    """Return a held call as a queued one."""
+    network, _, socket = held.socket.partition(".")
+    return call_of(
+        held.message, network=network, socket=socket, status=CallStatus.QUEUED,
+        worker="", agent="", outputs=0,
+    )  # fmt: skip
+
+
+def explain(control: Control, calls: Sequence[Call]) -> dict[str, str]:
+    """Return what each of these calls waits for in the database, if it does."""
+    statuses = (CallStatus.QUEUED, CallStatus.RETRYING, CallStatus.WAITING)
+    waiting = {call.id: call for call in calls if call.status in statuses}
+    if not (ids := list(waiting)[:_MOST_EXPLAINED]):
+        return {}
+    store, now = control.store, control.clock.now()
+    found: dict[str, str] = {
+        held.message.id: held_text(held, now) for held in held_calls(control, HeldQuery(ids=ids))
+    }
+    with suppress(StateDenied):  # an account that may only call
+        for call_id, due_at in store.timers.due_times(ids).items():
+            found.setdefault(call_id, f"delayed until {clock_time(due_at, 'seconds')}")
+        found |= _explain_values(control, ids)
+    return found
+
+
+def _explain_values(control: Control, ids: Sequence[str]) -> dict[str, str]:
+    store, now, found = control.store, control.clock.now(), {}
+    for call_id, place, key in store.traffic.waits.joins_of(ids):
+        network, _, name = place.partition(".")
+        socket = store.flows.socket(name, network)
+        for row in joins.with_keys(control, socket, [key]):
+            field = f" with {socket.spec.join.field} {one_line(row.key, 40)}" * (row.key != key)
+            timeout = f"; timeout {age(row.times_out_at, now)}" * bool(row.times_out_at)
+            found[call_id] = f"waits for {' and '.join(row.missing) or 'a value'}{field}{timeout}"
+    return found
+
+
+def with_held(control: Control, calls: Sequence[Call]) -> list[Call]:
+    """Add the held calls of their runs to calls; most held calls have no record."""
+    known = {call.id: call for call in calls}
+    for run_id in dict.fromkeys(call.run_id for call in calls):
+        for held in held_calls(control, HeldQuery(run_id=run_id)):
+            known.setdefault(held.message.id, call_of_held(held))
+    return list(known.values())
