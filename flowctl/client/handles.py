@@ -286,7 +286,8 @@ class Handle(Generic[T_co]):
         Raises:
             NotFound: no call of the run is recorded yet.
         """
-        from flowctl.services.calls import queued, waits  # their imports take time
+        from flowctl.services.calls import queued
+        from flowctl.services.monitoring import waits  # their imports take time
 
         found = queued.run(self._session.control, self.id)
         return Trace(tuple(found), waits.explain(self._session.control, found))

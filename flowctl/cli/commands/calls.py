@@ -40,11 +40,12 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
 from flowctl.render.calls.traces import trace_document, trace_text
-from flowctl.services.calls import balancing, calls, canvases, queued, replays, streams, waits
+from flowctl.services.calls import balancing, calls, canvases, queued, replays, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
+from flowctl.services.monitoring import waits
 
 call_app = command_app()
 send_app = command_app()

@@ -24,9 +24,9 @@ from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor, Track
 from flowctl.model.states import GONE, AgentStatus, CallStatus
 from flowctl.planning.desired_concurrency import target_concurrency
-from flowctl.services.calls import waits
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
+from flowctl.services.monitoring import waits
 from flowctl.services.queues import queue_contents, queues
 
 _RECORDED = {Track.ALL: OUTCOMES, Track.ERRORS: OUTCOMES[1:], Track.NONE: ()}

@@ -17,10 +17,9 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.planning import findings
 from flowctl.planning.health import progress
-from flowctl.services.calls import waits
 from flowctl.services.cluster import fleet, locks, processors, running_calls
 from flowctl.services.control import Control
-from flowctl.services.monitoring import blocked_messages, checks, queue_rates
+from flowctl.services.monitoring import blocked_messages, checks, queue_rates, waits
 from flowctl.services.monitoring.checks import Observation
 from flowctl.services.networks import edited_files
 from flowctl.text.formatting import first_of, plural
