@@ -148,7 +148,7 @@ class Handle(Generic[T_co]):
         return await self._avalue()
 
     async def _avalue(self) -> T_co:
-        result = self._pending.answer and self._pending.answer.result
+        result = self._pending.answer.result if self._pending.answer else None
         is_large = result is not None and MARK in result.body
         return await asyncio.to_thread(self._value) if is_large else self._value()
 
