@@ -49,8 +49,8 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
             secret_values.new_key(control)
         for name, store, direct in (
             ("directory", str(home / "store"), partial(_through_file, home / "file")),
-            ("MinIO", server.url, partial(_through_bucket, server)),
             ("Postgres", "database", partial(_through_table, cluster.settings.state)),
+            ("MinIO", server.url, partial(_through_bucket, server)),
         ):
             notes.take(name, partial(_compare, cluster, store, direct))
     for name in ("Ray", "Dask"):

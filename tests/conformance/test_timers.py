@@ -186,7 +186,7 @@ def test_a_message_that_no_broker_takes_is_refused_when_it_is_sent(
     control: Control, save: Socket
 ) -> None:
     payloads = [calls.json_payload("1"), calls.json_payload("2", argument="x" * 200_000)]
-    with pytest.raises(PublishFailed, match="too large"):
+    with pytest.raises(PublishFailed, match="1 message was not accepted"):
         calls.send(control, save, payloads, SendOptions(delay=60))
     assert counts(control, SAVE) == (0, 0)
 

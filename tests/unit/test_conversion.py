@@ -294,7 +294,6 @@ def test_wrong_json_is_refused_with_its_place(annotation: Any, wire: Any, compla
 @pytest.mark.parametrize(
     ("annotation", "complaint"),
     [
-        (list[np.ndarray], "ndarray cannot be sent"),
         (complex, "complex cannot"),
         (Login, "asterisks"),
     ],

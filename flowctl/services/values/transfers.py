@@ -42,8 +42,8 @@ def put(control: Control, url: str, network: str, path: Path, *, may_link: bool 
         try:
             store.put(value.id, path, may_link=may_link)
             reach("value.written")
-            if not values.complete(value.id):
-                raise Unavailable("a value was collected while it was written")
+            if not values.complete(value):
+                raise Unavailable("a part of a value was removed while it was written")
         except BaseException:
             with suppress(OSError, FlowError):  # else it is collected later
                 if not any(item.is_complete for item in values.find([value.id]).values()):

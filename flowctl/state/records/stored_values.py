@@ -11,12 +11,25 @@ from pathlib import Path
 from msgspec import structs
 from peewee import SQL, fn
 
-from flowctl.model.cluster.stored_values import StoredValue, StoreSetting, StoreUsage
+from flowctl.model.cluster.stored_values import (
+    CHUNK,
+    DATABASE,
+    StoredValue,
+    StoreSetting,
+    StoreUsage,
+)
 from flowctl.portable.references import MARK, ids_in
 from flowctl.state.accounts.account_rules import RULES
 from flowctl.state.accounts.accounts import Accounts
 from flowctl.state.db.bulk_sql import chunks, delete_keys
-from flowctl.state.db.database import Repository, idempotent_writing, reading, snapshot, writing
+from flowctl.state.db.database import (
+    Repository,
+    idempotent_writing,
+    reading,
+    snapshot,
+    telemetry_writing,
+    writing,
+)
 from flowctl.state.db.fields import EPOCH
 from flowctl.state.db.rows import count, delete, insert, load, select, server_time, update
 from flowctl.state.db.tables import NetworkRow, table_name
@@ -88,10 +101,13 @@ class StoredValues(Repository):
         insert(self.database, StoredValueRow, [row])
 
     @idempotent_writing
-    def complete(self, value_id: str) -> bool:
-        """Record that the content of a value is written; False if it was collected meanwhile."""
+    def complete(self, value: StoredValue) -> bool:
+        """Record that the content of a value is written; False if a collection or a crash has removed some."""
+        parts = count(self.database, ValueChunkRow, ValueChunkRow.value_id == value.id)
+        if value.store == DATABASE and parts * CHUNK < value.size:
+            return False
         is_kept = StoredValueRow.unused_since.is_null() | (StoredValueRow.unused_since > EPOCH)
-        where = [StoredValueRow.id == value_id, is_kept]
+        where = [StoredValueRow.id == value.id, is_kept]
         update(self.database, StoredValueRow, where, is_complete=True, unused_since=None)
         return bool(count(self.database, StoredValueRow, *where))
 
@@ -115,9 +131,9 @@ class StoredValues(Repository):
         rows = select(self.database, [NetworkRow.id], NetworkRow.name == name)
         return f"{rows[0][0]} " if rows else ""
 
-    @idempotent_writing
+    @telemetry_writing
     def add_chunk(self, value_id: str, position: int, content: bytes) -> None:
-        """Write a part of the content of a value."""
+        """Write a part of the content of a value; `complete` makes all parts durable at once."""
         marks = ", ".join([self.database.driver.parameter] * 3)
         sql = f"INSERT INTO value_chunk VALUES ({marks}) ON CONFLICT DO NOTHING"
         self.database.execute(sql, (value_id, position, content))
