@@ -69,7 +69,7 @@ def _in_flowctl(cluster: Cluster) -> float:
 def _in_ray_serve() -> float:
     python = environment("peers/serve", "ray[serve]==2.61.*") / "python"
     done = subprocess.run(
-        [*OFFLINE, python, "on_ray_serve.py", str(VALUES), str(SIZE)],
+        [*OFFLINE, python, "on_ray_serve.py", str(VALUES // 2), str(SIZE)],
         cwd=HERE, env=os.environ | {"RACE_MARKS": os.devnull},
         capture_output=True, text=True, timeout=TIMEOUT, check=False,
     )  # fmt: skip

@@ -78,9 +78,9 @@ def test_a_key_without_a_field_would_be_found() -> None:
     schema = describe()
     socket = schema["properties"]["processors"]["additionalProperties"]["properties"]["sockets"]
     long = socket["additionalProperties"]["anyOf"][1]
-    long["properties"]["priority"] = {"type": "integer"}
+    long["properties"]["importance"] = {"type": "integer"}
     new = set(written_keys(schema)) - set(written_keys(describe()))
-    assert new == {("processors", ANY, "sockets", ANY, "priority")}
+    assert new == {("processors", ANY, "sockets", ANY, "importance")}
 
 
 WHOLE = parse(
