@@ -42,11 +42,11 @@ _DEPTH = (
     " WHERE queue = {0} AND reason <> 'ended'"
 )
 _IS_LAST = (
-    "next_start = 0 AND (SELECT seq FROM held_call AS next WHERE next.reason = 'limit'"
+    "(SELECT seq FROM held_call AS next WHERE next.reason = 'limit'"
     " AND next.limit_name = held_call.limit_name AND next.limit_partition = held_call.limit_partition"
     " ORDER BY next.priority, next.seq LIMIT 1) IS NULL"
 )
-"""With an order and a limit, so that Postgres reads one entry of the index whatever its statistics are."""
+"""No call waits in the partition. With an order and a limit, so that Postgres reads one entry of the index whatever its statistics are."""
 _BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off"
 """The table grows and shrinks a thousandfold within seconds, so the statistics of Postgres are mostly wrong."""
 _MOST_RELEASED = 2000
@@ -127,10 +127,11 @@ class HeldCalls(Repository):
         lock_held(database, [socket])
         own, is_lost = row.socket == socket, row.lease.not_in(leased_ids(database))
         update(database, row, [own, row.reason == RUNNING, is_lost], reason=HoldReason.FAIR)
-        # Workers of other sockets delete those of a limit with a name.
-        delete(database, row, own, row.reason == ENDED, row.limit_name.in_(["", socket]))
         ids = select(database, [row.call_id], own, _IS_HELD, order=[row.seq], limit=_MOST_RELEASED)
-        return len(release_held(database, [id_ for (id_,) in ids]))
+        released = release_held(database, [id_ for (id_,) in ids])
+        # The others pass their places to the calls of sockets that share the limit.
+        delete(database, row, own, row.reason == ENDED, SQL(_IS_LAST))
+        return len(released)
 
     @writing
     def remove(self, ids: Collection[str], *, with_payload: bool = True) -> list[HeldCall]:
@@ -264,7 +265,9 @@ def end_places(database: Database, places: Sequence[Place]) -> None:
         where = (
             f"WHERE seq IN ({own}) AND reason = 'running' AND lease = {database.driver.parameter}"
         )
-        database.execute(f"DELETE FROM held_call {where} AND {_IS_LAST}", [lease])
+        database.execute(
+            f"DELETE FROM held_call {where} AND next_start = 0 AND {_IS_LAST}", [lease]
+        )
         ended = "reason = 'ended', due_at = 0, message = NULL"
         database.execute(f"UPDATE held_call SET {ended} {where}", [lease])
 
