@@ -148,7 +148,7 @@ class Handle(Generic[T_co]):
         return await self._avalue()
 
     async def _avalue(self) -> T_co:
-        result = self._pending.answer and self._pending.answer.result
+        result = self._pending.answer.result if self._pending.answer else None
         is_large = result is not None and MARK in result.body
         return await asyncio.to_thread(self._value) if is_large else self._value()
 
@@ -286,7 +286,8 @@ class Handle(Generic[T_co]):
         Raises:
             NotFound: no call of the run is recorded yet.
         """
-        from flowctl.services.calls import queued, waits  # their imports take time
+        from flowctl.services.calls import queued
+        from flowctl.services.monitoring import waits  # their imports take time
 
         found = queued.run(self._session.control, self.id)
         return Trace(tuple(found), waits.explain(self._session.control, found))

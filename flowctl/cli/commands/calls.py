@@ -40,11 +40,12 @@ from flowctl.recipe.syntax.times import seconds
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
 from flowctl.render.calls.traces import trace_document, trace_text
-from flowctl.services.calls import balancing, calls, canvases, queued, replays, streams, waits
+from flowctl.services.calls import balancing, calls, canvases, queued, replays, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
+from flowctl.services.monitoring import waits
 
 call_app = command_app()
 send_app = command_app()
@@ -65,6 +66,9 @@ Each = Annotated[bool, typer.Option("--each", help="Make one call per line of th
 Key = Annotated[
     str,
     typer.Option("--key", help="Idempotency key: if it is already on record, nothing runs again."),
+]
+IsAsync = Annotated[
+    bool, typer.Option("--async", help="Print the call ID without waiting; see `flowctl result`.")
 ]
 Priority = Annotated[
     str,
@@ -99,10 +103,7 @@ def call(
     priority: Priority = "",
     expires: Expires = None,
     each: Each = False,
-    is_async: Annotated[
-        bool,
-        typer.Option("--async", help="Print the call ID without waiting; see `flowctl result`."),
-    ] = False,
+    is_async: IsAsync = False,
     is_timed: timing.IsTimed = False,
 ) -> None:
     """Call a socket, a function or a canvas, and print the result.
