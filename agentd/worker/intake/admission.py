@@ -265,7 +265,7 @@ class Decisions(Struct):
                 self.starts.append(call)
             case Action.GIVE_BACK:
                 self.stale.append(call)
-            case Action.WAIT | Action.HOLD:
+            case Action.WAIT | Action.HOLD | Action.FETCH:
                 assert call.state is not _RECEIVED, "only a start rule can let a call wait"
 
 
