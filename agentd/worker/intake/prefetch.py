@@ -88,7 +88,9 @@ def shared_window(pace: MeanDuration, concurrency: int) -> int:
     500
     """
     share = min(1.0, SHARED_HELD / max(pace.mean, _OVERHEAD)) if pace.known else 0.0
-    return max(concurrency + round(concurrency * share), min(window(pace, concurrency), MAX_PREFETCH))
+    return max(
+        concurrency + round(concurrency * share), min(window(pace, concurrency), MAX_PREFETCH)
+    )
 
 
 def ahead(pace: MeanDuration) -> int:
