@@ -14,7 +14,6 @@ from flowctl.render.calls.call_tables import LAST, began, failure_text, summariz
 from flowctl.text.formatting import duration, one_line, plural, printable
 
 
-
 def branches(values: Sequence[Call]) -> list[Branch[Call]]:
     """Return the calls of a run in the order of their tree, each parent before its outputs."""
     known = {call.id for call in values}
