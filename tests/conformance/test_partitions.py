@@ -252,6 +252,23 @@ def test_the_last_value_runs_and_a_later_one_begins_a_new_wait(store: Store) -> 
     assert line.take() == "a5"
 
 
+def test_the_value_sent_last_runs_in_whatever_order_its_queues_are_read(store: Store) -> None:
+    line, calls = Line(store, debounce=Debounce(by="key", wait=5)), {}
+    for name, priority in (("a1", "high"), ("a2", ""), ("a3", "low"), ("b1", ""), ("b2", "")):
+        line.now += timedelta(milliseconds=1)
+        calls[name] = line.held(name, SendOptions(priority=priority))
+    parent = call_of(
+        line.held("parent").message, network="shop", socket="p.other", status=CallStatus.FINISHED,
+        worker="w", agent="a", outputs=1, finished_at=calls["b1"].since,
+    )  # fmt: skip
+    store.traffic.recorder.commit([Finished(call=parent)])
+    output = structs.replace(calls["b1"].message, sent_at=None, parent="parent")
+    calls["b1"] = structs.replace(calls["b1"], queue="shop.plug", message=output)
+    line.partitions.hold({SOCKET: line.spec}, list(calls.values())[::-1], now=line.now)
+    assert line.take(after=5) == "b2 a3"
+    assert {store.traffic.calls.get(name).status for name in ("a1", "a2", "b1")} == {"superseded"}
+
+
 @pytest.mark.parametrize(("longest", "last"), [(6, 1), (0, 12)])
 def test_a_busy_partition_runs_after_the_maximum(store: Store, longest: float, last: int) -> None:
     line = Line(store, debounce=Debounce(by="key", wait=5, max=longest))
@@ -296,6 +313,9 @@ def test_only_agents_let_calls_run_and_partitions_are_payloads(
         team.add("held_stranger", networks=("other",))
         with team.store("held_agent") as agent, team.store("held_operator") as operator:
             line = Line(agent, limit=ONE, debounce=Debounce(wait=1))
+            output = structs.replace(line.held("a0").message, sent_at=None, parent="unknown")
+            early = structs.replace(line.held("a0"), queue="shop.plug", message=output)
+            line.partitions.hold({SOCKET: line.spec}, [early], now=line.now)
             line.send("a1 a2 b1")
             assert (line.take(0, after=1), line.take(0)) == ("", "")
             assert agent.traffic.calls.get("a1").status == "superseded"

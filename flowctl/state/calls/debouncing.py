@@ -6,6 +6,7 @@ before it run.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 
 from flowctl.model.calls.call_columns import call_of
@@ -19,17 +20,18 @@ from flowctl.planning.partitions import debounce_end
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.held_calls import numbers
 from flowctl.state.calls.places import make_ready, next_turns, set_numbers
-from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.bulk_sql import Row, look_up
 from flowctl.state.db.database import Database
-from flowctl.state.db.fields import moment
-from flowctl.state.db.traffic_tables import HeldCallRow
+from flowctl.state.db.fields import micros, moment
+from flowctl.state.db.rows import select
+from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 
 _WAITS = "reason = 'debounce' AND successor = '' AND socket = {0} AND partition = {1}"
-_LAST = (
-    "SELECT socket, partition, since,"
-    f" (SELECT since FROM held_call WHERE {_WAITS} ORDER BY seq LIMIT 1),"
-    " seq, call_id, limit_name, limit_partition, priority, fair_partition"
-    f" FROM held_call WHERE {_WAITS} ORDER BY seq DESC LIMIT 1"
+_SINCE = f"(SELECT since FROM held_call WHERE {_WAITS} ORDER BY seq"
+_ARRIVALS = f"SELECT {{0}}, {{1}}, {_SINCE} LIMIT 1), {_SINCE} DESC LIMIT 1)"
+_LASTS = (
+    "SELECT socket, partition, seq, call_id, limit_name, limit_partition, priority, fair_partition"
+    f" FROM held_call WHERE seq IN (SELECT MAX(seq) FROM held_call WHERE {_WAITS} GROUP BY queue, priority)"
 )
 
 
@@ -41,15 +43,15 @@ def continue_due(
         return [], set()
     read = f"SELECT seq, socket, partition, successor FROM held_call WHERE seq IN ({numbers(due)})"
     waiting = [row[:3] for row in database.execute(read).fetchall() if not row[3]]
-    lasts = look_up(database, _LAST, list({row[1:] for row in waiting}))
-    ends = {row[:2]: debounce_end(sockets[row[0]].debounce, row[3], row[2]) for row in lasts}
+    arrivals = look_up(database, _ARRIVALS, list({row[1:] for row in waiting}))
+    ends = {row[:2]: debounce_end(sockets[row[0]].debounce, *row[2:]) for row in arrivals}
     later = [(row[0], ends[row[1:]]) for row in waiting if ends[row[1:]] > now]
     set_numbers(database, "due_at = new.column2", later)
-    winners = sorted((row for row in lasts if ends[row[:2]] <= now), key=lambda row: row[4])
-    ready = [row for row in winners if not row[6]]
-    turns = next_turns(database, [(row[0], *row[8:]) for row in ready])
-    make_ready(database, [(row[4], turn, 0) for row, turn in zip(ready, turns, strict=True)])
-    if limited := numbers(row[4] for row in winners if row[6]):
+    winners = _last_calls(database, [key for key, end in ends.items() if end <= now])
+    ready = [row for row in winners if not row[4]]
+    turns = next_turns(database, [(row[0], *row[6:]) for row in ready])
+    make_ready(database, [(row[2], turn, 0) for row, turn in zip(ready, turns, strict=True)])
+    if limited := numbers(row[2] for row in winners if row[4]):
         passed = "reason = 'limit', partition = limit_partition, due_at = NULL"
         database.execute(f"UPDATE held_call SET {passed} WHERE seq IN ({limited})")
     one = database.driver.parameter
@@ -57,10 +59,35 @@ def continue_due(
         f"UPDATE held_call SET successor = {one}, due_at = 0 WHERE {_WAITS.format(one, one)}"
     )
     for row in winners:
-        database.execute(supersede, [row[5], *row[:2]])
+        database.execute(supersede, [row[3], *row[:2]])
     return _record_superseded(database, due, now), {
-        (row[0], *row[6:8]) for row in winners if row[6]
+        (row[0], *row[4:6]) for row in winners if row[4]
     }
+
+
+def _last_calls(database: Database, partitions: Sequence[Row]) -> list[Row]:
+    """Return one row of `_LASTS` for each socket and partition, in the order of arrival.
+
+    Each plug and each priority has a queue, and backlogs of several are stored in any order. So among the last
+    calls of these queues, the time of the send decides.
+    """
+    rows = look_up(database, _LASTS, partitions)
+    queues = Counter(row[:2] for row in rows)
+    sent: dict[int, int] = {}
+    if doubted := numbers(row[2] for row in rows if queues[row[:2]] > 1):
+        read = f"SELECT seq, since, message FROM held_call WHERE seq IN ({doubted})"
+        for seq, since, text in database.execute(read).fetchall():
+            sent[seq] = _sent_at(database, HeldCallRow.message.python_value(text)) or since
+    rows.sort(key=lambda row: (sent.get(row[2], 0), row[2]))
+    return sorted({row[:2]: row for row in rows}.values(), key=lambda row: row[2])
+
+
+def _sent_at(database: Database, message: Message) -> int | None:
+    """Return when a message was sent; one from a plug has no time, and left at the end of its parent."""
+    if message.sent_at:
+        return micros(message.sent_at)
+    ends = select(database, [CallRow.finished_at], CallRow.id == message.parent)
+    return micros(ends[0][0]) if ends and ends[0][0] else None
 
 
 def _record_superseded(database: Database, due: Sequence[int], now: int) -> list[Message]:
