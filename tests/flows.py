@@ -70,8 +70,8 @@ def message(call_id: str = "c1", body: bytes = b"1", **fields: Any) -> Message:
 def route(*outbound: Plug, inbound: Plug | None = None, **spec: Any) -> CallRoute:
     """Return the route of `parse.rows` (or of the inbound plug's target)."""
     name = inbound.spec.target if inbound else "parse.rows"
-    join = spec.pop("join", None)
-    entry = socket(name, **({"join": join} if join else {}))
+    own = {key: spec.pop(key, None) for key in ("join", "limit")}
+    entry = socket(name, **{key: value for key, value in own.items() if value})
     return CallRoute(
         network=NET, worker="h1.shop.parse.worker.1", agent="h1",
         processor=processor(name.partition(".")[0], **spec), socket=entry,

@@ -1,7 +1,8 @@
 """The executor that runs many calls at once; the other end is `agentd/runtime/many_calls.py`.
 
 Every frame names its call. A timeout or a cancellation ends only that call. If the call does not end, its
-outcome is reported without it, and the executor retires.
+outcome is reported without it, and the executor retires. The outcome of a call under the `concurrency` of a limit
+would free its place, so it waits for the end of the function or of the process.
 """
 
 from __future__ import annotations
@@ -146,7 +147,11 @@ class ConcurrentExecutor:
             log.warning("replacing executor %d: an interrupted call did not end", number)
             self.process.phase = Phase.RETIRING
         self._has_stuck_calls |= bool(stuck)
-        self._end_interrupted(stuck)
+        for name in stuck:
+            self._interruptions[name].deadline = inf
+        self._end_interrupted([name for name in stuck if not _is_limited(self._calls[name])])
+        if 0 < len(self._calls) == sum(i.deadline == inf for i in self._interruptions.values()):
+            self.process.kill()
         self._deadline = min((item.deadline for item in self._interruptions.values()), default=inf)
 
     def cancel(self, matches: Callable[[Message], bool], outcome: MakeOutcome) -> None:
@@ -221,6 +226,11 @@ def _due(calls: OrderedDict[str, ActiveCall], limit: float) -> float:
     """Return when the first of these calls exceeds its time limit."""
     call = next(iter(calls.values()), None)
     return call.started + (call.time_limit(limit) or inf) if call else inf
+
+
+def _is_limited(call: ActiveCall) -> bool:
+    limit = call.route.socket.spec.limit
+    return bool(limit and limit.concurrency)
 
 
 def _timeout(limit: float, call: ActiveCall, clock: Clock) -> CallEnd:

@@ -16,6 +16,7 @@ from agentd.worker.executors.many_calls import THREAD_SECONDS
 from agentd.worker.executors.process import Phase
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.status_report import snapshot
+from flowctl.model.networks.limits import PartitionLimit
 from tests import executor_harness
 from tests.flows import item, processor, route
 
@@ -205,6 +206,34 @@ def test_executor_with_a_stuck_call_is_replaced_while_the_others_continue(
     (stand.folder / "end").touch()
     stand.until_ended(4)
     assert stand.failures == {"stuck": "timeout"}
+
+
+@pytest.mark.parametrize("release", ["late", "other"])
+def test_stuck_call_keeps_its_place_in_a_limit_until_it_or_its_process_ends(
+    start: Start, release: str
+) -> None:
+    code = "def rows(name):\n mark(name)\n while True:\n  try: return wait_for(name + '.end')\n  except BaseException: pass"
+    stand = start(code)
+    (old,) = stand.crew.pool
+    limited = route(limit=PartitionLimit(concurrency=1))
+    stand.crew.take(item(limited, call_id="late", body=b'"late"'))
+    stand.clock.seconds += 100
+    stand.start("other")
+    stand.until_marked("late", "other")
+
+    def is_retiring() -> bool:
+        stand.clock.seconds += 0.1
+        stand.crew.end_late(100.0)
+        return old.process.phase is Phase.RETIRING
+
+    stand.turn_until(is_retiring)
+    assert len(old.calls) == 2
+    (stand.folder / f"{release}.end").touch()
+    stand.until_ended(1 if release == "late" else 2)
+    assert (stand.failures, old in list(stand.crew.pool)) == (
+        {"late": "timeout"},
+        release == "late",
+    )
 
 
 def test_blocked_loop_is_reported_with_its_line_and_freed_by_the_timeout(start: Start) -> None:
