@@ -147,7 +147,7 @@ def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Findin
     step = processor.spec.calls_per_executor
     remedy = "" if limit or findings.of_processor(processor) else f"flowctl scale {name}=+{step}"
     for row in rows:
-        if row.due:
+        if row.ready if row.held_calls else row.due:  # beside held calls, the others are running
             waiting = findings.waiting_messages(row.name, name, row.due, row.reason)
             yield replace(waiting, remedy=remedy)
 

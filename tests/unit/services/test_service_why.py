@@ -10,6 +10,7 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring.why import why
 from flowctl.services.queues import queues
 from tests import stores
+from tests.conformance.test_partitions import ONE, Line
 from tests.unit.services.test_service_blocked_messages import QUEUE, declare, look, serve
 
 CODE = Source(kind=SourceKind.CODE, code="def do(x): return x")
@@ -31,6 +32,16 @@ def remedies(control: Control) -> dict[str, str]:
 
 def test_scaling_up_is_advised_for_a_healthy_processor(waiting: Control) -> None:
     assert remedies(waiting) == {f"1 message waiting in {QUEUE}: no consumer": "flowctl scale p=+1"}
+
+
+def test_scaling_up_is_not_advised_for_the_running_call_of_a_limit(waiting: Control) -> None:
+    queues.purge(waiting, QUEUE)
+    line = Line(waiting.store, QUEUE, limit=ONE)
+    line.send("a1 a2")
+    assert line.take() == "a1"
+    found = remedies(waiting)
+    assert any("for the limit" in text for text in found)
+    assert not any("scale" in remedy for remedy in found.values())
 
 
 def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
