@@ -95,14 +95,14 @@ class SharedPostgresDriver(PostgresDriver):
         self._used += _now() - self._began
 
     def _begin_on_another(self) -> Connection:
-        failed = self._present and self._present.number
+        failed = self._present.number if self._present else None
         for _ in poll(_PAUSES, timeout=time_left(LONGEST_WAIT), jitter=0.5):
             self._change_to(None)
             is_late = _now() - self._began >= FIRST_WAIT
             self._change_to(found := self._find(failed, is_late=is_late))
             if found and found.begin(LONGEST_WAIT if is_late else FIRST_WAIT):
                 return found
-            failed = found and found.number
+            failed = found.number if found else None
         self._change_to(None)
         raise OperationalError("the connections that the workers of this agent share do not answer")
 
