@@ -233,9 +233,19 @@ class LocalQueue:
 
     def continue_decided(self) -> bool:
         """Queue the calls of approvals that have a new decision; return whether there are any."""
+        approvals = self._control.store.traffic.approvals
+        return self._put_back(approvals.release(approvals.unreleased()))
+
+    def follow_cancellations(self) -> bool:
+        """Read what was cancelled; return whether calls of approvals were queued, which then end."""
         traffic = self._control.store.traffic
-        messages = traffic.approvals.release(traffic.approvals.unreleased())
-        traffic.outbox.mark_sent(messages)
+        self.cancellations.take(traffic.cancels.cancelled_after(0)[1])
+        held = traffic.held.calls(HeldQuery(reason=HoldReason.APPROVAL), limit=1 << 30)
+        ids = [call.message.id for call in held if self.cancellations.covers(call.message)]
+        return self._put_back(traffic.waits.take_out(ids))
+
+    def _put_back(self, messages: Sequence[Outgoing]) -> bool:
+        self._control.store.traffic.outbox.mark_sent(messages)
         self._waiting += messages
         return bool(messages)
 

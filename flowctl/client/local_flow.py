@@ -28,14 +28,14 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
-from flowctl.model.ids import CallId, alone
+from flowctl.model.ids import CallId
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, Socket, Track
 from flowctl.model.states import CallStatus
 from flowctl.planning.schedule import due_text, next_due
 from flowctl.portable import sending
 from flowctl.portable.app import App, Task
-from flowctl.services.calls import calls, outcomes
+from flowctl.services.calls import approvals, calls, outcomes
 from flowctl.services.calls.replies import PendingCall
 from flowctl.services.local import imported_code, run_recipe
 from flowctl.services.networks import embedded_recipes, sockets
@@ -301,7 +301,7 @@ class _LocalHandle(Handle[Any]):
 
     def _decide(self, verdict: Verdict, comment: str) -> None:
         with self._flow._lock:
-            super()._decide(verdict, comment)
+            approvals.decide(self._flow._control.for_user("python"), self.id, verdict, comment)
             self._flow._queue.continue_decided()
             self._flow._run(self._flow._queue.now)
 
@@ -319,8 +319,9 @@ class _LocalHandle(Handle[Any]):
 
     def cancel(self, *, run: bool = False) -> bool:
         is_confirmed = super().cancel(run=run)
-        # A call that the test sent has the ID of its run.
-        self._flow._queue.cancellations.take([self.id if run else alone(CallId(self.id))])
+        with self._flow._lock:
+            if self._flow._queue.follow_cancellations():
+                self._flow._run(self._flow._queue.now)
         return is_confirmed
 
 

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from flowctl import Flow, LocalFlow
-from flowctl.errors import CallFailed, RecipeError, Refused
+from flowctl.errors import CallFailed, RecipeError, Refused, TimedOut
 from tests.api import Api
 from tests.browser import CHROMIUM, open_page, start_browser
 from tests.cluster import Cluster, until
@@ -126,6 +126,9 @@ def test_a_timeout_requests_again_and_then_fails(office: Office) -> None:
     failure = office.wait_for("escalate", "taxi")
     assert (failure["type"], failure["input"], failure["attempt"]) == ("timeout", "taxi", 2)
     until(lambda: len(office.noted("mail", "taxi")) == 2, "both requests")
+    assert "outputs: 3" in " ".join(
+        office.cluster.flowctl("show", "call", failure["call_id"]).split()
+    )
     assert [request["link"] for request in office.noted("mail", "taxi")] == [None, None]
 
 
@@ -201,6 +204,47 @@ def test_a_local_flow_follows_the_same_rules(tmp_path: Path) -> None:
         assert [found["input"] for found in local.results("office.escalate")] == ["dinner"]
         assert not local.approvals("review.claim")
         assert len(local.results("office.mail")) == 3
+        assert local.results("office.decline")[0]["by"]
+        for handle in handles:  # or a wait for the run would end before its last call
+            first, *following = handle.trace()
+            assert first.outputs == len(following) == 2
+
+
+@pytest.mark.parametrize("run", [False, True])
+def test_a_local_flow_cancels_a_held_call(tmp_path: Path, run: bool) -> None:
+    recipe = tmp_path / "expenses.yaml"
+    recipe.write_text(RECIPE.replace("@ledger", str(tmp_path / "ledger")))
+    with LocalFlow() as local:
+        local.load(recipe)
+        train, hotel = (local.send("review.claim", name) for name in ("train", "hotel"))
+        train.cancel(run=run)
+        assert [found.value for found in local.approvals("review.claim")] == ["hotel"]
+        assert train.status == "cancelled"
+        with pytest.raises(TimedOut, match="waits for a decision"):
+            hotel.result("1h")
+
+
+def test_a_job_with_an_undecided_call_is_unfinished(office: Office, tmp_path: Path) -> None:
+    recipe = tmp_path / "expenses.yaml"
+    text = RECIPE.replace("@ledger", str(tmp_path / "ledger"))
+    recipe.write_text(text.replace("timeout: 3d, ", ""))
+    ended = office.cluster.invoke("run", str(recipe), "--local", "-i", "review.claim=1")
+    assert ended.returncode == 1
+    assert "1 call at review.claim without a decision" in ended.stderr
+    assert "joins" not in ended.stderr
+
+
+def test_held_calls_keep_the_type_and_end_with_their_socket(office: Office) -> None:
+    cluster, head = office.cluster, "network: desk\nprocessors:\n  sign: "
+    approval = head + "{type: approval, sockets: {%s: {}}}"
+    cluster.flowctl("apply", "-", "-y", stdin=approval % "paper")
+    call = cluster.flowctl("send", "desk/sign.paper", "1").strip()
+    until(lambda: call in cluster.flowctl("ls", "approvals", "-o", "json"), "the held call")
+    refused = cluster.invoke("apply", "-", "-y", stdin=head + "{type: gate, sockets: {paper: {}}}")
+    assert "sign must stay an approval while it holds 1 call" in refused.stderr
+    cluster.flowctl("apply", "-", "-y", stdin=approval % "other")
+    until(lambda: "removed" in cluster.invoke("result", call).stderr, "the end of the call")
+    cluster.flowctl("delete", "network", "desk", "--purge", "-y")
 
 
 @pytest.mark.parametrize(

@@ -7,10 +7,13 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from msgspec import structs
 
-from flowctl.errors import Conflict
+from flowctl.config.settings import load
+from flowctl.errors import Conflict, NotFound
 from flowctl.model.calls.approvals import Decision, Verdict
 from flowctl.model.calls.held_calls import HeldQuery
 from flowctl.model.cluster.access import Right, Role
+from flowctl.services.calls.approvals import find
+from flowctl.services.control import Control, LazyBroker
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import Team
@@ -51,6 +54,20 @@ def test_only_calls_past_their_timeout_are_late(store: Store) -> None:
         ]
     )
     assert store.traffic.approvals.late([SOCKET]) == ["late"]
+
+
+def test_a_limited_user_finds_a_call_that_arrived_before_a_renaming(store: Store) -> None:
+    stores.apply(store, stores.shop())
+    made = request("a1" * 16)
+    made = structs.replace(made, record=structs.replace(made.record, network="former"))
+    store.traffic.approvals.arrive([made])
+
+    def limited(network: str) -> Control:
+        return Control(load({}), store.limit_to([network]), LazyBroker(pytest.fail))
+
+    assert find(limited("shop"), "a1a1a1").id == made.record.id
+    with pytest.raises(NotFound):
+        find(limited("other"), "a1a1a1")
 
 
 def test_the_server_checks_the_right_and_enters_the_person(shared_postgres) -> None:

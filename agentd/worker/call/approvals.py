@@ -73,9 +73,10 @@ def request_of(call: ActiveCall, held: HeldCall) -> ApprovalRequest:
         for plug in route.outbound
         if plug.spec.kind is PlugKind.REQUEST
     )
+    record = waiting_record(route, message, received_at=call.received_at)
     return ApprovalRequest(
         structs.replace(held, message=structs.replace(message, extra=extra)),
-        waiting_record(route, message, received_at=call.received_at),
+        structs.replace(record, outputs=len(outgoing)),
         call.input,
         outgoing,
     )

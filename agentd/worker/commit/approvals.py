@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from msgspec import structs
+
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import outcome_of, request_of
 from agentd.worker.commit.batches import Commit, commit_of
@@ -27,7 +29,10 @@ def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall
     decided = []
     for call, _ in holds:
         if found := arrived.decided.get(call.message.id):
-            decision, first_received_at = found
+            decision, first_received_at, requests = found
             call.received_at = first_received_at or call.received_at
-            decided.append(commit_of(call, outcome_of(call, decision, control.clock.now())))
+            commit = commit_of(call, outcome_of(call, decision, control.clock.now()))
+            record = commit.finished.call
+            commit.finished.call = structs.replace(record, outputs=record.outputs + requests)
+            decided.append(commit)
     return Stored(arrived.held, decided)

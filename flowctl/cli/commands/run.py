@@ -126,7 +126,7 @@ def run(
             results, ending = _run(session, control, found, given, slots, limit), None
         _show(session, control, results)
         _report_local_run(session, ending)
-    if results.count.failed:
+    if results.count.failed or results.undecided:
         raise typer.Exit(exit_codes.FAILED)
 
 
@@ -245,8 +245,14 @@ def _report_end(session: Session, results: run_recipe.RunResults) -> None:
     print_message(
         session.flags, f"{plural(count.calls, 'call')}{failed} in {duration(results.seconds)}"
     )
-    if count.waiting:
-        print_message(session.flags, f"{plural(count.waiting, 'value')} still waiting in joins")
+    for socket, calls in results.undecided.items():
+        print_message(
+            session.flags,
+            f"unfinished: {plural(calls, 'call')} at {socket} without a decision; "
+            "to decide, use `flowctl apply` or the fixture local_flow",
+        )
+    if (joined := count.waiting - sum(results.undecided.values())) > 0:
+        print_message(session.flags, f"{plural(joined, 'value')} still waiting in joins")
     for call in results.failures[:10]:
         reason = printable(one_line(failure_text(call), 120))
         print_message(session.flags, f"failed: {call.socket}: {reason}")

@@ -71,7 +71,7 @@ def find(control: Control, name: str) -> Approval:
         NotFound: there is no such call.
         Refused: it does not wait for a decision.
     """
-    call_id = name if is_id(name) else calls.find(control, name).id
+    call_id = name if is_id(name) else _whole_id(control, name)
     for query in (HeldQuery(ids=[call_id]), HeldQuery(run_id=call_id)):
         found = _undecided(control, structs.replace(query, reason=HoldReason.APPROVAL), 20)
         if len(found) > 1:
@@ -82,6 +82,18 @@ def find(control: Control, name: str) -> Approval:
         if found:
             return _approval(found[0])
     raise _not_waiting(control, call_id)
+
+
+def _whole_id(control: Control, prefix: str) -> str:
+    try:
+        return calls.find(control, prefix).id
+    except NotFound:
+        # Its record has the former name of a renamed network, which a limited account cannot read.
+        found = control.store.traffic.approvals.ids_with(prefix)
+        query = HeldQuery(ids=found, reason=HoldReason.APPROVAL)
+        if len(found) != 1 or not _undecided(control, query, 1):
+            raise
+        return found[0]
 
 
 def _not_waiting(control: Control, call_id: str) -> Refused:

@@ -21,6 +21,7 @@ from flowctl.errors import (
 from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, CallFilter
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import text_at
+from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.joining import JOINED_BY, JOINED_WITH, needs
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
@@ -249,7 +250,7 @@ def progress(control: Control, ids: Sequence[CallId]) -> tuple[Call | None, str]
     if known and all(call.status is CallStatus.JOINED for call in known):
         known = _receiving_calls(control, known[-1]) or known
     known = [successor_of(control, call) for call in known]
-    return next((call for call in known if is_outcome(call)), None), _sentence(known)
+    return next((call for call in known if is_outcome(call)), None), _sentence(control, known)
 
 
 def successor_of(control: Control, call: Call) -> Call:
@@ -281,7 +282,7 @@ def is_outcome(call: Call) -> bool:
     return call.status in TERMINAL - {CallStatus.JOINED, CallStatus.SUPERSEDED}
 
 
-def _sentence(known: Sequence[Call]) -> str:
+def _sentence(control: Control, known: Sequence[Call]) -> str:
     if not known:
         return QUEUED
     call = known[-1]
@@ -290,8 +291,18 @@ def _sentence(known: Sequence[Call]) -> str:
     if call.status is CallStatus.WAITING and call.started_at is not None:
         return f"{call.socket} is running; flowctl trace {call.id} shows its progress"
     if call.status is CallStatus.WAITING:
-        return "the value waits in a join: values of other arguments are missing"
+        return _waiting_sentence(control, call.id)
     return f"the call is {call.status}" + (f" on {call.worker}" if call.worker else "")
+
+
+def _waiting_sentence(control: Control, call_id: CallId) -> str:
+    traffic = control.store.traffic
+    with suppress(StateDenied):  # callers read no held calls
+        if traffic.approvals.decisions([call_id]):
+            return "the call has a decision, and waits for the scheduler or a worker"
+        if traffic.held.counts(HeldQuery(ids=[call_id], reason=HoldReason.APPROVAL)):
+            return "the call waits for a decision"
+    return "the value waits in a join: values of other arguments are missing"
 
 
 def refuse_failed(call: Call | Answer) -> None:

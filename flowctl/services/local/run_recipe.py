@@ -19,6 +19,7 @@ from flowctl.errors import InvalidInput, TimedOut
 from flowctl.model.calls.call_queries import CallFilter, RunCount
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import COMPLETE, START
+from flowctl.model.calls.held_calls import HeldQuery, HoldReason
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.ids import RunId, new_id
 from flowctl.model.local_run import SocketInputs
@@ -80,6 +81,8 @@ class RunResults(Struct, frozen=True, kw_only=True):
     results: dict[str, list[Result]]
     """Results by socket, for sockets without outgoing plugs, in order of arrival."""
     failures: tuple[Call, ...]
+    undecided: dict[str, int] = {}
+    """The number of calls that wait for a decision, by socket."""
     seconds: float
 
 
@@ -303,11 +306,13 @@ def read_results(
     failures, _ = control.store.traffic.calls.page(
         CallFilter(run_id=run_id, status=(CallStatus.FAILED,), limit=20, ascending=True)
     )
+    held = control.store.traffic.held.counts(HeldQuery(run_id=run_id, reason=HoldReason.APPROVAL))
     return RunResults(
         run_id=run_id,
         count=count,
         results={name: found for name, found in results.items() if found},
         failures=tuple(failures),
+        undecided={found.socket.partition(".")[2]: found.count for found in held},
         seconds=seconds,
     )
 

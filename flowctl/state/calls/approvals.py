@@ -45,8 +45,8 @@ class Arrived(NamedTuple):
 
     held: list[ApprovalRequest]
     """Their messages for `on: request` are in the outbox."""
-    decided: dict[CallId, tuple[Decision, datetime | None]]
-    """The decision about each of these, and when the call first arrived."""
+    decided: dict[CallId, tuple[Decision, datetime | None, int]]
+    """The decision about each of these, when the call first arrived, and how many requests it has sent."""
 
 
 class Approvals(Repository):
@@ -64,15 +64,15 @@ class Approvals(Repository):
 
     def _sort(self, requests: Sequence[ApprovalRequest], arrived: Arrived) -> None:
         database, ids = self.database, [request.record.id for request in requests]
-        fields = (CallRow.id, CallRow.status, CallRow.attempt, CallRow.received_at)
+        fields = (CallRow.id, CallRow.status, CallRow.attempt, CallRow.received_at, CallRow.outputs)
         where = CallRow.id.in_(ids), SQL(f"NOT {IS_UNRUN}")
         records = {id_: rest for id_, *rest in select(database, fields, *where)}
         held = select(database, [HeldCallRow.call_id], HeldCallRow.call_id.in_(ids), IS_OPEN)
         decisions = _decisions(database, ids)
         for request in requests:
             call = request.record
-            unrecorded = (CallStatus.WAITING, call.attempt, None)
-            status, attempt, received_at = records.get(call.id, unrecorded)
+            unrecorded = (CallStatus.WAITING, call.attempt, None, 0)
+            status, attempt, received_at, sent = records.get(call.id, unrecorded)
             is_over = attempt > call.attempt or (
                 attempt == call.attempt and status is CallStatus.RETRYING
             )
@@ -80,9 +80,10 @@ class Approvals(Repository):
                 continue
             # With another status, the decision is that of an earlier attempt.
             if status is CallStatus.WAITING and call.id in decisions:
-                arrived.decided[call.id] = decisions[call.id], received_at
+                arrived.decided[call.id] = decisions[call.id], received_at, sent
             else:
-                arrived.held.append(request)
+                record = structs.replace(call, outputs=call.outputs + sent)
+                arrived.held.append(structs.replace(request, record=record))
 
     @writing
     def decide(self, decision: Decision) -> None:
@@ -100,6 +101,14 @@ class Approvals(Repository):
     def decisions(self, ids: Collection[str]) -> dict[CallId, Decision]:
         """Return the decisions about those of these calls that have one, until a while after their end."""
         return _decisions(self.database, ids)
+
+    @reading
+    def ids_with(self, prefix: str) -> list[CallId]:
+        """Return up to two held calls whose IDs begin so."""
+        row = HeldCallRow
+        where = row.call_id >= prefix, row.call_id < prefix + "\U0010ffff", IS_OPEN
+        found = select(self.database, [row.call_id], *where, limit=2)
+        return [CallId(id_) for (id_,) in found]
 
     @writing
     def expire(self, ids: Collection[str]) -> None:

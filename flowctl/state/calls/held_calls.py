@@ -19,6 +19,7 @@ from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason, Place
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
 from flowctl.model.calls.values import Value
+from flowctl.model.states import CallStatus
 from flowctl.state.calls.call_owners import leased_ids
 from flowctl.state.calls.joins import lock_places
 from flowctl.state.calls.outbox import put
@@ -27,7 +28,7 @@ from flowctl.state.db.database import Database, Repository, idempotent_writing, 
 from flowctl.state.db.fields import encode, micros, moment
 from flowctl.state.db.rows import count, delete, select, server_time, update, within
 from flowctl.state.db.tables import SocketRow, columns
-from flowctl.state.db.traffic_tables import HeldCallRow
+from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 
 RUNNING, ENDED = "running", "ended"
 """Values of the column `reason` beside those of `HoldReason`."""
@@ -224,9 +225,22 @@ def remove_held(
 
 def release_held(database: Database, ids: Collection[str]) -> list[Outgoing]:
     """Move held calls to the outbox in the present transaction; see `HeldCalls.release`."""
-    back = [Outgoing(queue=call.queue, message=call.message) for call in remove_held(database, ids)]
+    calls = remove_held(database, ids)
+    withdraw_approvals(database, calls)
+    back = [Outgoing(queue=call.queue, message=call.message) for call in calls]
     put(database, [(outgoing.message.id, outgoing) for outgoing in back])
     return back
+
+
+def withdraw_approvals(database: Database, calls: Sequence[HeldCall]) -> None:
+    """Record that removed calls no longer wait for a decision: from now on they end like any queued call."""
+    for some in chunks([call.message.id for call in calls if call.reason is HoldReason.APPROVAL]):
+        update(database, CallRow, [CallRow.id.in_(some), is_waiting()], status=CallStatus.QUEUED)
+
+
+def is_waiting() -> Any:
+    """Return the condition that a call waits, in a form that does not use the index of all waiting calls."""
+    return CallRow.status.concat("") == CallStatus.WAITING.value
 
 
 def commit_places(database: Database, outcomes: Sequence[Finished], won: Collection[str]) -> None:

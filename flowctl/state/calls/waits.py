@@ -15,13 +15,13 @@ from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
 from flowctl.model.states import CallStatus
-from flowctl.state.calls.held_calls import remove_held
+from flowctl.state.calls.held_calls import is_waiting, remove_held, withdraw_approvals
 from flowctl.state.calls.outbox import put
 from flowctl.state.calls.timers import cancelled_names
-from flowctl.state.db.bulk_sql import chunks, look_up
+from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import moment
-from flowctl.state.db.rows import select, update
+from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow, SlotRow
 
 _MOST_COUNTED = 200_000
@@ -124,7 +124,7 @@ class Waits(Repository):
     def oldest_joins(self, socket: str, limit: int) -> list[str]:
         """Return the keys of the oldest values that wait at a socket."""
         status = CallRow.select(CallRow.status).where(CallRow.id == SlotRow.call_id)
-        where = SlotRow.socket == socket, fn.EXISTS(status.where(_is_waiting()))
+        where = SlotRow.socket == socket, fn.EXISTS(status.where(is_waiting()))
         rows = select(self.database, [SlotRow.key], *where, order=[SlotRow.seq], limit=limit)
         return list(dict.fromkeys(key for (key,) in rows))
 
@@ -168,19 +168,11 @@ class Waits(Repository):
         With the target None they are deleted.
         """
         calls = remove_held(self.database, ids)
-        approvals = [call.message.id for call in calls if call.reason is HoldReason.APPROVAL]
-        for some in chunks(approvals):  # from now on they end like any queued call
-            where = [CallRow.id.in_(some), _is_waiting()]
-            update(self.database, CallRow, where, status=CallStatus.QUEUED)
+        withdraw_approvals(self.database, calls)
         back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
         if target is not None:
             put(self.database, [(outgoing.message.id, outgoing) for outgoing in back])
         return back
-
-
-def _is_waiting() -> Any:
-    # The concatenation keeps the planner from using the index of all waiting calls.
-    return CallRow.status.concat("") == CallStatus.WAITING.value
 
 
 def _held_totals(database: Database, sockets: Sequence[tuple[str]]) -> Iterator[Total]:

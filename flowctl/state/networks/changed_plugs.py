@@ -7,17 +7,21 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
+from flowctl.errors import Refused
+from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import REMOVED, Failure
-from flowctl.model.networks.flow import PlugSpec
+from flowctl.model.networks.flow import PlugSpec, ProcessorSpec
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.states import CallStatus
 from flowctl.recipe.changes.diff import Changes
 from flowctl.recipe.changes.renames import with_new_argument
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import update
-from flowctl.state.db.tables import PlugRow
-from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, FiringRow, SlotRow
+from flowctl.state.db.rows import count, update
+from flowctl.state.db.tables import PlugRow, SocketRow
+from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, FiringRow, HeldCallRow, SlotRow
 from flowctl.state.networks import flow_queries
+from flowctl.text.formatting import plural
 
 _UNFINISHED = SQL("status <> 'finished'")
 """Enables the partial index."""
@@ -27,6 +31,7 @@ _OPEN: dict[str, Any] = {"finished_at": None, "failure": None, "error": ""}
 
 def update_waiting_calls(database: Database, changes: Changes) -> None:
     """Let values follow their plug, end those that lost it, and reopen calls whose socket or plug is back."""
+    protect_approvals(database, changes)
     _follow_arguments(database, changes)
     for change in changes.of("plug"):
         before, after = (
@@ -47,6 +52,24 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
         update(
             database, CallRow, [*ended, CallRow.plug.in_(some)], status=CallStatus.QUEUED, **_OPEN
         )
+
+
+def protect_approvals(database: Database, changes: Changes) -> None:
+    """Refuse another type for an approval at which calls wait: they would wait for ever, or run although rejected."""
+    for change in changes.of("processor", "update"):
+        before, after = (
+            isinstance(spec, ProcessorSpec) and spec.type is ProcessorType.APPROVAL
+            for spec in (change.before, change.after)
+        )
+        if before and not after:
+            row, prefix = HeldCallRow, f"{changes.network}.{change.name}."
+            own = SocketRow.select(SocketRow.queue).where(SocketRow.queue.startswith(prefix))
+            where = row.socket.in_(own), row.reason == HoldReason.APPROVAL
+            if held := count(database, row, *where):
+                raise Refused(
+                    f"{change.name} must stay an approval while it holds {plural(held, 'call')}",
+                    remedy="decide about them, or purge them; they are in: flowctl ls approvals",
+                )
 
 
 def _set_gathered(database: Database, network: str, plug: str, *, is_removed: bool) -> None:
