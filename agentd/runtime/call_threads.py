@@ -1,20 +1,24 @@
-"""The threads of plain functions.
-
-Those of `concurrent.futures` would keep the process from exiting while a call is stuck.
-"""
+"""The threads of plain functions, and those of `asyncio.to_thread`."""
 
 from __future__ import annotations
 
 import sys
 import threading
+import weakref
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from queue import SimpleQueue
 from types import FrameType
+from typing import Any
 
 
 class Threads:
-    """Starts threads as needed and keeps them, with their connections in `threading.local`."""
+    """Starts threads as needed and keeps them, with their connections in `threading.local`.
+
+    Those of `concurrent.futures` would keep the process from exiting while a call is stuck.
+    """
 
     def __init__(self) -> None:
         self._idle: list[SimpleQueue[Callable[[], None]]] = []
@@ -32,6 +36,27 @@ class Threads:
         while True:
             jobs.get()()
             self._idle.append(jobs)
+
+
+class LoopThreads(ThreadPoolExecutor):
+    """The default pool of a loop; `on_abandon` gets each job that is cancelled while it runs."""
+
+    def __init__(self, size: int, on_abandon: Callable[[Future[Any]], None]) -> None:
+        super().__init__(size)
+        self._on_abandon = on_abandon
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        """Start a job; asyncio calls its `cancel` when the wait for it is cancelled."""
+        job = super().submit(function, *args, **kwargs)
+        # A cycle would keep the result until the next garbage collection.
+        job.cancel = partial(self._cancel, weakref.ref(job))  # type: ignore[method-assign]
+        return job
+
+    def _cancel(self, reference: Callable[[], Any]) -> bool:
+        job = reference()
+        if job.running():
+            self._on_abandon(job)
+        return Future.cancel(job)
 
 
 def frame_of(thread: int) -> FrameType | None:

@@ -97,14 +97,15 @@ class EventLoop:
 
     def _search_leftovers(self) -> None:
         began, failed, self._failed = self.loop.time(), self._failed, set()
-        tasks = [task for task in self._parents if not task.done() and self._origin(task) in failed]
+        tasks = [task for task in self._parents if not task.done() and self.origin(task) in failed]
         kept = _background_tasks([self._owner, sys.modules]) - failed if tasks else set()
         for task in tasks:
             if not self._descends(task, kept):
                 task.cancel()
         self._next_search = began + (self.loop.time() - began) / _SEARCH_SHARE
 
-    def _origin(self, task: Any) -> Any:
+    def origin(self, task: Any) -> Any:
+        """Return the task of the call that started a task, directly or through others."""
         while task is not None and task in self._parents:
             task = self._parents[task]
         return task

@@ -27,18 +27,18 @@ _ASYNC = inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 
 
 class LoopWatch:
-    """Runs in a thread, while there are `calls`; `on_block` is called whenever the loop does not answer."""
+    """Runs in a thread, while there are `calls`; `on_block` gets the seconds for which the loop has not answered."""
 
     def __init__(
         self,
         wire: Wire,
         loop: asyncio.AbstractEventLoop,
         calls: Sized,
-        on_block: Callable[[], None],
+        on_block: Callable[[float], None],
     ) -> None:
         self._wire, self._loop, self._calls, self._on_block = wire, loop, calls, on_block
         self._has_calls = threading.Event()
-        self._has_answered = True
+        self._has_answered, self._probed_at = True, 0.0
         self._blocks: list[tuple[float, float, str]] = []
         """End, seconds and place of each block that was not reported."""
 
@@ -56,16 +56,16 @@ class LoopWatch:
                     self._check()
 
     def _check(self) -> None:
-        if self._has_answered:
-            self._has_answered = False
-            self._loop.call_soon_threadsafe(setattr, self, "_has_answered", True)
         began = time.monotonic()
+        if self._has_answered:
+            self._has_answered, self._probed_at = False, began
+            self._loop.call_soon_threadsafe(setattr, self, "_has_answered", True)
         time.sleep(INTERVAL)  # noqa: TID251 - a daemon thread
         if not self._has_answered:
             frame = blocking_frame(frame_of(threading.main_thread().ident or 0))
             if frame:
                 self._add_block(began, _place(frame))
-                self._on_block()
+                self._on_block(time.monotonic() - self._probed_at)
 
     def _add_block(self, began: float, place: str) -> None:
         now = time.monotonic()  # much later if code in C has kept the interpreter

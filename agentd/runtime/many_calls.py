@@ -12,13 +12,13 @@ import signal
 import sys
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import nullcontext, suppress
 from functools import partial
 from types import FrameType
 from typing import Any
 
-from .call_threads import Threads, frame_of, raise_in
+from .call_threads import LoopThreads, Threads, frame_of, raise_in
 from .console import Console
 from .event_loop import suspended_frames
 from .failures import failure_of, format_frames, stack_of
@@ -41,7 +41,8 @@ class ManyCalls:
         self._events = source.event_loop()
         self._loop = self._events.loop
         # The default has a few threads only, for which calls of `asyncio.to_thread` would wait.
-        self._loop.set_default_executor(ThreadPoolExecutor(max(32, capacity)))
+        # Each call may have one, and its predecessor may have left one.
+        self._loop.set_default_executor(LoopThreads(max(32, 2 * capacity), self._abandon))
         self._calls: dict[str, RunningCall] = {}
         self._threads = Threads()
         self._lock = threading.Lock()
@@ -171,7 +172,7 @@ class ManyCalls:
         call = self._calls.get(head["id"])
         if call is None:
             return
-        self._grace_ends = time.monotonic() + GRACE
+        self._grace_ends = call.grace_ends = time.monotonic() + GRACE
         with self._lock:
             call.error = timeout_error() if head["is_timeout"] else CallCancelled()
             if task := call.task:
@@ -189,9 +190,31 @@ class ManyCalls:
             self._uncancelled.discard(call)
             task.cancel()
 
-    def _unblock(self) -> None:
+    def _abandon(self, job: Future[Any]) -> None:
+        """Request a new executor if a thread for which nothing waits does not end: it fills the pool."""
+
+        def check() -> None:
+            if not job.done():
+                self._wire.send(INTERRUPTED, encode({"has_stuck_thread": True}))
+
+        self._loop.call_later(GRACE, check)
+
+    def _unblock(self, seconds: float) -> None:
         if self._uncancelled:
             signal.pthread_kill(threading.main_thread().ident or 0, TIMEOUT)
+        if seconds >= GRACE and self._is_loop_lost():
+            os.write(2, b"an interrupted call still blocks the event loop; the others run again\n")
+            os._exit(70)
+
+    def _is_loop_lost(self) -> bool:
+        """Return whether a call has the loop after its grace period, and others need it."""
+        running, now = self._events.origin(asyncio.current_task(self._loop)), time.monotonic()
+        calls = list(self._calls.values())
+        return (
+            running is not None
+            and any(call.task is running and now >= call.grace_ends for call in calls)
+            and any(not call.error and (call.task or not call.thread) for call in calls)
+        )
 
     def _raise_in_blocking_call(self, _number: int, frame: FrameType | None) -> None:
         """In a signal handler, which has the context of the code that blocks the loop."""

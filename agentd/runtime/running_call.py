@@ -16,6 +16,8 @@ class RunningCall:
     """The identifier of its thread, while that runs the function."""
     error: BaseException | None = None
     """The timeout or cancellation that the worker requested."""
+    grace_ends = float("inf")
+    """When it must have ended after that request, in monotonic seconds."""
     has_ended = False
 
     def __init__(self, head: dict[str, Any], body: bytes, capture: Any) -> None:

@@ -252,6 +252,8 @@ class ExecutorManager:
             elif ended_call := executor.handle_frame(frame):
                 self.pace.observe(ended_call[1].duration)
                 ended.append(ended_call)
+            elif frame.kind is Kind.INTERRUPTED:  # a stuck thread retires it, also without calls
+                self.pool.stop_if_idle(executor)
         if ended:
             self.pool.stop_if_idle(executor)
             now = self._clock.monotonic()

@@ -1,7 +1,8 @@
 """The executor that runs many calls at once; the other end is `agentd/runtime/many_calls.py`.
 
 Every frame names its call. A timeout or a cancellation ends only that call. If the call does not end, its
-outcome is reported without it, and the executor retires.
+outcome is reported without it, and the executor retires. If the executor does not even answer, it is killed,
+and its other calls run again.
 """
 
 from __future__ import annotations
@@ -51,6 +52,8 @@ class ConcurrentExecutor:
         self._interruptions: dict[str, Interruption] = {}
         self._deadline = inf
         """No interruption has an earlier one."""
+        self._kill_at = inf
+        """Set while it is silent after an interruption: code in C keeps the interpreter."""
         self._behind: list[ActiveCall] = []
         """Other attempts of calls that run here: frames could not distinguish them."""
         self._has_stuck_calls = self._is_oversized = False
@@ -81,6 +84,7 @@ class ConcurrentExecutor:
     def handle_frame(self, frame: Frame) -> EndedCall | None:
         """Apply a frame to the call that it names."""
         call_id, kind = str(frame.head.get("id")), frame.kind
+        self._kill_at = inf
         call, interruption = self._calls.get(call_id), self._interruptions.get(call_id)
         if call is None:
             self._handle_other_frame(frame)
@@ -107,6 +111,13 @@ class ConcurrentExecutor:
             if now >= process.blocked_until:
                 log.warning("the event loop of executor %d is blocked at %s", process.number, place)
             process.blocked_at, process.blocked_until = place, now + BLOCKED_SECONDS
+        elif frame.head.get("has_stuck_thread"):
+            self._retire("a thread of `asyncio.to_thread` did not end after its cancellation")
+
+    def _retire(self, reason: str) -> None:
+        if self.process.phase is Phase.READY:
+            log.warning("replacing executor %d: %s", self.process.number, reason)
+            self.process.phase = Phase.RETIRING
 
     def handle_output(self, stream: str, text: str) -> None:
         """Add text to the only call, or log it."""
@@ -127,7 +138,8 @@ class ConcurrentExecutor:
 
     def timeout_due(self, limit: float) -> float:
         """Return when the next call exceeds its time limit, or its grace period."""
-        due = min([self._deadline, *(_due(calls, limit) for calls in self._by_limit.values())])
+        due = min((_due(calls, limit) for calls in self._by_limit.values()), default=inf)
+        due = min(due, self._deadline, self._kill_at)
         if self._overdue:
             due = min(due, *(call.time_out_at(limit) for call in self._overdue.values()))
         return due if due == inf else ceil(due / _STEP) * _STEP
@@ -141,11 +153,15 @@ class ConcurrentExecutor:
         for call in [call for call in self._overdue.values() if now >= call.time_out_at(limit)]:
             self._interrupt(call, partial(_timeout, call.time_limit(limit)), is_timeout=True)
         stuck = [name for name, item in self._interruptions.items() if now >= item.deadline]
-        if stuck and self.process.phase is Phase.READY:
-            number = self.process.number
-            log.warning("replacing executor %d: an interrupted call did not end", number)
-            self.process.phase = Phase.RETIRING
-        self._has_stuck_calls |= bool(stuck)
+        if stuck:
+            self._retire("an interrupted call did not end")
+            self._has_stuck_calls = True
+        if now >= self._kill_at:
+            log.warning("killing executor %d: it does not answer", self.process.number)
+            self._kill_at = inf
+            self.process.kill()
+        elif not all(self._interruptions[name].traceback for name in stuck):
+            self._kill_at = min(self._kill_at, now + GRACE)
         self._end_interrupted(stuck)
         self._deadline = min((item.deadline for item in self._interruptions.values()), default=inf)
 

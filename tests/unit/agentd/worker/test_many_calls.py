@@ -12,7 +12,7 @@ import pytest
 from agentd.runtime.interrupts import GRACE
 from agentd.worker.call.active_call import CallState
 from agentd.worker.call.routing import CallEnd
-from agentd.worker.executors.many_calls import THREAD_SECONDS
+from agentd.worker.executors.many_calls import ANSWER_SECONDS, THREAD_SECONDS
 from agentd.worker.executors.process import Phase
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.status_report import snapshot
@@ -205,6 +205,56 @@ def test_executor_with_a_stuck_call_is_replaced_while_the_others_continue(
     (stand.folder / "end").touch()
     stand.until_ended(4)
     assert stand.failures == {"stuck": "timeout"}
+
+
+def test_executor_is_replaced_if_a_thread_outlasts_the_cancelled_wait_for_it(start: Start) -> None:
+    stand = start(
+        "async def rows(name): await asyncio.to_thread(lambda: (mark(name), wait_for('end')))"
+    )
+    (old,) = stand.crew.pool
+    stand.start("cancelled")
+    stand.until_marked("cancelled")
+    stand.crew.cancel(lambda message: message.id == "cancelled")
+    stand.until_ended(1)
+    assert old.process.phase is Phase.READY
+    stand.turn_until(lambda: old.process.phase is Phase.RETIRING)
+    (stand.folder / "end").touch()
+    stand.turn_until(lambda: old not in stand.crew.pool)
+    assert stand.failures == {"cancelled": "cancelled"}
+
+
+def _start_beside_another(start: Start, blocking: str) -> Stand:
+    code = (
+        "async def rows(name):\n if name == 'other': mark(name); return await await_file('end')\n"
+    )
+    stand = start(code + blocking)
+    stand.start("other")
+    stand.until_marked("other")
+    stand.start("blocks")
+    stand.until_marked("blocks")
+    stand.crew.cancel(lambda message: message.id == "blocks")
+    (stand.folder / "end").touch()
+    return stand
+
+
+def test_others_run_again_if_an_interrupted_call_keeps_the_event_loop(start: Start) -> None:
+    stand = _start_beside_another(
+        start, " while True:\n  try: mark(name); time.sleep(600)\n  except BaseException: pass"
+    )
+    stand.until_ended(2)
+    assert stand.failures == {"blocks": "cancelled"}
+    assert (stand.folder / "other").read_text() == "xx"
+
+
+def test_others_run_again_if_an_interrupted_call_keeps_the_interpreter(start: Start) -> None:
+    stand = _start_beside_another(start, " ctypes.PyDLL(None).system(b'touch blocks; sleep 600')")
+    stand.clock.seconds += ANSWER_SECONDS
+    stand.until_ended(1)
+    assert stand.crew.timeout_due(0.0) == pytest.approx(stand.clock.seconds + GRACE, abs=0.06)
+    stand.clock.seconds += GRACE
+    stand.until_ended(2)
+    assert stand.failures == {"blocks": "cancelled"}
+    assert (stand.folder / "other").read_text() == "xx"
 
 
 def test_blocked_loop_is_reported_with_its_line_and_freed_by_the_timeout(start: Start) -> None:
