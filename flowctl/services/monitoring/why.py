@@ -141,15 +141,17 @@ def _waiting_reasons(seen: Observation, processor: Processor) -> Iterator[Findin
             text = wait.sentence(seen.control.clock.now())
             remedy = f"flowctl show wait {wait.name}"
             yield findings.about(processor, text, remedy, severity=Severity.NOTICE)
+    busy = sum(worker.busy for worker in fleet.workers(seen.control, processor.network, name))
+    are_running = sum(row.unacked or 0 for row in rows) <= busy
+    rows = [row for row in rows if (row.ready if are_running else row.due)]
     limit = blocked_messages.rate_limit(processor)
-    if limit and any(row.due for row in rows):
+    if limit and rows:
         yield limit
     step = processor.spec.calls_per_executor
     remedy = "" if limit or findings.of_processor(processor) else f"flowctl scale {name}=+{step}"
     for row in rows:
-        if row.due:
-            waiting = findings.waiting_messages(row.name, name, row.due, row.reason)
-            yield replace(waiting, remedy=remedy)
+        waiting = findings.waiting_messages(row.name, name, row.due, row.reason)
+        yield replace(waiting, remedy=remedy)
 
 
 def _earlier_failures(control: Control, processor: Processor) -> Iterator[Finding]:

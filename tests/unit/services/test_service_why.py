@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
 
 from flowctl.model.networks.flow import Source, SourceKind
@@ -40,3 +42,14 @@ def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
     assert not any("scale" in remedy for remedy in found.values())
     queues.purge(waiting, QUEUE)
     assert "p is running" in next(iter(remedies(waiting)))
+
+
+@pytest.mark.parametrize("busy", [0, 1])
+def test_message_of_a_running_call_does_not_count_as_waiting(control: Control, busy: int) -> None:
+    declare(control, source=CODE)
+    serve(control, busy)
+    control.broker.publish([stores.outgoing("a", QUEUE)])
+    received = threading.Event()
+    control.broker.consume([QUEUE], prefetch=1, on_delivery=lambda _: received.set())
+    assert received.wait(60)
+    assert (f"1 message waiting in {QUEUE}" in remedies(control)) == (not busy)
