@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+
 import pytest
 
 from flowctl.model.networks.flow import Source, SourceKind
@@ -10,7 +12,6 @@ from flowctl.services.control import Control
 from flowctl.services.monitoring.why import why
 from flowctl.services.queues import queues
 from tests import stores
-from tests.conformance.test_partitions import ONE, Line
 from tests.unit.services.test_service_blocked_messages import QUEUE, declare, look, serve
 
 CODE = Source(kind=SourceKind.CODE, code="def do(x): return x")
@@ -34,16 +35,6 @@ def test_scaling_up_is_advised_for_a_healthy_processor(waiting: Control) -> None
     assert remedies(waiting) == {f"1 message waiting in {QUEUE}: no consumer": "flowctl scale p=+1"}
 
 
-def test_scaling_up_is_not_advised_for_the_running_call_of_a_limit(waiting: Control) -> None:
-    queues.purge(waiting, QUEUE)
-    line = Line(waiting.store, QUEUE, limit=ONE)
-    line.send("a1 a2")
-    assert line.take() == "a1"
-    found = remedies(waiting)
-    assert any("for the limit" in text for text in found)
-    assert not any("scale" in remedy for remedy in found.values())
-
-
 def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
     declare(waiting, source=CODE, rate=Rate(calls=1))
     found = remedies(waiting)
@@ -51,3 +42,14 @@ def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
     assert not any("scale" in remedy for remedy in found.values())
     queues.purge(waiting, QUEUE)
     assert "p is running" in next(iter(remedies(waiting)))
+
+
+@pytest.mark.parametrize("busy", [0, 1])
+def test_message_of_a_running_call_does_not_count_as_waiting(control: Control, busy: int) -> None:
+    declare(control, source=CODE)
+    serve(control, busy)
+    control.broker.publish([stores.outgoing("a", QUEUE)])
+    received = threading.Event()
+    control.broker.consume([QUEUE], prefetch=1, on_delivery=lambda _: received.set())
+    assert received.wait(60)
+    assert (f"1 message waiting in {QUEUE}" in remedies(control)) == (not busy)
