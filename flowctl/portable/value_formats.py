@@ -19,6 +19,8 @@ _Facts = Dict[str, Any]
 Source = Union[str, bytes]
 """The path of a file, or its content."""
 _BLOCK = 1 << 20
+_LONGEST_DTYPE = 9800
+"""numpy reads headers of up to 10,000 bytes, with the shape."""
 _BYTES, _ARROW = "application/octet-stream", "application/vnd.apache.arrow.file"
 
 
@@ -111,6 +113,8 @@ def _write_array(array: Any, file: IO[bytes]) -> _Facts:
         raise ValueError("an array of Python objects would need pickle; use astype() or tolist()")
     if hasattr(array, "mask"):
         raise ValueError("a masked array would lose its mask; send its data and its mask")
+    if array.dtype.names and len(repr(array.dtype.descr).encode()) > _LONGEST_DTYPE:
+        raise ValueError("numpy does not read an array with so many fields; send a table")
     numpy = import_module("numpy")
     numpy.lib.format.write_array(file, numpy.asarray(array), allow_pickle=False)
     return {"shape": list(array.shape), "dtype": str(array.dtype)[:60]}
@@ -139,18 +143,24 @@ def _open_arrow(source: Source) -> Any:
 
 
 def _write_table(table: Any, file: IO[bytes]) -> _Facts:
-    return _write_arrow(table.unify_dictionaries(), file)  # a file has one for each column
+    table = table.unify_dictionaries()  # a file has one for each column
+    if not table.num_rows and all(column.num_chunks for column in table.columns):
+        # An empty table is written without a batch, and so without its dictionaries.
+        chunks = [column.chunk(0) for column in table.columns]
+        table = import_module("pyarrow").record_batch(chunks, schema=table.schema)
+    return _write_arrow(table, file)
 
 
 def _write_pandas(frame: Any, file: IO[bytes]) -> _Facts:
-    table = import_module("pyarrow").Table.from_pandas(frame)
-    return {**_write_table(table, file), "shape": list(frame.shape)}
+    from flowctl.portable.pandas_tables import to_table
+
+    return {**_write_table(to_table(frame), file), "shape": list(frame.shape)}
 
 
 def _read_pandas(source: Source, *_: Any) -> Any:
-    import_module("pandas")
-    # A copy: some columns would be read-only views of the file.
-    return _open_arrow(source).read_all().to_pandas().copy()
+    from flowctl.portable.pandas_tables import to_frame
+
+    return to_frame(_open_arrow(source).read_all())
 
 
 def _write_pandas_series(series: Any, file: IO[bytes]) -> _Facts:
@@ -164,6 +174,8 @@ def _read_pandas_series(source: Source, facts: _Facts, _: Any) -> Any:
 
 
 def _write_polars(frame: Any, file: IO[bytes]) -> _Facts:
+    if objects := [name for name, dtype in frame.schema.items() if str(dtype) == "Object"]:
+        raise ValueError(f"column {objects[0]!r}: Python objects would need pickle")
     frame.write_ipc(file)
     return {"shape": list(frame.shape)}
 

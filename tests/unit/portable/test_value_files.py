@@ -6,6 +6,8 @@ import io
 import json
 import pickle
 from base64 import b64encode
+from datetime import UTC, date, datetime
+from decimal import Decimal
 from pathlib import Path
 from typing import Any, BinaryIO
 
@@ -63,7 +65,7 @@ def test_tables_return_as_they_were_and_can_be_changed(folder: Folder, rows: int
     batch = pa.record_batch({"n": pa.array(range(rows), pa.int32())})
     series = pd.Series(range(rows))
     found = folder.trip([frame, frame["n"], series, polars, polars["n"], table, batch])
-    pd.testing.assert_frame_equal(found[0], frame, check_categorical=bool(rows))
+    pd.testing.assert_frame_equal(found[0], frame)
     pd.testing.assert_series_equal(found[1], frame["n"])
     pd.testing.assert_series_equal(found[2], series)
     for after, before in zip(found[3:], (polars, polars["n"], table, batch), strict=True):
@@ -71,6 +73,83 @@ def test_tables_return_as_they_were_and_can_be_changed(folder: Folder, rows: int
         assert after.equals(before)
     found[0].iloc[:1, 0] = 7
     assert len(list(folder.files.iterdir())) == (7 if rows > 3 else 0)
+
+
+def objects(*cells: object) -> pd.Index:
+    return pd.Index(cells, dtype=object, tupleize_cols=False)
+
+
+@pytest.mark.parametrize(
+    "values",
+    [
+        objects(2**60 + 1, None),
+        objects(2**70, 1),
+        objects(1, 2.5),
+        objects(0, "0"),
+        objects("a", None),
+        objects("a", float("nan")),
+        objects("a", b"b"),
+        objects(None, pd.NA),
+        objects((1, "a"), (2, "b")),
+        objects(Decimal("1.5"), pd.Timestamp("2030-01-01")),
+        objects(date(2030, 1, 1), date(2030, 1, 2)),
+        objects(date(2030, 1, 1), datetime.fromisoformat("2030-01-01T12:00")),
+        objects(datetime(2030, 1, 1, tzinfo=UTC), datetime.fromisoformat("2030-01-01")),
+        pd.Index([False, True]),
+        pd.Index(["a", "a"], name=0),
+        pd.Index([2**60 + 1, None], dtype="Int64"),
+        pd.Index(["a", None], dtype="string[python]"),
+        pd.RangeIndex(4, 0, -2, name="n"),
+        pd.CategoricalIndex(["b", None], categories=["z", "b"], ordered=True),
+        pd.CategoricalIndex(pd.cut([1, 9], 3)),
+        pd.CategoricalIndex(pd.period_range("2030", periods=2, freq="M")),
+        pd.CategoricalIndex(pd.cut(pd.date_range("2030", periods=2, tz="UTC"), 2)),
+        pd.date_range("2030", periods=2, tz="Europe/Berlin"),
+        pd.timedelta_range("1D", periods=2),
+        pd.period_range("2030", periods=2, freq="M"),
+        pd.interval_range(0, 2),
+        pd.MultiIndex.from_tuples([("a", False), ("b", True)], names=[1, None]),
+    ],
+    ids=lambda values: str(values.dtype),
+)
+def test_cells_and_labels_of_pandas_return_as_they_were(folder: Folder, values: pd.Index) -> None:
+    column = pd.Series(values.to_flat_index(), dtype=values.dtype, name=values[0])
+    frame = pd.DataFrame([[1, 2], [3, 4]], index=values, columns=values)
+    for before in (frame, frame.iloc[:0], frame.iloc[:, :0]):
+        pd.testing.assert_frame_equal(folder.trip(before), before, check_exact=True)
+    found = folder.trip(column)
+    pd.testing.assert_series_equal(found, column, check_exact=True)
+    assert repr(found.tolist()) == repr(column.tolist())
+    found.iloc[0] = found.iloc[1]
+
+
+def test_nested_cells_return_as_they_were(folder: Folder) -> None:
+    frame = pd.DataFrame(
+        {
+            "keys": [{"x": 1}, {"$y": {2}}],
+            "records": [{"x": 1}, {"x": None}],
+            "lists": [[1, None], [{"a": 1}]],
+            "arrays": [np.ones(2, "float32"), None],
+            "arrow": pd.array([[1], [2]], dtype=pd.ArrowDtype(pa.list_(pa.int64()))),
+        }
+    )
+    frame.attrs = {"unit": "m"}
+    found = folder.trip(frame)
+    assert repr(found.to_dict("list")) == repr(frame.to_dict("list"))
+    assert (found.dtypes.tolist(), found.attrs) == (frame.dtypes.tolist(), frame.attrs)
+
+
+@pytest.mark.parametrize("index", [None, pd.Index(["a", "b"], name="key")])
+def test_pyarrow_and_flowctl_read_the_frames_of_each_other(folder: Folder, index: Any) -> None:
+    frame = pd.DataFrame({"n": pd.array([1, None]), "kind": pd.Categorical(["a", "b"])}, index)
+    reference = json.loads(folder.dump(frame))
+    table = pa.ipc.open_file(folder.reader.source(reference)).read_all()
+    pd.testing.assert_frame_equal(table.to_pandas(), frame)
+    table = pa.Table.from_pandas(frame)
+    with pa.ipc.new_file(file := io.BytesIO(), table.schema) as writer:
+        writer.write(table)
+    body = json.dumps({**reference, "data": b64encode(file.getvalue()).decode()})
+    pd.testing.assert_frame_equal(folder.reader.load(body.encode()), frame)
 
 
 @pytest.mark.parametrize("count", [0, 4, 40_000])
@@ -133,6 +212,10 @@ def test_the_name_of_a_file_cannot_leave_its_folder(folder: Folder, tmp_path: Pa
     [
         (np.array([object()]), "would need pickle"),
         (np.ma.array([1], mask=[True]), "would lose its mask"),
+        (np.zeros(1, [(f"field{n}", "f8") for n in range(900)]), "so many fields"),
+        (pd.DataFrame({"a": [object()]}), "column 'a': .* would need pickle"),
+        (pd.DataFrame({"a": [1j]}), "column 'a'"),
+        (pl.DataFrame({"a": pl.Series([object()], dtype=pl.Object)}), "column 'a'"),
         (Path("/"), "is not a file"),
         ({1}, "set is not JSON serializable"),
         (float("nan"), "Out of range"),
