@@ -164,12 +164,16 @@ class ConcurrentExecutor:
             self.process.kill()
         elif not all(self._interruptions[name].traceback for name in stuck):
             self._kill_at = min(self._kill_at, now + GRACE)
+        self._end_stuck(stuck)
+        self._deadline = min((item.deadline for item in self._interruptions.values()), default=inf)
+
+    def _end_stuck(self, stuck: Sequence[str]) -> None:
+        """Report these calls, except those under a limit; kill the process when only such calls are left."""
         for name in stuck:
             self._interruptions[name].deadline = inf
         self._end_interrupted([name for name in stuck if not _is_limited(self._calls[name])])
         if 0 < len(self._calls) == sum(i.deadline == inf for i in self._interruptions.values()):
             self.process.kill()
-        self._deadline = min((item.deadline for item in self._interruptions.values()), default=inf)
 
     def cancel(self, matches: Callable[[Message], bool], outcome: MakeOutcome) -> None:
         """Interrupt the calls that match."""
