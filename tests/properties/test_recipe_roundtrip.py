@@ -276,7 +276,8 @@ def _plugs(draw: st.DrawFn, ends: dict[str, tuple[ProcessorSpec, SocketSpec]]) -
     if source == target or fed.type is ProcessorType.DATA:
         return None
     is_gate, is_router = owner.type is ProcessorType.GATE, owner.type is ProcessorType.ROUTER
-    kind = draw(st.sampled_from([kind for kind in PlugKind if is_gate or kind != "reject"]))
+    kinds = [PlugKind.RESULT, PlugKind.ERROR] + [PlugKind.REJECT] * is_gate
+    kind = draw(st.sampled_from(kinds))
     routes = sorted({*socket.routes, "unmatched"}) if is_router and kind == "result" else [""]
     return PlugSpec(
         source=source,

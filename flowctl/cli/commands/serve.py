@@ -45,8 +45,7 @@ def _origin(text: str) -> str:
 
 @app.command(
     name="serve",
-    epilog="flowctl serve\nflowctl serve --host 0.0.0.0 --certificate cert.pem --key key.pem\n"
-    "flowctl serve --cors https://shop.example.org",
+    epilog="flowctl serve\nflowctl serve --host 0.0.0.0 --certificate cert.pem --key key.pem",
 )
 def serve(
     ctx: typer.Context,

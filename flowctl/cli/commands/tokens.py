@@ -36,8 +36,7 @@ class TokenRole(StrEnum):
 @app.command(
     name="add",
     epilog="flowctl token add webshop --role operator --network shop --expires 90d\n"
-    "flowctl token add checkout --socket shop/price.total\n"
-    "flowctl token add prometheus --role metrics",
+    "flowctl token add checkout --socket shop/price.total",
 )
 def add(
     ctx: typer.Context,

@@ -65,7 +65,6 @@ Out = Annotated[
     name="add",
     epilog=(
         "flowctl user add ana --role operator --network shop\n"
-        "flowctl user add checkout --socket shop/price.total\n"
         "flowctl user add host7 --role agent --out host7.env"
     ),
 )
