@@ -229,9 +229,10 @@ def _query(name: str, schema: Schema, description: str) -> Schema:
     return {"name": name, "in": "query", "description": description, "schema": schema}
 
 
-def header(name: str, description: str) -> Schema:
+def header(name: str, description: str, **constraints: object) -> Schema:
     """Return an optional header of a request."""
-    return {"name": name, "in": "header", "description": description, "schema": {"type": "string"}}
+    schema = {"type": "string", **constraints}
+    return {"name": name, "in": "header", "description": description, "schema": schema}
 
 
 def _several(schema: Schema) -> Schema:
@@ -267,4 +268,6 @@ VALUES: Schema = {
     " The last event is `end` with the result, `failed` with the failure, or `problem` if the server cannot continue",
     "content": {"text/event-stream": {}},
 }
-LAST_VALUE = header("Last-Event-ID", "Continue after the value with this id")
+LAST_VALUE = header(
+    "Last-Event-ID", "Continue after the value with this id", pattern="^[0-9]{1,9}$"
+)

@@ -144,9 +144,15 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
                 "Idempotency-Key",
                 "Requests with the same key run the function once, while its call is on record",
             ),
-            header("Flowctl-Priority", "high, normal or low; later calls of the run inherit it"),
             header(
-                "Flowctl-Expires", "The call fails unless it starts within this time, such as 5m"
+                "Flowctl-Priority",
+                "Later calls of the run inherit it",
+                enum=["high", "normal", "low"],
+            ),
+            header(
+                "Flowctl-Expires",
+                "The call fails unless it starts within this time, such as 5m",
+                pattern="^[1-9][0-9]{0,2}[smh]?$",
             ),
             *_named_parameters(socket),
             *[LAST_VALUE] * is_stream(socket),

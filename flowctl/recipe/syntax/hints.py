@@ -18,7 +18,7 @@ _POLICIES = {
     "retry: {backoff: ...}": "retry_delay retry_backoff default_retry_delay retry_interval"
     " restart_sec",
     "retry: {cap: ...}": "max_retry_delay retry_backoff_max",
-    "rate": "rate_limit throttle limit",
+    "rate": "rate_limit throttle",
 }
 _WORDS = {
     "a flowctl recipe": {
@@ -82,7 +82,7 @@ _WORDS = {
         "overlap": "concurrency_policy max_active_runs max_instances overlap_policy",
         "paused": "suspend suspended is_paused_upon_creation disabled",
         "queue: {ttl: ...}": "expires expiration ttl message_ttl",
-        "queue: {max_length: ...}": "max_length maxsize max_size limit",
+        "queue: {max_length: ...}": "max_length maxsize max_size",
         "wait": "trigger_rule",
         "priority": "priority_weight prio",
         "batch: {size: ...}": "batch_size max_batch_size batched flush_every",

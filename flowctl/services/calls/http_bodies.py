@@ -9,7 +9,7 @@ import io
 import re
 import zlib
 from collections.abc import Iterable, Iterator
-from email.message import Message
+from email.message import Message as MimeHeaders
 from email.parser import HeaderParser
 from email.utils import collapse_rfc2231_value
 from urllib.parse import unquote_to_bytes
@@ -91,7 +91,7 @@ def payload_of(body: bytes, content_type: str) -> Payload:
         UnsupportedType: its charset is unknown.
         TooLarge: a form has more than `MAX_FIELDS` fields.
     """
-    kind, header = _kind(content_type), Message()
+    kind, header = _kind(content_type), MimeHeaders()
     header["content-type"] = content_type[:_MAX_HEADER]
     charset = _parameter(header, "charset")
     if kind == MULTIPART:
@@ -113,7 +113,7 @@ def _kind(content_type: str) -> str:
     return content_type.partition(";")[0].strip().lower()
 
 
-def _parameter(headers: Message, name: str, header: str = "content-type") -> str:
+def _parameter(headers: MimeHeaders, name: str, header: str = "content-type") -> str:
     try:
         return collapse_rfc2231_value(headers.get_param(name, "", header))
     except (ValueError, TypeError) as error:

@@ -12,6 +12,7 @@ from starlette.requests import Request
 
 from flowctl.api.access import Limits
 from flowctl.api.calls import CallHandlers
+from flowctl.api.streams import Streams
 from flowctl.client import Flow, streams
 from flowctl.model.cluster.access import Role
 from flowctl.model.ids import RunId
@@ -81,7 +82,7 @@ def test_result_url_returns_the_network_output(kiosk: Flow) -> None:
     sent = kiosk.vat.find.send(1)
     headers = [(b"authorization", f"Bearer {secret}".encode())]
     request = Request({"type": "http", "path_params": {"name": sent.id}, "headers": headers})
-    server = CallHandlers(kiosk._session, Limits())
+    server = CallHandlers(kiosk._session, Limits(), Streams(kiosk._session, Limits()))
     assert asyncio.run(server.result(request)).status_code == 202
     run(kiosk)
     answer = asyncio.run(server.result(request))

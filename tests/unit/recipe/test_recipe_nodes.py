@@ -95,7 +95,7 @@ plugs:
         (recipe(x=processor_of_type("task", i={"task": "f", "arguments": {"x": {"schema": 3}}})),
          "arguments.x.schema", "a schema is a mapping"),
         (recipe(plugs=[{"from": "t.f", "to": "t.g", "on": "reject"}]), "plugs[0].on",
-         "only gates reject values"),
+         "only gates and approvals reject values"),
         (recipe(x=processor_of_type("router", i="f"), plugs=["x.i -> t.f"]), "plugs[0]", "the route of the router is missing"),
         (recipe(x=processor_of_type("router", i={"routes": {"big": "f"}}), plugs=["x.i:bg -> t.f"]),
          "plugs[0].route", 'has no route "bg"'),
