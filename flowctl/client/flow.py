@@ -123,7 +123,13 @@ class Flow:
         return Handle(self._session, recorded_call(call_id))
 
     def waits(self, processor: str = "") -> list[Wait]:
-        """Return what waits in the database, by socket and reason, as `flowctl ls waits` does."""
+        """Return what waits in the database, by socket and reason, as `flowctl ls waits` does.
+
+        >>> from tempfile import TemporaryDirectory
+        >>> with TemporaryDirectory() as folder, Flow(state=f"sqlite:///{folder}/state.db") as flow:
+        ...     flow.waits()
+        []
+        """
         from flowctl.services.monitoring import waits  # its imports take time
 
         return waits.list_waits(self._session.control, processor=processor)

@@ -49,6 +49,27 @@ class LocalFlow:
 
     A send runs its call and all that follows from it before it returns. Delays, retries and schedules wait
     for a simulated clock. The end of the block raises the exception of a failure that nothing has handled.
+
+    >>> import asyncio, pathlib, tempfile
+    >>> recipe = '''
+    ... network: office
+    ... processors:
+    ...   review: {type: approval, sockets: {claim: {}}}
+    ...   text: {source: {code: "def words(line): yield from line.split()"}, sockets: {words: {stream: true}}}
+    ... '''
+    >>> async def read(handle):
+    ...     return [word async for word in handle.astream()]
+    >>> with tempfile.TemporaryDirectory() as folder, LocalFlow() as local:
+    ...     _ = (file := pathlib.Path(folder, "office.yaml")).write_text(recipe)
+    ...     local.load(file)
+    ...     train, yacht = local.send("review.claim", "train"), local.send("review.claim", "yacht")
+    ...     print([waiting.value for waiting in local.approvals("review.claim")])
+    ...     train.approve()
+    ...     yacht.reject("too expensive")
+    ...     words = local.send("text.words", "the sea")
+    ...     print(train.result(), yacht.status, list(words.stream()), asyncio.run(read(words)))
+    ['train', 'yacht']
+    train cancelled ['the', 'sea'] ['the', 'sea']
     """
 
     def __init__(self) -> None:

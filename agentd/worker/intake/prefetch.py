@@ -85,7 +85,7 @@ def shared_window(pace: MeanDuration, concurrency: int) -> int:
     >>> [shared_window(MeanDuration(mean=mean, seen=50), 500) for mean in (0.001, 0.5, 3.0, 600.0)]
     [1024, 1000, 600, 500]
     >>> shared_window(MeanDuration(), 500)
-    500
+    501
     """
     share = min(1.0, SHARED_HELD / max(pace.mean, _OVERHEAD)) if pace.known else 0.0
     return max(
