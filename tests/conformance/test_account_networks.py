@@ -30,7 +30,7 @@ from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
 TABLES = sorted({*map(table_name, ALL), *previous_release.ACCOUNT_RULES, "schema_version"})
-SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "library", "retention", "rulebook"}  # fmt: skip
+SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "library", "retention", "rulebook", "value_store"}  # fmt: skip
 """Tables that belong to no network; every account with the right to read sees all of them."""
 VALUES = {
     "canvas.canvas": '{{"network": "{0}"}}',
