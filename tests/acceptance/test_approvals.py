@@ -13,7 +13,7 @@ import pytest
 from flowctl import Flow, LocalFlow
 from flowctl.errors import CallFailed, RecipeError, Refused, TimedOut
 from tests.api import Api
-from tests.browser import CHROMIUM, open_page, start_browser
+from tests.browser import open_page, start_browser
 from tests.cluster import Cluster, until
 
 pytestmark = pytest.mark.process
@@ -163,7 +163,6 @@ def test_a_link_decides_once_and_is_on_no_record(office: Office) -> None:
     assert place[-32:] not in dump
 
 
-@pytest.mark.skipif(not CHROMIUM, reason="needs Chromium")
 @pytest.mark.parametrize("office", ["embedded"], indirect=True)
 def test_a_browser_shows_the_value_as_text_and_decides(office: Office, tmp_path: Path) -> None:
     link = office.submit("ferry<b>")["link"].replace(
