@@ -1,7 +1,7 @@
 """Builds the graph of a topology: vertices and edges, without layout.
 
 A vertex is a processor or a socket; an edge is a plug, or leads from a canvas to a socket that it
-calls. Another network, or a socket of it, is a vertex too if something is
+calls, or from a task to one that it sends to. Another network, or a socket of it, is a vertex too if something is
 connected with it. A plug back into its own vertex becomes a row of its card instead of an edge, as does a join by a field.
  The card of a
 processor that stands for a network shows the name of that network.
@@ -16,12 +16,12 @@ from types import MappingProxyType
 from msgspec import Struct
 
 from flowctl.model.networks.flow import Join, Plug, PlugKind, Topology
-from flowctl.text.formatting import duration
+from flowctl.text.formatting import duration, plural
 
 DELAY = "◷"
 """The sign of a delay or a timeout."""
-CALLS = " calls "
-"""Separator between canvas and step in the name of an edge."""
+_MOST_SENDS, _WIDEST_SEND = 3, 24
+"""Rows and columns of a card for sends that stay within it; beyond them it shows their number."""
 
 
 class VertexKind(StrEnum):
@@ -49,7 +49,7 @@ class Edge(Struct, frozen=True, kw_only=True):
     """A line of the picture."""
 
     name: str
-    """The name of the plug; for calls of a canvas, a name that no plug can have."""
+    """The name of the plug; for other edges, a name that no plug can have."""
     source: str
     target: str
     error: bool = False
@@ -57,8 +57,15 @@ class Edge(Struct, frozen=True, kw_only=True):
     """Declared as closing a cycle."""
     calls: bool = False
     """Not a plug: a canvas calls its target as a step, and receives the result."""
+    sends: tuple[tuple[str, str], ...] = ()
+    """Not a plug: the sockets whose functions have sent calls, each with the socket that received them."""
     title: str = ""
     """Its label without measurements."""
+
+    @property
+    def is_plug(self) -> bool:
+        """Whether it is a plug."""
+        return not (self.calls or self.sends)
 
 
 class Graph(Struct, frozen=True, kw_only=True):
@@ -81,13 +88,8 @@ def build(
     `calls` are the sockets that each canvas calls, by the socket where it begins.
     """
     edges = [_edge(plug, grain) for plug in topology.plugs]
-    loops: dict[str, list[str]] = {}
-    for plug, edge in zip(topology.plugs, edges, strict=True):
-        if edge.source == edge.target:
-            loops.setdefault(edge.source, []).append(f"{_loop(plug)}{_delay(plug)}")
-    for socket in topology.sockets:
-        card = socket.name if grain is VertexKind.SOCKET else socket.processor
-        loops.setdefault(card, []).extend(_join(socket.spec.join))
+    edges += _send_edges(topology, grain)
+    loops = _inner_rows(topology, edges, grain)
     if grain is VertexKind.SOCKET:
         groups = {processor.name: processor.spec.group for processor in topology.processors}
         vertices = [
@@ -125,6 +127,46 @@ def build(
     return Graph(name=topology.network.name, vertices=tuple(vertices), edges=(*straight, *called))
 
 
+def _inner_rows(topology: Topology, edges: list[Edge], grain: VertexKind) -> dict[str, list[str]]:
+    """Return the rows of each card for what stays within it; `edges` begin with those of the plugs."""
+    rows: dict[str, list[str]] = {}
+    for plug, edge in zip(topology.plugs, edges, strict=False):
+        if edge.source == edge.target:
+            rows.setdefault(edge.source, []).append(f"{_loop(plug)}{_delay(plug)}")
+    for socket in topology.sockets:
+        card = socket.name if grain is VertexKind.SOCKET else socket.processor
+        rows.setdefault(card, []).extend(_join(socket.spec.join))
+    for edge in edges:
+        if edge.sends and edge.source == edge.target:
+            found = [_send_row(*pair, grain) for pair in edge.sends]
+            if len(found) > _MOST_SENDS or max(map(len, found)) > _WIDEST_SEND:
+                found = [f"{plural(len(found), 'send')} within"]
+            rows.setdefault(edge.source, []).extend(found)
+    return rows
+
+
+def _send_row(source: str, target: str, grain: VertexKind) -> str:
+    if grain is VertexKind.SOCKET:
+        return "sends itself"
+    return f"{_within(source)} sends {'itself' if source == target else _within(target)}"
+
+
+def _send_edges(topology: Topology, grain: VertexKind) -> list[Edge]:
+    """Return one edge for all sends from a vertex to another one, or to itself."""
+    found: dict[tuple[str, str], list[tuple[str, str]]] = {}
+    # Not those of folded copies, or of processors that a draft renames.
+    for one, two in filter({s.name for s in topology.sockets}.issuperset, topology.sends):
+        ends = (one, two) if grain is VertexKind.SOCKET else (_card(one), _card(two))
+        found.setdefault(ends, []).append((one, two))
+    return [
+        Edge(
+            name=f"{source} sends {target}", source=source, target=target, sends=tuple(pairs),
+            title="sends" if len(pairs) == 1 else f"{len(pairs)} sends",
+        )
+        for (source, target), pairs in found.items()
+    ]  # fmt: skip
+
+
 def _call_edges(
     calls: Mapping[str, Iterable[str]], grain: VertexKind, known: Set[str]
 ) -> list[Edge]:
@@ -134,7 +176,7 @@ def _call_edges(
         pairs = [(_card(one), _card(two)) for one, two in pairs]
     return [
         Edge(
-            name=f"{source}{CALLS}{target}", source=source, target=target, calls=True, title="calls"
+            name=f"{source} calls {target}", source=source, target=target, calls=True, title="calls"
         )
         for source, target in dict.fromkeys(pairs)
         if source != target and source in known and (target in known or "/" in target)

@@ -48,7 +48,7 @@ def _group_vertices(graph: Graph) -> dict[str, list[Vertex]]:
 
 
 def _style(edge: Edge) -> str:
-    if edge.calls:
+    if not edge.is_plug:
         return ", style=dotted, arrowhead=open"
     return ", style=dotted" if edge.error else ", style=dashed" if edge.cycle else ""
 
@@ -83,7 +83,7 @@ def mermaid(graph: Graph) -> str:
 
 
 def _arrow(edge: Edge) -> str:
-    arrow = "-.-o" if edge.calls else "-.->" if edge.error else "-->"
+    arrow = "-.-o" if not edge.is_plug else "-.->" if edge.error else "-->"
     return f'{arrow}|"{_entities(edge.title)}"|' if edge.title else arrow
 
 

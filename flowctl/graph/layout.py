@@ -297,7 +297,9 @@ class _Part:
         # An arrow head alone looks like a plain line; other kinds need a cell that shows their style.
         mesh, back, edges = self.part.mesh, self.part.back, self.part.edges
         starting = [mesh.edge[s] for s in segments if mesh.upper[s] < mesh.real]
-        odd = (index in back or edges[index].error or edges[index].calls for index in starting)
+        odd = (
+            index in back or edges[index].error or not edges[index].is_plug for index in starting
+        )
         return int(any(odd))
 
     def _tail(self, segments: list[int]) -> int:

@@ -13,7 +13,7 @@ from flowctl.graph.cards import Role, Row, card_rows, headline
 from flowctl.graph.fitting import PictureOptions as PictureOptions
 from flowctl.graph.fitting import best_layout
 from flowctl.graph.glyphs import ASCII, UNICODE
-from flowctl.graph.labels import Level, cut, plain, plug_texts
+from flowctl.graph.labels import Level, cut, first_fit, plain, plug_texts
 from flowctl.graph.layout import Box, Layout, skeletons
 from flowctl.graph.live import Overlay, ProcessorLive
 from flowctl.graph.renderer import Picture, TextSlot, paint, write
@@ -103,6 +103,8 @@ def _edge_texts(
     widths = [slot.width for slot in slots]
     if overlay is None:
         lines = [cut(edge.title, widths[0])]
+    elif edge.sends:
+        lines = [first_fit(widths[0], edge.title, "sends"), *[""] * (len(slots) - 1)]
     else:
         lines = plug_texts(overlay.plugs.get(edge.name), level, widths)
     for number, (slot, line) in enumerate(zip(slots, lines, strict=True)):

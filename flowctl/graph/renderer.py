@@ -80,8 +80,8 @@ def paint(graph: Graph, layout: Layout, glyphs: Glyphs, *, live: bool = False) -
 
 
 def stroke(edge: Edge, wire: Wire, glyphs: Glyphs) -> Stroke:
-    """Return the style of a line: errors dotted, backward lines dashed, calls of a canvas faint."""
-    if edge.calls:
+    """Return the style of a line: errors dotted, backward lines dashed, all that are no plugs faint."""
+    if not edge.is_plug:
         return glyphs.calls
     if edge.error:
         return glyphs.error

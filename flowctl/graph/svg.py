@@ -58,7 +58,7 @@ def _line(edge: Edge, wire: Wire, orient: Orient) -> str:
     way = [_at(first.x - dx / 2, first.y - dy / 2), *map(_cell, wire.points)]
     way.append(_at(last.x + dx / 2, last.y + dy / 2))
     kind = "error" if edge.error else "back" if wire.back else "plain"
-    kind = "calls" if edge.calls else kind
+    kind = kind if edge.is_plug else "calls"
     return f'<polyline class="{kind}" marker-end="url(#head)" points="{" ".join(way)}"/>'
 
 

@@ -7,12 +7,14 @@ without missing a call or counting one twice.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import suppress
 
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_events import BATCH, Mark, unpack
 from flowctl.model.calls.call_totals import Totals, totals_of
 from flowctl.services.control import Control
+from schedulerd.monitoring.send_learner import SendLearner
 from schedulerd.monitoring.traffic import TrafficMeter
 
 PAGE = 100
@@ -25,10 +27,10 @@ class CallCounter:
     """The totals in one term."""
 
     def __init__(
-        self, control: Control, term: int | None, meter: TrafficMeter | None = None
+        self, control: Control, term: int | None, meters: Sequence[TrafficMeter | SendLearner] = ()
     ) -> None:
         self._control = control
-        self._meter = meter
+        self._meters = meters
         self._term = term
         self._totals: Totals = {}
         self._changed: set[tuple[str, str]] = set()
@@ -89,8 +91,8 @@ class CallCounter:
                 place = event.network, event.object
                 attempts = unpack(event.note).attempts
                 self._totals.setdefault(place, Counter()).update(totals_of(attempts))
-                if self._meter:
-                    self._meter.count(event.network, attempts)
+                for meter in self._meters:
+                    meter.count(event.network, attempts)
                 self._changed.add(place)
                 # At once: the next page may not be readable
                 self._mark = mark = place_after

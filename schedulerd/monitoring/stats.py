@@ -19,6 +19,7 @@ from flowctl.model.states import AgentStatus
 from flowctl.planning.desired_concurrency import target_concurrency
 from flowctl.services.control import Control
 from schedulerd.monitoring.call_counter import CallCounter
+from schedulerd.monitoring.send_learner import SendLearner
 from schedulerd.monitoring.traffic import TrafficMeter
 from schedulerd.snapshot import SnapshotReader
 
@@ -38,7 +39,8 @@ class Sampler:
         self._control = control
         self._snapshots = snapshots
         self._meter = TrafficMeter(control)
-        self._call_counter = CallCounter(control, term, self._meter)
+        self._learner = SendLearner(control)
+        self._call_counter = CallCounter(control, term, (self._meter, self._learner))
         self._last: dict[Series, tuple[float, float]] = {}
 
     def run(self, now: datetime) -> int:
@@ -57,6 +59,7 @@ class Sampler:
             self._control.store.scheduling.sample(samples)
         kept = {key: self._last[key] for key in measured if key in self._last}
         self._last = kept | {key: (value, moment) for key, value in fresh.items()}
+        self._learner.run(now, seen.model.sockets)
         return len(samples)
 
     def _is_news(self, key: Series, value: float, moment: float) -> bool:

@@ -117,7 +117,7 @@ def graph(
     ] = False,
     at: At = "",
 ) -> None:
-    """Draw a network as a graph of processors and plugs."""
+    """Draw a network as a graph of processors, plugs, and the sends between its tasks."""
     session = session_of(ctx)
     selection = GraphSelection(
         VertexKind.SOCKET if sockets else VertexKind.PROCESSOR, focus=focus, hops=hops
@@ -160,7 +160,7 @@ class View:
 
     def topology(self) -> Topology:
         """Read the network."""
-        return networks.topology(self.control, self.name)
+        return flow_graphs.with_sends(self.control, networks.topology(self.control, self.name))
 
     def read_metrics(self, topology: Topology) -> Reading | None:
         """Read the metrics, if they are shown."""

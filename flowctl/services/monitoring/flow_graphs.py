@@ -72,6 +72,15 @@ def graph(topology: Topology, selection: GraphSelection) -> Graph:
     return around(whole, near, selection.hops)
 
 
+def with_sends(control: Control, topology: Topology) -> Topology:
+    """Return a network with the sends between its sockets that the scheduler has learned."""
+    canvases = {processor.name for processor in topology.processors if processor.spec.canvas}
+    names = {s.id: s.name for s in topology.sockets if s.processor not in canvases}
+    pairs = control.store.learned_sends.read()
+    sends = sorted((names[one], names[two]) for one, two in pairs if one in names and two in names)
+    return structs.replace(topology, sends=tuple(sends))
+
+
 def _called_sockets(topology: Topology) -> dict[str, list[str]]:
     """Return the sockets that each canvas of a network calls, by its first socket."""
     mine = f"{topology.network.name}/"

@@ -209,7 +209,7 @@ def _wire_tone(scene: Scene, edge: Edge, wire: Wire) -> Tone:
     item = Item(edge.name, True)
     if scene.only_found:
         return Tone.IN if item in scene.found else Tone.FRAME
-    if edge.calls:
+    if not edge.is_plug:
         return Tone.DIM
     if edge.error or wire.back:
         return Tone.ERROR_LINE if edge.error else Tone.BACK_LINE

@@ -46,6 +46,13 @@ def about(graph: Graph, reading: Reading, item: Item) -> list[Span]:
         found = [Span(f"{edge.source} > {edge.target}", Tone.HERE)]
         if name not in ("", f"{edge.source}>{edge.target}"):
             found.append(Span(f" {name}", Tone.NAME))
+        if edge.sends:
+            pairs = ", ".join(f"{source} > {target}" for source, target in edge.sends)
+            is_repeated = edge.sends == ((edge.source, edge.target),)
+            return [
+                *found,
+                Span(f"  {'learned from the calls' if is_repeated else pairs}", Tone.DIM),
+            ]
         if edge.calls:
             return [
                 *found,

@@ -135,7 +135,9 @@ class SelectionPanels:
         if target is None or drawn is None or item is None:
             return "getting started"
         edges = (edge for edge in drawn.graph.edges if item.is_edge and edge.name == item.name)
-        return next((f"{edge.source} → {edge.target}" for edge in edges), item.name)
+        # A line of one send names its sockets, which the cards of processors do not show.
+        ends = (e.sends[0] if len(e.sends) == 1 else (e.source, e.target) for e in edges)
+        return next(map(" → ".join, ends), item.name)
 
     def chart_span(self) -> list[Span]:
         """Return the time that the charts cover."""

@@ -6,7 +6,6 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-from flowctl.graph.build import CALLS
 from flowctl.graph.cursor import Item
 from flowctl.graph.labels import amount, rate
 from flowctl.graph.live import Overlay
@@ -15,7 +14,7 @@ from flowctl.render.basics.lines import Span
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.monitoring.card_numbers import CardMeter
-from flowctl.services.monitoring.flow_graphs import Reading
+from flowctl.services.monitoring.flow_graphs import Reading, with_sends
 from flowctl.services.networks import networks, recipe_files, recipes
 from flowctl.text.formatting import one_line, plural
 from flowctl.tui.core.actions import Action, Group, on
@@ -51,6 +50,7 @@ class Graph(PanelledView):
         ("◌ ↻ ◇", "incomplete joins; retries; waiting or delayed messages"),
         ("169 waiting ▲", "messages in the queue of a plug, which grows (▼ shrinks)"),
         ("dotted, dashed", "error plug; plug that leads back"),
+        ("faint", "no plug: a task sends to another one, or a canvas calls it"),
         ("+ ~ -", "added, changed, removed by the draft"),
         ("✓ ✗ ●", "trial: result, failure, running"),
     )
@@ -102,7 +102,7 @@ class Graph(PanelledView):
             name = network or (spec.name if spec.name in known else next(iter(known), ""))
             live, reading = drafted_graph.empty_topology(name, control.clock.now()), _NO_NUMBERS
             if name in names or (name and name not in kept):
-                live = networks.topology(control, name)
+                live = with_sends(control, networks.topology(control, name))
                 reading = meter.measure(control, live)
                 if (spec.name, revision) != (name, live.network.revision):
                     spec, revision = recipes.present(control, name)
@@ -141,9 +141,9 @@ class Graph(PanelledView):
                 (known_plug for known_plug in seen.topology.plugs if known_plug.name == item.name),
                 None,
             )
-            canvas = item.name.partition(CALLS)[0].partition(".")[0]
-            if plug is None and (caller := seen.processor(canvas)):
-                return caller
+            edges = (e for e in seen.sketch.graph.edges if e.name == item.name and not e.is_plug)
+            if edge := next(edges, None):
+                return seen.processor(edge.source.partition(".")[0])
             held = seen.reading.overlay.plugs.get(item.name)
             document = {"queue": plug.queue if plug else "", "ready": held.depth if held else None}
             return Target("plug", item.name, network, document)

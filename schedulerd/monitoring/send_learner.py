@@ -1,0 +1,66 @@
+"""Learns which socket sends to which from the events of the workers, for the graph."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+
+from flowctl.model.calls.call_events import Attempt
+from flowctl.model.networks.flow import Socket
+from flowctl.services.control import Control
+
+REMEMBERED = 35 * 86400
+"""Seconds after its latest send for which a pair is drawn; monthly tasks stay in the graph."""
+_REFRESHED = 3600
+"""Seconds after which the time of a pair is written again."""
+
+
+class SendLearner:
+    """The pairs of sockets in one term."""
+
+    def __init__(self, control: Control) -> None:
+        self._store = control.store.learned_sends
+        self._stored: dict[tuple[str, str], int] | None = None
+        self._senders: dict[str, tuple[str, str]] = {}
+        """Network and socket of the calls with outputs since the last run, which saves most look-ups."""
+        self._sent: set[tuple[str, str, str]] = set()
+        """Parent, network and socket of the calls since the last run."""
+        self._unresolved: set[tuple[str, str, str]] = set()
+        """Those of the run before whose parent was not recorded yet."""
+
+    def count(self, network: str, attempts: Iterable[Attempt]) -> None:
+        """Note the calls of a commit."""
+        for attempt in attempts:
+            if attempt.outputs:
+                self._senders[attempt.call] = network, attempt.socket
+            if attempt.parent and not attempt.plug and not attempt.replays:
+                self._sent.add((attempt.parent, network, attempt.socket))
+
+    def run(self, now: datetime, sockets: Iterable[Socket]) -> None:
+        """Store the pairs that were noted, and delete old ones and those of removed sockets."""
+        if self._stored is None:
+            self._stored = self._store.read()
+        if not (self._stored or self._sent or self._unresolved):
+            self._senders = {}
+            return
+        ids = {(socket.network, socket.name): socket.id for socket in sockets}
+        at, stored, present = int(now.timestamp()), self._stored, set(ids.values())
+        pairs = {(ids[a], ids[b]) for a, b in self._resolve() if a in ids and b in ids}
+        seen = {pair: at for pair in pairs if abs(at - stored.get(pair, 0)) >= _REFRESHED}
+        forgotten = [
+            pair
+            for pair, last in (stored | seen).items()
+            if at - last > REMEMBERED or not present.issuperset(pair)
+        ]
+        if seen or forgotten:
+            self._stored = None  # only the database knows what was written
+            self._store.record(seen, forgotten)
+
+    def _resolve(self) -> set[tuple[tuple[str, str], tuple[str, str]]]:
+        """Remove the noted calls, and return the sockets of their senders and their own."""
+        new, senders = self._sent, self._senders
+        sent = new | self._unresolved
+        senders |= self._store.senders({parent for parent, _, _ in sent} - senders.keys())
+        self._sent, self._senders = set(), {}
+        self._unresolved = {call for call in new if call[0] not in senders}
+        return {(senders[parent], (net, name)) for parent, net, name in sent if parent in senders}
