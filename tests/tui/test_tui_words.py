@@ -23,6 +23,8 @@ from tests.screen import Screen
 
 NAMES = {"network": ["shop"], "processor": ["price"], "socket": ["price.total"]}
 IN_COCKPIT = {
+    "approve": ChangeCommand("approve", (("", "a.x"),)),
+    "reject": ChangeCommand("reject", (("", "a.x"),)),
     "cancel": ChangeCommand("cancel", (("", "a.x"),)),
     "describe": Look("describe", "socket", "a.x"),
     "kill": ChangeCommand("kill", (("", "a.x"),)),

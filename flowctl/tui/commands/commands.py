@@ -80,7 +80,7 @@ SUBCOMMANDS = {
     "task": frozenset({"ls", "functions", "code", "edit"}),
 }
 """The subcommands of those commands that share their name with a view."""
-COMMANDS_WITH_ARGUMENTS = frozenset({"call", "copy", "rename", "restore", "top"})
+COMMANDS_WITH_ARGUMENTS = frozenset({"call", "copy", "rename", "restore", "top", "wait"})
 """Commands whose arguments are never a network."""
 _WITH_DATA = re.compile(
     r"""((?:call|send)\s+(?:'[^']*'|"[^"]*"|[^\s'"-]\S*))\s+([{\["].*)""", re.DOTALL
