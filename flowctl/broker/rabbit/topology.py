@@ -11,6 +11,7 @@ from typing import Any
 from pika.exceptions import ChannelClosedByBroker
 
 from flowctl.broker.base import QueueSpec
+from flowctl.broker.properties import MAX_SHORT
 from flowctl.broker.rabbit.arguments import (
     DUE,
     LOST,
@@ -138,7 +139,8 @@ def _bind(queue: str, *, by_network: bool) -> Script[None]:
 
 def _bind_for_callers(queue: str) -> Script[None]:
     """Bind a new queue to the exchange of its socket, if an account has needed one."""
-    if queue.count(".") != _DOTS_OF_SOCKETS:
+    # The dead letters of a plug have as many dots, but can have a longer name than any socket.
+    if queue.count(".") != _DOTS_OF_SOCKETS or len(socket_exchange(queue)) > MAX_SHORT:
         return
     try:
         yield bind(queue, socket_exchange(queue), queue)
