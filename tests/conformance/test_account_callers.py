@@ -50,9 +50,10 @@ def test_limited_accounts_have_few_privileges(team: Team) -> None:
 def test_a_caller_reads_no_stored_values_of_others(team: Team) -> None:
     for name in (OWNER, "till"):
         with team.store(name) as store:
-            store.values.begin(StoredValue(id=name, store="database", size=1), "shop")
+            value = StoredValue(id=name, store="database", size=1)
+            store.values.begin(value, "shop")
             store.values.add_chunk(name, 0, b"x")
-            assert store.values.complete(name)
+            assert store.values.complete(value)
     assert team.sql("till", "SELECT value_id FROM value_chunk") == [("till",)]
 
 

@@ -12,6 +12,7 @@ from starlette.requests import Request
 
 from flowctl.api.access import Limits
 from flowctl.api.calls import CallHandlers
+from flowctl.api.streams import Streams
 from flowctl.client.handles import Handle
 from flowctl.client.session import ClientSession
 from flowctl.config.settings import load
@@ -62,7 +63,7 @@ def get_result(session: ClientSession) -> Callable[[str], int]:
     """Return a function that requests the result of a call from the HTTP API, and returns the status code."""
     _, secret = tokens.add(session.control, "web", Role.OPERATOR)
     server, headers = (
-        CallHandlers(session, Limits()),
+        CallHandlers(session, Limits(), Streams(session, Limits())),
         [(b"authorization", f"Bearer {secret}".encode())],
     )
 

@@ -41,7 +41,7 @@ from flowctl.services.queues import queues, trash
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.targets import Target
 from flowctl.tui.registry import registry
-from tests import sample_cluster, screen, stores
+from tests import approvals, sample_cluster, screen, stores
 
 REGISTRY = registry()
 DEEDS = [action for action in REGISTRY if action.effect is not None]
@@ -71,7 +71,7 @@ def filled(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 def _more(control: Control) -> None:
-    """Add a lost host, a paused processor, two versions, a running call, and failures.
+    """Add a lost host, a paused processor, two versions, a running call, an approval, and failures.
 
     One failure is to retry, one of a cancelled run, one ran again.
     """
@@ -100,6 +100,7 @@ def _more(control: Control) -> None:
         finished.given = keep(Value(b'{"n": 1}'))
     control.store.traffic.recorder.commit(ended)
     cancellations.cancel_run(control, "d" * 32)
+    control.store.traffic.approvals.arrive([approvals.request("1" * 32)])
 
 
 Opened = Callable[[str], contextlib.AbstractContextManager[Control]]
