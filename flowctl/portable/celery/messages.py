@@ -1,0 +1,79 @@
+"""The input of the call of a Celery task: its arguments by name, and the rest of Celery's message. Pure.
+
+`add.delay(1, y=2)` becomes `{"x": 1, "y": 2, "$celery": {"task": "shop.add", "id": "…", "args": ["x"]}}`.
+Positional arguments without a known name are the list `*args`. The entry `$celery` has:
+
+- `args`: the names of the arguments that were given by position;
+- Celery's headers (protocol 2) that differ from `HEADERS`, and those of the user in `headers`;
+- the parts of the canvas that are set: `callbacks`, `errbacks`, `chain`, `chord`;
+- `delivery`: `exchange`, `routing_key` and `priority`, as far as they are set;
+- `body`, instead of arguments and canvas, if these are not strict JSON: content type, encoding and base64.
+
+Values keep the tags of kombu's JSON, such as `{"__type__": "decimal", "__value__": "1.5"}`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+CELERY, REST = "$celery", "*args"
+CANVAS = ("callbacks", "errbacks", "chain", "chord")
+HEADERS: dict[str, Any] = {
+    **dict.fromkeys(("task", "id", "shadow", "eta", "expires", "group", "group_index")),
+    **dict.fromkeys(("root_id", "parent_id", "argsrepr", "kwargsrepr", "origin", "reply_to")),
+    "lang": "py",
+    "retries": 0,
+    "timelimit": [None, None],
+    "ignore_result": False,
+    "replaced_task_nesting": 0,
+    "stamped_headers": None,
+    "stamps": {},
+}
+"""Celery's headers, with the values that are omitted."""
+
+
+def pack_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the entry `$celery` for the headers of a message.
+
+    >>> pack_headers({"id": "a", "root_id": "a", "retries": 0, "tenant": 7})
+    {'id': 'a', 'headers': {'tenant': 7}}
+    """
+    packed: dict[str, Any] = {}
+    for name, value in headers.items():
+        if name not in HEADERS:
+            packed.setdefault("headers", {})[name] = value
+        elif value != HEADERS[name] and (name != "root_id" or value != headers["id"]):
+            packed[name] = value
+    return packed
+
+
+def pack_arguments(
+    args: Sequence[Any], kwargs: Mapping[str, Any], parameters: Sequence[str], entry: dict[str, Any]
+) -> dict[str, Any]:
+    """Return the input of a call; `parameters` are the names of the task's positional ones, if known.
+
+    >>> pack_arguments([1, 2], {"z": 3}, ["x"], {})
+    {'x': 1, '*args': [2], 'z': 3, '$celery': {'args': ['x']}}
+    """
+    names = list(parameters[: len(args)])
+    if kwargs and not kwargs.keys().isdisjoint(names):  # the task fails, as it does in Celery
+        names = []
+    packed = dict(zip(names, args))
+    if names:
+        entry["args"] = names
+    if len(args) > len(names):
+        packed[REST] = list(args[len(names) :])
+    return {**packed, **kwargs, CELERY: entry}
+
+
+def unpack_arguments(packed: Mapping[str, Any]) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
+    """Return the positional and the keyword arguments in an input, and its entry `$celery`.
+
+    >>> unpack_arguments({"x": 1, "*args": [2], "z": 3, "$celery": {"args": ["x"]}})
+    ([1, 2], {'z': 3}, {})
+    """
+    kwargs = dict(packed)
+    entry = dict(kwargs.pop(CELERY, ()))
+    args = [kwargs.pop(name) for name in entry.pop("args", ())]
+    return [*args, *kwargs.pop(REST, ())], kwargs, entry

@@ -1,0 +1,87 @@
+"""The names that the queues, tasks and task IDs of a Celery application have in flowctl. Pure."""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Container
+from functools import lru_cache
+
+from flowctl.portable.derived_ids import derived_id, is_id
+
+OTHER_TASKS = "other-tasks"
+"""In each processor, the socket for tasks that have no socket there; also the `task` of this socket."""
+_LONGEST = 63
+_UUID = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+@lru_cache(maxsize=4096)
+def name_of(text: str) -> str:
+    """Return the name of the network of an application, the processor of a queue or the socket of a task.
+
+    >>> name_of("shop.tasks.add"), name_of("high-priority"), name_of("2fa")
+    ('shop-tasks-add', 'high-priority', 'x-2fa')
+    >>> len(name_of("a" * 80)), name_of("a" * 80) == name_of("b" + "a" * 80)
+    (63, False)
+    """
+    name = re.sub(r"[^A-Za-z0-9_-]", "-", text)
+    name = name if name[:1].isalpha() else f"x-{name}"
+    if len(name) <= _LONGEST and text.isascii():
+        return name
+    # The end of a task's name is its function, which means more than its packages.
+    return f"x{zlib.crc32(text.encode(errors='replace')):08x}-{name[10 - _LONGEST :]}"
+
+
+def socket_of(queue: str, task: str) -> str:
+    """Return the socket of a task in the processor of a queue.
+
+    >>> socket_of("celery", "shop.add")
+    'celery.shop-add'
+    """
+    return f"{name_of(queue)}.{name_of(task)}"
+
+
+def receiver_of(socket: str, sockets: Container[str]) -> str:
+    """Return the one of `sockets` that receives a task: its own, or that for other tasks; else an empty text.
+
+    >>> receiver_of("mail.shop-add", {"celery.shop-add", "mail.other-tasks"})
+    'mail.other-tasks'
+    """
+    if socket in sockets:
+        return socket
+    other = f"{socket.partition('.')[0]}.{OTHER_TASKS}"
+    return other if other in sockets else ""
+
+
+def call_id_of(task_id: str) -> str:
+    """Return the ID of the call of a task: the digits of a UUID, or one derived from any other text.
+
+    >>> call_id_of("d9078da5-9915-40a0-bfa1-392c7bde42ed")
+    'd9078da5991540a0bfa1392c7bde42ed'
+    """
+    return task_id.replace("-", "") if _UUID.fullmatch(task_id) else derived_id("celery", task_id)
+
+
+def task_id_of(call_id: str) -> str:
+    """Return the task ID of a call that Celery did not send.
+
+    >>> task_id_of("d9078da5991540a0bfa1392c7bde42ed")
+    'd9078da5-9915-40a0-bfa1-392c7bde42ed'
+    """
+    if not is_id(call_id):
+        return call_id
+    return "-".join((call_id[:8], call_id[8:12], call_id[12:16], call_id[16:20], call_id[20:]))
+
+
+def priority_of(number: int | None, default: int | None = None, *, is_redis: bool = False) -> str:
+    """Return the priority for a number of Celery; an empty text for that of the socket.
+
+    Higher numbers come first as with RabbitMQ, or last as with Redis. They are compared with
+    `task_default_priority`; without it, those below 5 are ordinary.
+
+    >>> priority_of(9), priority_of(3), priority_of(3, 5), priority_of(9, is_redis=True)
+    ('high', '', 'low', 'low')
+    """
+    if number is None or number == default or (default is None and number < 5):
+        return ""
+    return "high" if (number > (default or 0)) != is_redis else "low"
