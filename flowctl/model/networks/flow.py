@@ -364,7 +364,7 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         source = self.source
         is_project = source.snapshot or source.dependencies or self.python or self.env_file
         levels = [int(bool(is_project or self.typed)), 2 * (self.calls_per_executor > 1)]
-        levels += [2] * (self.type is ProcessorType.APPROVAL)
+        levels += [2] * (self.type is ProcessorType.APPROVAL or bool(source.application))
         return max(levels + [socket.required_level for socket in self.sockets])
 
 

@@ -47,6 +47,15 @@ class Source(Struct, frozen=True, kw_only=True):
     """git, project: the file that lists the packages of the code, or `auto`; if empty, none is read."""
     extras: tuple[str, ...] = ()
     groups: tuple[str, ...] = ()
+    celery: str = ""
+    """project, path: a Celery application as `celery -A` takes it, instead of `module`."""
+    django: str = ""
+    """project, path: the settings module of a project with `django.tasks`, instead of `module`."""
+
+    @property
+    def application(self) -> str:
+        """Its `celery` or `django`; with one, sockets have the names of its tasks instead of functions."""
+        return self.celery or self.django
 
     @property
     def has_checkout(self) -> bool:

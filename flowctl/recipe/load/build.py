@@ -36,6 +36,7 @@ from flowctl.recipe.load.pages import build_pages
 from flowctl.recipe.syntax import requirements
 from flowctl.recipe.syntax.diagnostics import Notes
 from flowctl.recipe.syntax.scalars import AUTO
+from flowctl.recipe.syntax.schema import CODE_KEYS
 from flowctl.recipe.syntax.struct_keys import construct, keys
 
 Values = Mapping[str, Any]
@@ -220,6 +221,7 @@ def _source(
     kind = next((kind for kind in _KINDS if kind.value in found), SourceKind.PATH)
     if kind is SourceKind.CODE:
         found.setdefault("module", default_module(processor))
+    _check_code_keys(f"{path}.source", kind, found, notes)
     for key in found.keys() & {"command", "exclude", "extras", "groups"}:
         found[key] = tuple(word for word in found[key] if word is not None)
     if kind is SourceKind.PROJECT or found.get("extras") or found.get("groups"):
@@ -229,6 +231,18 @@ def _source(
     elif (key := "project" if kind is SourceKind.PROJECT else "path") in found:
         found[key] = posixpath.normpath(posixpath.join(folder, found[key]))
     return Source(kind=kind, **found)
+
+
+def _check_code_keys(path: str, kind: SourceKind, source: Values, notes: Notes) -> None:
+    if not source or kind not in (SourceKind.PROJECT, SourceKind.PATH):
+        return
+    given = [key for key in CODE_KEYS if key in source or notes.has(f"{path}.{key}")]
+    if not given:
+        remedy = "module with the functions, or a class as module:Class"
+        notes.add(path, '"module" is missing', remedy)
+    elif given[1:]:
+        message = f'"{given[1]}" cannot be combined with "{given[0]}"'
+        notes.add(f"{path}.{given[1]}", message, "remove one of them")
 
 
 _KINDS = (SourceKind.PROJECT, SourceKind.GIT, SourceKind.CODE, SourceKind.COMMAND, SourceKind.PATH)

@@ -12,7 +12,8 @@ from collections.abc import Sequence
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind
 from flowctl.model.networks.limits import Retry
-from flowctl.recipe.load.nodes import check_nodes, needs_task
+from flowctl.recipe.load.build import default_task
+from flowctl.recipe.load.nodes import check_nodes
 from flowctl.recipe.load.partitions import check_partitions
 from flowctl.recipe.load.schedules import check_schedule
 from flowctl.recipe.load.tasks import Read, check_tasks
@@ -53,12 +54,13 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
     _check_scale(path, processor, notes)
     _check_retry(path, processor.retry, notes)
     _check_container(path, processor, notes)
-    is_code = not notes.has(f"{path}.source")
+    is_code = not (notes.has(f"{path}.source") or source.application)
     for socket in processor.sockets:
         inner = f"{path}.sockets.{socket.name}"
-        if is_code and needs_task(processor, socket) and not is_function(socket.task):
+        if is_code and socket.task and not is_function(socket.task):
             message = f'"{socket.task}" cannot be the name of a function'
-            notes.add(f"{inner}.task", message, "write the key `task`")
+            is_derived = socket.task == default_task(socket.name)
+            notes.add(f"{inner}.task", message, "write the key `task`" * is_derived)
         if socket.retry:
             _check_retry(inner, socket.retry, notes)
         if socket.schedule:

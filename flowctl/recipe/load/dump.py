@@ -244,6 +244,8 @@ def _source(spec: ProcessorSpec) -> Mapping[str, Any]:
         "command": line if is_plain else _FlowList(source.command),
         "path": source.path,
         "module": "" if is_default else source.module,
+        "celery": source.celery,
+        "django": source.django,
         "code": source.code,
         "dependencies": "" if source.dependencies == usual else source.dependencies or "none",
         "extras": _FlowList(source.extras),

@@ -191,12 +191,6 @@ def is_function(text: str) -> bool:
     return is_identifier(name) and (not colon or all(map(is_identifier, module.split("."))))
 
 
-def _function(word: Scalar) -> str:
-    if not is_function(text := _text(word)):
-        raise ValueError
-    return text
-
-
 def _dotted_name(word: Scalar) -> str:
     if not all(map(is_identifier, (text := _text(word)).split("."))):
         raise ValueError
@@ -286,7 +280,7 @@ def _plug(word: Scalar) -> dict[str, str]:
 
 
 def _task_of_socket(word: Scalar) -> dict[str, str]:
-    return {"task": _function(word)}
+    return {"task": _some_text(word)}
 
 
 def _step(word: Scalar) -> Node:
@@ -350,7 +344,8 @@ END = Plain(
 )
 MODULE = Plain("a module such as shop.parse or shop.parse:Parser", _module)
 TASK = Plain("the name of a function", _identifier)
-FUNCTION = Plain("the name of a function", _function)
+FUNCTION = Plain("the name of a function", _some_text)  # `check` knows which names a source has
+APPLICATION = _name(r"\w+(?:\.\w+)*(?::\w+(?:\.\w+)*)?", "a name such as proj or proj.celery:app")
 ARGUMENT = Plain("the name of an argument", _identifier)
 FIELD = Plain("a path into the input such as account or order.id", _field)
 EXCEPTION = Plain("the name of an exception", _dotted_name)

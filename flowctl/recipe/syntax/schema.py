@@ -6,6 +6,8 @@ The parser uses these tables, and `describe` converts them to a JSON Schema for 
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from flowctl.model.calls.canvas import CanvasKeys
 from flowctl.model.networks.flow import (
     AgentSpec,
@@ -35,6 +37,20 @@ _MODULE = Key(
     "Module with the functions, or a class as module:Class.",
     required=True,
 )
+_MODULE_OR_APPLICATION = (
+    replace(_MODULE, required=False),
+    Key(
+        "celery",
+        scalars.APPLICATION,
+        "Celery application as for `celery -A`, instead of module: apply finds its queues and tasks.",
+    ),
+    Key(
+        "django",
+        scalars.APPLICATION,
+        "Settings module of a Django project, instead of module: apply finds its django.tasks.",
+    ),
+)
+CODE_KEYS = tuple(key.name for key in _MODULE_OR_APPLICATION)
 
 
 _PACKAGES = (
@@ -93,9 +109,10 @@ PROJECT = RecordKind(
             scalars.INNER_PATH,
             "Folder that contains the code, inside of the project or repository if there is one.",
         ),
-        _MODULE,
+        *_MODULE_OR_APPLICATION,
         *_PACKAGES,
     ),
+    either=CODE_KEYS,
 )
 GIT = RecordKind(
     "code in a git repository",
@@ -141,8 +158,9 @@ PATH = RecordKind(
             "Folder to add to the import path, relative to the recipe.",
             True,
         ),
-        _MODULE,
+        *_MODULE_OR_APPLICATION,
     ),
+    either=CODE_KEYS,
 )
 SOURCE = Variants(
     "the source of the code",

@@ -85,9 +85,9 @@ def source_text(source: Source) -> str:
             return f"git {source.url}{ref} {source.module}{commit}"
         case SourceKind.PROJECT:
             snapshot = f" (snapshot {source.snapshot[:12]})" if source.snapshot else ""
-            return f"project {source.project} {source.module}{snapshot}"
+            return f"project {source.project} {source.module or source.application}{snapshot}"
         case SourceKind.PATH:
-            return f"path {source.path} {source.module}"
+            return f"path {source.path} {source.module or source.application}"
         case SourceKind.CODE:
             return "code"
         case SourceKind.COMMAND:

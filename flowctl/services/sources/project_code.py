@@ -61,7 +61,8 @@ class ProjectCode:
         project = was.project if is_recipe and snapshot == was.snapshot else source.project
         fixed = replace(spec, source=replace(source, project=project, snapshot=snapshot))
         if snapshot in self.blobs:
-            self._check_module(fixed)
+            if source.module:
+                self._check_module(fixed)
             self._check_dependencies(fixed)
         return fixed
 
