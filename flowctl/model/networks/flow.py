@@ -524,6 +524,8 @@ class Topology(Struct, frozen=True, kw_only=True):
     processors: tuple[Processor, ...]
     sockets: tuple[Socket, ...]
     plugs: tuple[Plug, ...]
+    sends: tuple[tuple[str, str], ...] = ()
+    """The sockets that send and that receive, as learned from the calls; read only for graphs."""
 
 
 def schedule_text(schedule: Schedule | None) -> str:
