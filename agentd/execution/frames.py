@@ -34,7 +34,7 @@ class Kind(IntEnum):
     SHORT_CALL = 5
     """Its head is the array of id, run, attempt and parent; its DONE omits the id and default values."""
     CREDIT = 8
-    """A stream may send another portion of values."""
+    """A stream may send another portion of values; with a `number`, the answer to a REQUEST."""
     READY = 10
     BROKEN = 11
     OUTPUT = 12
@@ -48,6 +48,8 @@ class Kind(IntEnum):
     """To an executor with many calls: a timeout or a cancellation of one of them."""
     BLOCKED = 31
     """From such an executor: the line that blocks its event loop."""
+    REQUEST = 40
+    """A running call needs the database; see `worker/commit/requests.py`."""
 
 
 _KINDS = {kind.value: kind for kind in Kind}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import collections
+import itertools
 import os
 import socket
 import struct
@@ -10,17 +11,19 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
-from .values import scan
+from .values import encode, scan
 
 SETUP, CALL, STOP, ROUTE, SHORT_CALL = 1, 2, 3, 4, 5
 CREDIT = 8
 READY, BROKEN, OUTPUT, YIELD, DONE, FAILED, EMIT, INTERRUPTED = 10, 11, 12, 13, 14, 15, 16, 17
 INTERRUPT, BLOCKED = 30, 31
+REQUEST = 40
 
 FRAME = struct.Struct(">BII")
 """Kind, bytes of the head, bytes of the body."""
 _FIXED = FRAME.size
 _CHUNK = 64 << 10
+_MOST_UNANSWERED = 64
 
 
 class Wire:
@@ -36,6 +39,33 @@ class Wire:
         self._waiting: collections.deque[tuple[bytes, list[int]]] = collections.deque()
         self.streams: dict[str, Callable[[], None]] = {}
         """What a CREDIT frame calls, by the ID of a running call."""
+        self._requests: dict[int, tuple[threading.Event, dict[str, Any]]] = {}
+        self._numbers, self._reading = itertools.count(1), threading.Lock()
+
+    def request(self, call_id: str, kind: str, head: Any, *, waits: bool = True) -> Any:
+        """Send a request of a running call to the worker, and return the answer if it `waits`.
+
+        Raises:
+            RuntimeError: the worker refused it.
+        """
+        number = next(self._numbers)
+        if not waits and number % _MOST_UNANSWERED:
+            return self.send(REQUEST, encode({"id": call_id, "kind": kind, "head": head}))
+        answered, response = self._requests[number] = threading.Event(), {}
+        try:
+            self.send(
+                REQUEST, encode({"id": call_id, "kind": kind, "head": head, "number": number})
+            )
+            while not self.has_reader and not answered.is_set():
+                with self._reading:
+                    if not answered.is_set():
+                        self.read_credits()
+            answered.wait()
+        finally:
+            del self._requests[number]
+        if "error" in response:
+            raise RuntimeError(response["error"])
+        return response["answer"]
 
     def receive(self) -> tuple[int, Any, bytes] | None:
         """Return the next frame, or None when the worker is gone."""
@@ -68,7 +98,11 @@ class Wire:
 
     def grant(self, head: dict[str, Any]) -> None:
         """Handle a CREDIT frame; its call may have ended."""
-        if grant := self.streams.get(head["id"]):
+        if "number" in head:
+            if request := self._requests.get(head["number"]):
+                request[1].update(head)
+                request[0].set()
+        elif grant := self.streams.get(head["id"]):
             grant()
 
     def fileno(self) -> int:

@@ -10,6 +10,7 @@ from agentd.execution.frames import Frame
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.call.streams import CREDITS
+from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.process import ExecutorProcess
 from flowctl.clock import Clock
 from flowctl.model.calls.messages import Message
@@ -32,6 +33,8 @@ class ExecutorCallbacks:
     """Executors cannot start, with the reason."""
     yielded: Callable[[ActiveCall], None] | None = None
     """This stream has values; if None, streams keep them until their calls end."""
+    requested: Callable[[CallRequest], None] | None = None
+    """A running call has a request; if None, requests are refused."""
 
 
 class Executor(Protocol):

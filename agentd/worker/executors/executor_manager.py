@@ -17,6 +17,7 @@ from agentd.execution.frames import Frame, Kind
 from agentd.execution.launch import reap_orphans
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.commit.batches import Commit
+from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.ended_calls import EndedCalls
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
 from agentd.worker.executors.outcomes import cut_short, from_cancellation
@@ -41,6 +42,7 @@ log = logging.getLogger(__name__)
 
 _LOADING = frozenset({Kind.READY, Kind.BROKEN})
 """The frames that report whether the code was loaded."""
+_REQUEST = Kind.REQUEST
 _is_awaited, _sends = attrgetter("item.is_awaited"), attrgetter("finished.outgoing")
 
 
@@ -249,6 +251,8 @@ class ExecutorManager:
         for frame in frames:
             if frame.kind in _LOADING:
                 self._on_loaded(executor.process, frame)
+            elif frame.kind is _REQUEST:
+                self._on_request(executor, frame.head)
             elif ended_call := executor.handle_frame(frame):
                 self.pace.observe(ended_call[1].duration)
                 ended.append(ended_call)
@@ -259,6 +263,22 @@ class ExecutorManager:
             now = self._clock.monotonic()
             if not self._ended.add(ended, now) or not executor.calls:
                 self._report_ended(now)
+
+    def _on_request(self, executor: Executor, head: dict[str, Any]) -> None:
+        def answer(response: dict[str, object]) -> None:
+            if "number" not in head:
+                if "error" in response:
+                    log.warning("call %s: %s", head.get("id"), response["error"])
+            elif executor in self.pool:
+                executor.process.send(Kind.CREDIT, {"number": head["number"], **response})
+                self.pool.flush(executor)
+
+        calls = [call for call in executor.running_calls() if call.message.id == head.get("id")]
+        if calls and self._callbacks.requested:
+            kind = str(head.get("kind"))
+            self._callbacks.requested(CallRequest(calls[0], kind, head.get("head"), answer))
+        else:
+            answer({"error": "only a running call can reach the cluster"})
 
     def _report_ended(self, now: float) -> None:
         self.set_pace(self.pace)

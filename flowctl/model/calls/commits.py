@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import datetime
+from types import MappingProxyType
 
 from msgspec import Struct
 
@@ -15,6 +16,7 @@ from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.portable.celery.entries import Entry
 
 
 class Finished(Struct, kw_only=True):
@@ -44,6 +46,10 @@ class Finished(Struct, kw_only=True):
     """The place in a partition that the call has, and that the commit frees."""
     retry: Outgoing | None = None
     """The next attempt, if it keeps that place instead of being sent."""
+    entries: Sequence[Entry] = ()
+    """What the result backend of a Celery task stores with this outcome."""
+    chords: Mapping[str, tuple[Call, Outgoing]] = MappingProxyType({})
+    """For each chord of which `entries` has a part, the call to send if that completes it."""
 
 
 class Yielded(Struct):

@@ -201,6 +201,7 @@ def _remove_calls(
     traffic = control.store.traffic
     if with_cancellations:
         traffic.cancels.forget_dropped(min(before, control.clock.now() - LONGEST_QUEUED))
+    traffic.entries.expire(before, network)
     total, gone = 0, BATCH
     while gone == BATCH and control.clock.monotonic() < deadline:
         gone = traffic.calls.expire(before, BATCH, network, with_cancellations=with_cancellations)

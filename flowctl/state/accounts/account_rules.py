@@ -265,6 +265,13 @@ RULES: dict[str, Rule] = {
         },
         payloads=("body",),
     ),
+    # Applications store groups, the sizes of chords and states, as their tasks do.
+    "task_entry": Rule(
+        _in_networks("network"),
+        dict.fromkeys(("operate", "administer", "scheduler"), "DELETE")
+        | {"send": _ALL, "agent": _ALL, "develop": "UPDATE (network), DELETE"},
+        payloads=("body",),
+    ),
     "outbox": Rule(
         _begins("queue"),
         {
@@ -534,6 +541,7 @@ _allow_callers(
 _allow_callers("call", f"network || '/' || socket = ANY ({_SOCKETS})")
 _allow_callers("result")
 _allow_callers("stream_value")
+_allow_callers("task_entry", "EXISTS (SELECT 1 FROM call WHERE call.id = task_entry.id)")
 _allow_callers(
     "stored_value",
     "position('@' || session_user || ' ' IN networks) > 0 OR flowctl_was_returned(id)",

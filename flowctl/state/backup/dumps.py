@@ -36,7 +36,7 @@ _PAGE = 1000
 _LARGE_PAGE, _CHUNK_PAGE = 50, 4
 _LARGE = frozenset(
     {"result", "outbox", "timer", "call_owner", "slot", "firing", "canvas_slot", "project_blob"}
-    | {"stream_value"}
+    | {"stream_value", "task_entry"}
     | {"held_call"}
 )
 """The same for tables with payloads, of which each may have megabytes."""

@@ -34,6 +34,7 @@ from flowctl.state.calls.canvas import Canvases
 from flowctl.state.calls.held_calls import commit_places
 from flowctl.state.calls.outbox import forget, load_unsent, put
 from flowctl.state.calls.sent_calls import record_sent_calls
+from flowctl.state.calls.task_entries import commit_entries
 from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading
 from flowctl.state.db.deferred_writes import DeferredWrites
@@ -51,7 +52,7 @@ MAX_ONE_STATEMENT = 1000
 """Maximum messages of a commit in one statement."""
 
 _origin = itemgetter(*map(COLUMNS.index, ("network", "processor", "worker", "agent")))
-_place = attrgetter("place")
+_place, _entries = attrgetter("place"), attrgetter("entries")
 _STATUS = COLUMNS.index("status")
 _KNOWN = sorted(TERMINAL | {CallStatus.RETRYING, CallStatus.RUNNING})
 
@@ -122,6 +123,7 @@ def _may_be_one_statement(batch: Sequence[Finished], sent: Sequence[Outgoing]) -
         if (
             outcome.sent
             or outcome.place
+            or outcome.entries
             or not outcome.record
             or (outcome.pointer and len(batch) > 1)
         ):
@@ -140,12 +142,17 @@ def write_commit(
     if sent:
         forget(database, sent)
     if not any(outcome.pointer or outcome.launch for outcome in batch):
-        committed = Committed(_write_outcomes(database, batch)[1])
+        new, won = _write_outcomes(database, batch)
+        committed = Committed(won)
     else:
         canvases = Canvases(database, cache)
         accepted, repeated = canvases.create(batch)
         new, won = _write_outcomes(database, accepted)
         committed = canvases.advance(batch, new, won | repeated)
+    if storing := list(filter(_entries, batch)):
+        recorded = set(map(id, new))
+        storing = [outcome for outcome in storing if id(outcome) in recorded or not outcome.record]
+        commit_entries(database, storing, committed)
     if any(map(_place, batch)):  # last, since all held calls of the network wait for it
         commit_places(database, batch, committed.won)
     return committed

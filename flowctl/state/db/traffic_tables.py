@@ -79,6 +79,21 @@ class StreamValueRow(Table):
         primary_key = CompositeKey("call_id", "position")
 
 
+class TaskEntryRow(Table):
+    """Entries of the result backend for Celery: the fields of `Entry`."""
+
+    network = TextField()
+    id = TextField()
+    state = TextField()
+    content_type = TextField()
+    body = TextField()
+    number = BigIntegerField()
+    at = TimeColumn()
+
+    class Meta:
+        primary_key = CompositeKey("network", "id")
+
+
 class OutboxRow(Table):
     """Committed messages that are not known to be sent."""
 

@@ -40,6 +40,7 @@ from flowctl.state.db.traffic_tables import (
     ResultRow,
     SlotRow,
     StreamValueRow,
+    TaskEntryRow,
 )
 from flowctl.state.networks.locks import remove_lock
 
@@ -127,6 +128,7 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     calls = CallRow.select(CallRow.id).where(CallRow.network == network)
     results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
     delete(database, StreamValueRow, StreamValueRow.call_id.in_(calls))
+    delete(database, TaskEntryRow, TaskEntryRow.network == network)
     events = delete(database, EventRow, EventRow.network == network)
     # The calls of purged messages have just ended, and whoever waits for them reads these records.
     is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")

@@ -57,7 +57,14 @@ from flowctl.state.db.tables import (
     SocketRow,
     WorkerRow,
 )
-from flowctl.state.db.traffic_tables import FireRow, FiringRow, GatheringRow, HeldCallRow, SlotRow
+from flowctl.state.db.traffic_tables import (
+    FireRow,
+    FiringRow,
+    GatheringRow,
+    HeldCallRow,
+    SlotRow,
+    TaskEntryRow,
+)
 from flowctl.state.networks import embedded_networks, flow_queries
 from flowctl.state.networks.journal import follow_network
 from flowctl.state.networks.project_files import ProjectFiles
@@ -196,6 +203,8 @@ class Renaming(Repository):
         for table in (SocketRow, PlugRow):
             _rename_prefix(self.database, table.queue, old, new, table.network == new)
         _rename_values(self.database, old, new)
+        delete(self.database, TaskEntryRow, TaskEntryRow.network == new)  # of a deleted network
+        update(self.database, TaskEntryRow, [TaskEntryRow.network == old], network=new)
         for secret in secrets:
             place = exactly(SecretRow, network=new, name=secret.name)
             place.append(SecretRow.version == secret.version)

@@ -1,0 +1,77 @@
+"""Answers the requests of running calls. Executors have no credentials, and reach only their network in this way."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from agentd.worker.call.active_call import ActiveCall
+from flowctl import decoding
+from flowctl.errors import FlowError, Unavailable
+from flowctl.model.calls.messages import Outgoing
+from flowctl.portable.celery.entries import Entry
+from flowctl.services.calls import task_records
+from flowctl.services.control import Control
+
+
+class CallRequest(NamedTuple):
+    """One request of a call."""
+
+    call: ActiveCall
+    kind: str
+    head: Any
+    """Unchecked: the user's code can write any frame."""
+    answer: Callable[[dict[str, object]], None]
+    """Gets `answer` or `error`; must not block."""
+
+
+class Serving(NamedTuple):
+    """What handlers use."""
+
+    control: Control
+    publish: Callable[[list[Outgoing]], None]
+    """Publish messages that are in the outbox."""
+
+
+def serve(serving: Serving, requests: list[CallRequest]) -> None:
+    """Answer requests in their order, and remove them from the list, so that an outage repeats only the rest."""
+    while requests:
+        first, count = requests[0], 1
+        while count < len(requests) and first.kind == requests[count].kind == "write":
+            count += 1  # they share a transaction
+        try:
+            if count > 1:
+                entries = [entry for request in requests[:count] for entry in request.head]
+                first = first._replace(head=entries)
+            response = {"answer": _HANDLERS[first.kind](serving, first)}
+        except Unavailable:
+            raise
+        except (FlowError, msgspec.ValidationError, KeyError, TypeError) as error:
+            response = {"error": str(error)}
+        for request in requests[:count]:
+            request.answer(response)
+        del requests[:count]
+
+
+def _write(serving: Serving, request: CallRequest) -> None:
+    entries = decoding.convert(request.head, list[Entry])
+    serving.control.store.traffic.entries.write(request.call.route.network, entries)
+
+
+def _read(serving: Serving, request: CallRequest) -> Sequence[object]:
+    ids = decoding.convert(request.head, list[str])
+    return task_records.read(serving.control, request.call.route.network, ids, is_confined=True)
+
+
+def _members(serving: Serving, request: CallRequest) -> Sequence[object]:
+    entries = serving.control.store.traffic.entries
+    return entries.members(request.call.route.network, str(request.head))
+
+
+_HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
+    "write": _write,
+    "read": _read,
+    "members": _members,
+}

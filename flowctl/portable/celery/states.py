@@ -1,0 +1,252 @@
+"""The part of the result backend that applications and executors share: states, groups and waiting.
+
+The value of a task is the result of its call. Every other state is an entry; see `entries.py`.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from datetime import datetime, timezone
+from itertools import islice
+from typing import Any
+
+from celery.backends.base import BaseBackend
+from celery.result import GroupResult, ResultSet, result_from_tuple
+from celery.utils.functional import _regen
+from kombu.utils.json import loads
+
+from celery import exceptions, states
+from flowctl.portable.celery.entries import (
+    DELETED,
+    DETAILS,
+    FORGOTTEN,
+    JSON,
+    NO_RESULT,
+    SIZED,
+    Entry,
+    TaskRecord,
+    chord_id,
+    from_text,
+    to_text,
+)
+from flowctl.portable.celery.names import call_id_of
+
+Meta = dict  # Celery's description of the state of a task
+_PORTION = 500
+"""Tasks in one query."""
+_SHORTEST_PAUSE, _LONGEST_PAUSE = 0.0005, 0.2
+_REVOKED = ("cancelled", "expired", "purged", "removed", "superseded")
+
+
+def exception_of(kind: str, message: str) -> Exception:
+    """Return Celery's exception for the failure of a call."""
+    if kind in _REVOKED:
+        return exceptions.TaskRevokedError("revoked" if kind == "cancelled" else kind)
+    if kind in ("killed", "memory"):
+        return exceptions.WorkerLostError(message)
+    if kind in ("timeout", "TimeLimitExceeded"):
+        return exceptions.TimeLimitExceeded(message)
+    return exceptions.TaskError(f"{kind}: {message}")
+
+
+class _Pace:
+    """When to read again: after a fifth of the time since the last news, so short tasks are not delayed."""
+
+    def __init__(self, timeout: float | None, interval: float) -> None:
+        self.now = self.changed = time.monotonic()
+        self._end = self.now + timeout if timeout else float("inf")
+        self._interval, self._due = interval, self.now + interval
+
+    def begin_round(self) -> bool:
+        """Return whether the interval or the timeout has passed."""
+        self.now = time.monotonic()
+        if is_due := self.now >= min(self._due, self._end):
+            self._due = self.now + self._interval
+        return is_due
+
+    def pause(self, *, is_group: bool) -> None:
+        """Wait for the next round; reading a group takes at most a third of the time."""
+        if self.now >= self._end:
+            raise exceptions.TimeoutError("The operation timed out.")
+        took = time.monotonic() - self.now if is_group else 0.0
+        pause = max(_SHORTEST_PAUSE, (self.now - self.changed) / 5, 2 * took)
+        time.sleep(min(pause, _LONGEST_PAUSE, self._interval, self._end - self.now))
+
+
+class RecordBackend(BaseBackend):  # type: ignore[misc]
+    """Reads the records of calls; subclasses supply the way to the database."""
+
+    supports_native_join = supports_autoexpire = True
+
+    def __init__(self, app: Any, **options: Any) -> None:
+        super().__init__(app, **{"url": "flowctl://", **options})
+        self.thread_safe = True
+
+    def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
+        """Return the outcomes and entries with these IDs."""
+        raise NotImplementedError
+
+    def write(self, entry: Entry) -> None:
+        """Store an entry."""
+        raise NotImplementedError
+
+    def as_uri(self, include_password: bool = False) -> str:
+        """Return the value of `result_backend`."""
+        return "flowctl://"
+
+    def entry(self, entry_id: str, state: str, value: Any, number: int = 0) -> Entry:
+        """Return an entry with a value in the application's `result_serializer`."""
+        body = to_text(self.encode(value), self.content_type)
+        return Entry(entry_id, state, self.content_type, body, number)
+
+    def value(self, text: str, content_type: str) -> Any:
+        """Return a stored value; only JSON and what the application accepts is decoded."""
+        return loads(text) if content_type == JSON else self.decode(from_text(text, content_type))
+
+    # States
+
+    def _store_result(
+        self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None,
+        **_options: Any,
+    ) -> None:  # fmt: skip
+        meta = self._get_result_meta(result, state, traceback, request)
+        self.write(self.entry(call_id_of(task_id), state, meta))
+
+    def _forget(self, task_id: str) -> None:
+        call_id = call_id_of(task_id)
+        has_ended = any(record.status for record in self.read([call_id]))
+        self.write(Entry(call_id, FORGOTTEN if has_ended else DELETED))
+
+    def _get_task_meta_for(self, task_id: str) -> Meta:
+        return self._metas([task_id]).get(task_id) or {"status": states.PENDING, "result": None}
+
+    def _metas(self, task_ids: Iterable[str]) -> dict[str, Meta]:
+        """Return the states of those tasks that are not pending."""
+        ids = {call_id_of(task_id): task_id for task_id in task_ids}
+        found = ((ids[record.id], self._meta(record)) for record in self.read(list(ids)))
+        return {task_id: {**meta, "task_id": task_id} for task_id, meta in found if meta}
+
+    def _meta(self, record: TaskRecord) -> Meta | None:
+        if record.state == FORGOTTEN:
+            return None
+        stored = self.value(record.body, record.content_type) if record.state else {}
+        has_value = record.result_type and record.result != NO_RESULT.decode()
+        if has_value and record.state != states.SUCCESS:
+            details = stored if record.state == DETAILS else {}
+            state, result = states.SUCCESS, self.value(record.result, record.result_type)
+        elif record.error and record.state not in states.READY_STATES:
+            kind, _, message = record.error.partition(": ")
+            details, result = {}, exception_of(kind, message)
+            state = states.REVOKED if kind in _REVOKED else states.FAILURE
+        else:
+            return self.meta_from_decoded(stored) if stored else None
+        done = datetime.fromtimestamp(record.finished_at / 1e6, timezone.utc).isoformat()
+        meta = {"traceback": None, "children": [], **details}
+        return {**meta, "status": state, "result": result, "date_done": done}
+
+    # Waiting
+
+    def wait_for_pending(
+        self, result: Any, callback: Any = None, propagate: bool = True, **options: Any
+    ) -> Any:
+        """Wait for an `AsyncResult`, and return its value or raise its exception."""
+        self._ensure_not_eager()
+        for _, meta in self.get_many([result.id], **options):
+            result._maybe_set_cache(meta)  # noqa: SLF001 - the interface for backends
+        return result.maybe_throw(propagate=propagate, callback=callback)
+
+    def iter_native(self, result: Any, **options: Any) -> Iterator[tuple[str, Any]]:
+        """Yield the members of a group as they end; nested groups come last."""
+        self._ensure_not_eager()
+        members, waiting = {member.id for member in result.results}, {}
+        for task in _tasks_in(result):
+            if not task._cache:  # noqa: SLF001
+                waiting.setdefault(task.id, []).append(task)
+            elif task.id in members:
+                yield task.id, task._cache  # noqa: SLF001
+        for task_id, meta in self.get_many(waiting, **options):
+            for task in waiting[task_id]:
+                task._maybe_set_cache(meta)  # noqa: SLF001
+            if task_id in members:
+                yield task_id, meta
+        yield from ((g.id, g.results) for g in result.results if isinstance(g, ResultSet))
+
+    def get_many(
+        self, task_ids: Iterable[str], timeout: float | None = None, interval: float | None = None,
+        on_message: Callable[[Meta], object] | None = None, on_interval: Any = None,
+        max_iterations: int | None = None, **_options: Any,
+    ) -> Iterator[tuple[str, Meta]]:  # fmt: skip
+        """Yield the states of tasks as they become ready; `on_message` also gets the others."""
+        waiting: dict[str, object] = dict.fromkeys(task_ids)
+        pace = _Pace(timeout, interval or 0.5)
+        while True:
+            is_due = pace.begin_round()
+            for task_id, meta in self._news(waiting, reads_all=is_due or bool(max_iterations)):
+                pace.changed = pace.now
+                if on_message:
+                    on_message(meta)
+                if task_id not in waiting:
+                    yield task_id, meta
+            if not waiting or max_iterations:
+                return
+            if is_due and on_interval:
+                on_interval()
+            pace.pause(is_group=len(waiting) > 1)
+
+    def _news(self, waiting: dict[str, object], *, reads_all: bool) -> Iterator[tuple[str, Meta]]:
+        """Yield changed states, and remove ready tasks from `waiting`, which has their last states.
+
+        Tasks end roughly in their order, so this stops at a portion without news, unless it `reads_all`.
+        """
+        ids = iter(list(waiting))
+        while portion := list(islice(ids, _PORTION)):
+            metas, has_news = self._metas(portion), False
+            for task_id in filter(metas.__contains__, portion):
+                meta = metas[task_id]
+                if meta["status"] in states.READY_STATES:
+                    del waiting[task_id]
+                elif waiting[task_id] != (seen := (meta["status"], repr(meta["result"]))):
+                    waiting[task_id] = seen
+                else:
+                    continue
+                has_news = True
+                yield task_id, meta
+            if not (has_news or reads_all):
+                return
+
+    # Groups and chords
+
+    def _save_group(self, group_id: str, result: Any) -> Any:
+        self.write(self.entry(_group_id(group_id), states.SUCCESS, result.as_tuple()))
+        return result
+
+    def _delete_group(self, group_id: str) -> None:
+        self.write(Entry(_group_id(group_id), DELETED))
+
+    def _restore_group(self, group_id: str) -> Meta | None:
+        for saved in self.read([_group_id(group_id)]):
+            return {
+                "result": result_from_tuple(self.value(saved.body, saved.content_type), self.app)
+            }
+        return None
+
+    def apply_chord(self, header_result_args: Any, _body: Any, **_options: Any) -> None:
+        """Save a header with nested groups, since the body receives the results in its shape."""
+        if not isinstance(header_result_args[1], _regen):  # a generator must stay lazy
+            header = self.app.GroupResult(*header_result_args)
+            if any(isinstance(member, GroupResult) for member in header.results):
+                header.save(backend=self)
+
+    def set_chord_size(self, group_id: str, chord_size: int) -> None:
+        """Store the number of parts; Celery calls this before it sends the last one."""
+        self.write(Entry(f"{chord_id(group_id)}/size", number=SIZED + chord_size))
+
+
+def _group_id(group_id: str) -> str:
+    return f"group-{call_id_of(group_id)}"
+
+
+def _tasks_in(group: Any) -> Iterator[Any]:
+    for member in group.results:
+        yield from _tasks_in(member) if isinstance(member, ResultSet) else (member,)

@@ -1,0 +1,31 @@
+"""Reads the outcomes of Celery tasks for the result backend."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flowctl.model.calls.values import JSON, Value
+from flowctl.portable.celery.entries import TaskRecord, to_text
+from flowctl.portable.references import KEY
+from flowctl.services.control import Control
+
+
+def read(
+    control: Control, network: str, ids: Sequence[str], *, is_confined: bool = False
+) -> list[TaskRecord]:
+    """Return the outcomes and entries with these IDs, with the data of large results; unordered."""
+    records = control.store.traffic.entries.records(network, ids, is_confined=is_confined)
+    return [
+        _with_data(control, record)
+        if record.result_type == JSON and KEY in record.result
+        else record
+        for record in records
+    ]
+
+
+def _with_data(control: Control, record: TaskRecord) -> TaskRecord:
+    from flowctl.services.values.payloads import self_contained  # slow to import
+
+    value = self_contained(control, Value(record.result.encode()))
+    kind = value.content_type
+    return record._replace(result_type=kind, result=to_text(value.body, kind))

@@ -1,0 +1,136 @@
+"""The entries of Celery's result backend; a chord is counted in the commit of each of its parts."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from datetime import datetime
+
+from peewee import SQL, fn
+
+from flowctl.model.calls.commits import Committed, Finished
+from flowctl.model.states import TERMINAL
+from flowctl.portable.celery.entries import (
+    CHORD_ID_LENGTH,
+    DELETED,
+    SIZED,
+    Entry,
+    TaskRecord,
+    to_text,
+)
+from flowctl.state.calls.call_rows import FIRST, write_calls
+from flowctl.state.calls.outbox import put
+from flowctl.state.db.bulk_sql import insert_rows, look_up, upsert
+from flowctl.state.db.database import (
+    Database,
+    Repository,
+    idempotent_writing,
+    reading,
+)
+from flowctl.state.db.fields import clean, micros
+from flowctl.state.db.rows import delete, expire, select, within
+from flowctl.state.db.tables import columns
+from flowctl.state.db.traffic_tables import TaskEntryRow
+
+_COLUMNS = ("network", *Entry._fields, "at")
+_UPDATE = "ON CONFLICT (network, id) DO UPDATE SET at = excluded.at, "
+_REPLACE = (
+    _UPDATE + "state = excluded.state, content_type = excluded.content_type, body = excluded.body"
+)
+_ADD = _UPDATE + "number = task_entry.number + excluded.number"
+_ENDED = ", ".join(f"'{status}'" for status in sorted(TERMINAL))
+_RECORD = f"""SELECT {{0}} AS id, call.status, call.error, call.finished_at, result.content_type AS result_type,
+    result.body AS result, entry.state, entry.content_type, entry.body
+FROM (SELECT 1) AS one
+LEFT JOIN call ON call.id = {{0}} AND call.status IN ({_ENDED}) AND {{2}} IN ('', call.network)
+LEFT JOIN result ON result.call_id = call.id
+LEFT JOIN task_entry AS entry ON entry.network = {{1}} AND entry.id = {{0}}
+WHERE call.id IS NOT NULL OR entry.id IS NOT NULL"""
+
+
+class TaskEntries(Repository):
+    """States of Celery tasks that are not outcomes of calls, saved groups, and chords."""
+
+    @reading
+    def records(self, network: str, ids: Sequence[str], *, is_confined: bool) -> list[TaskRecord]:
+        """Return the outcomes and entries with these IDs; unordered.
+
+        Unless it `is_confined`, this includes the calls from before the network was renamed.
+        """
+        scope = network if is_confined else ""
+        rows = look_up(self.database, _RECORD, [(id_, network, scope) for id_ in ids])
+        return [
+            TaskRecord(
+                id_, status or "", error or "", at or 0, kind or "",
+                to_text(bytes(result), kind) if kind else "", *(text or "" for text in entry),
+            )
+            for id_, status, error, at, kind, result, *entry in rows
+        ]  # fmt: skip
+
+    @reading
+    def members(self, network: str, chord: str) -> list[Entry]:
+        """Return the members of a chord, sorted by ID."""
+        row = TaskEntryRow
+        where = row.network == network, row.id > f"{chord}/", row.id < f"{chord}0"
+        rows = select(self.database, columns(row, Entry._fields), *where, order=[row.id])
+        return [Entry(*row) for row in rows]
+
+    @idempotent_writing
+    def write(self, network: str, entries: Sequence[Entry]) -> None:
+        """Store or delete entries; members of chords are stored and counted only once."""
+        _write(self.database, network, entries)
+
+    def expire(self, before: datetime, network: str = "") -> None:
+        """Delete the entries from before a time, except the members of chords that have advanced since."""
+        while not self._expire_some(before, network):
+            pass
+
+    @idempotent_writing
+    def _expire_some(self, before: datetime, network: str) -> bool:
+        row, count = TaskEntryRow, TaskEntryRow.alias()
+        advanced = count.select(SQL("1")).where(
+            count.network == row.network,
+            count.id == fn.SUBSTR(row.id, 1, CHORD_ID_LENGTH),
+            count.at >= before,
+        )
+        where = ~fn.EXISTS(advanced), *within(row, network=network)
+        return expire(self.database, row, before, *where)[1]
+
+
+def commit_entries(database: Database, outcomes: Sequence[Finished], committed: Committed) -> None:
+    """Write the entries of newly recorded outcomes, and send the call for each chord that they complete."""
+    for network in sorted({outcome.call.network for outcome in outcomes}):
+        own = [outcome for outcome in outcomes if outcome.call.network == network]
+        senders = {chord: outcome for outcome in own for chord in outcome.chords}
+        for chord in _write(database, network, [entry for item in own for entry in item.entries]):
+            sender = senders[chord].call.id
+            call, outgoing = senders[chord].chords[chord]
+            write_calls(database, [call], FIRST)
+            put(database, [(sender, outgoing)])
+            committed.next_steps[sender] = (*committed.next_steps.get(sender, ()), outgoing)
+
+
+def _write(database: Database, network: str, entries: Sequence[Entry]) -> list[str]:
+    """Return the chords that the entries complete."""
+    now, row = micros(database.clock.now()), TaskEntryRow
+    # Sorted, so that transactions lock the rows in the same order.
+    latest = sorted(
+        {entry.id: entry._replace(state=clean(entry.state)) for entry in entries}.values()
+    )
+    for id_ in [entry.id for entry in latest if entry.state == DELETED]:
+        delete(database, row, row.network == network, row.id >= id_, row.id < f"{id_}0")
+    plain = [entry for entry in latest if entry.state != DELETED and not entry.chord]
+    insert_rows(database, "task_entry", _COLUMNS, [(network, *e, now) for e in plain], _REPLACE)
+    members = [entry for entry in latest if entry.chord]
+    rows = [(network, *member, now) for member in members]
+    new = upsert(database, "task_entry", _COLUMNS, rows, "ON CONFLICT DO NOTHING")
+    changes: Counter[str] = Counter()
+    for member in members:
+        changes[member.chord] += member.number if member.id in new else 0
+    rows = [(network, *Entry(chord, number=number), now) for chord, number in changes.items()]
+    insert_rows(database, "task_entry", _COLUMNS, rows, _ADD)
+    reduced = sorted({member.chord for member in members if member.number < 0 and member.id in new})
+    is_complete = (
+        f"SELECT id FROM task_entry WHERE network = {{0}} AND id = {{1}} AND number = {SIZED}"
+    )
+    return [chord for (chord,) in look_up(database, is_complete, [(network, c) for c in reduced])]
