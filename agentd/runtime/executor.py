@@ -25,6 +25,9 @@ if __name__ == "__main__":
     sys.path[:] = [path for path in sys.path if path != FOLDER]
     if sys.argv[1] == "exec":
         load("process").become(int(sys.argv[2]), sys.argv[3:])
+    if sys.argv[1] == "discover":
+        load("authoring").provide_flowctl()
+        importlib.import_module("flowctl.portable.discovery").main(*sys.argv[2:])
     sys.exit(load("main").main())
 elif __name__ == "__mp_main__":  # a process that multiprocessing started for the user's code
     load("authoring").provide_flowctl()

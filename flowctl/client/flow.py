@@ -136,8 +136,10 @@ class Flow:
 
     def apply(
         self,
-        recipe: str | PathLike[str] | NetworkSpec | App | type,
+        recipe: str | PathLike[str] | NetworkSpec | App | type = "",
         *,
+        celery: str = "",
+        django: str = "",
         wait: bool = False,
         timeout: Duration = 0.0,
         comment: str = "",
@@ -145,7 +147,8 @@ class Flow:
         """Apply recipes, and return whether anything changed.
 
         A recipe is a file, a folder of them, a `NetworkSpec`, an `App`, or a class with the decorators of
-        `flowctl.authoring`. With `wait` it returns when all processors are ready. `flowctl versions`
+        `flowctl.authoring`. Instead, `celery` names a Celery application, or `django` the settings of a project
+        with `django.tasks`, in the working directory. With `wait` it returns when all processors are ready. `flowctl versions`
         shows the `comment`. Warnings go to the logger `flowctl`.
 
         Raises:
@@ -156,6 +159,12 @@ class Flow:
             Refused: the code does not exist or, with `wait`, a processor cannot start; the message has the reason.
         """
         control = self._session.control.with_comment(comment)
+        if celery or django or not recipe:
+            from flowctl.services.networks.python_flows import place_of
+
+            recipe = place_of(str(recipe), celery=celery, django=django)
+        if not recipe:
+            raise InvalidInput("no recipe given", remedy="give a recipe, `celery` or `django`")
         found = read(recipe)
         for parsed in found:
             self._refuse_other(parsed)

@@ -14,7 +14,7 @@ from flowctl.cli.frame.completion import complete_network
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, print_message, save, show_document, show_object
-from flowctl.cli.frame.parameters import Timeout, Wait, Yes
+from flowctl.cli.frame.parameters import Celery, Django, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
@@ -54,6 +54,8 @@ def plan(
     ctx: typer.Context,
     place: Place = "",
     file: FileOption = "",
+    celery: Celery = "",
+    django: Django = "",
     out: Annotated[
         str, typer.Option("--out", help="Save the plan to this file, for `flowctl apply --plan`.")
     ] = "",
@@ -61,7 +63,7 @@ def plan(
 ) -> None:
     """Show what applying a recipe would change, without changing it."""
     session = session_of(ctx)
-    found = _read(place, file)
+    found = _read(session, place, file, celery, django)
     with session.control() as control:
         plans = [recipes.with_affected(control, item) for item in applying.plan(control, found)]
     warn(session, plans)
@@ -92,6 +94,8 @@ def diff(
         ),
     ] = "",
     file: FileOption = "",
+    celery: Celery = "",
+    django: Django = "",
     exit_code: ExitCode = False,
 ) -> None:
     """Compare the live network with a recipe or with an earlier version, as a unified diff.
@@ -106,7 +110,7 @@ def diff(
             f'cannot compare a recipe with "{version}"',
             remedy="give one recipe, or two versions such as shop@12 shop@15",
         )
-    found = [] if is_version else _read(place, file)
+    found = [] if is_version else _read(session, place, file, celery, django)
     with session.control() as control:
         if is_version:
             plans = [versions.compare(control, place, version)]
@@ -124,12 +128,14 @@ def diff(
 
 @apply_app.command(
     name="apply",
-    epilog="flowctl apply shop.tasks:app --wait\nflowctl apply recipe.yaml",
+    epilog="flowctl apply shop.tasks:app --wait\nflowctl apply recipe.yaml\nflowctl apply --celery proj.celery:app",
 )
 def apply(
     ctx: typer.Context,
     place: Place = "",
     file: FileOption = "",
+    celery: Celery = "",
+    django: Django = "",
     plan_file: Annotated[
         str, typer.Option("--plan", help="Apply a plan saved with `flowctl plan --out`.")
     ] = "",
@@ -145,9 +151,9 @@ def apply(
     """
     session = session_of(ctx)
     limit = seconds(timeout)
-    if plan_file and (place or file):
+    if plan_file and (place or file or celery or django):
         raise InvalidInput("give a recipe or --plan, not both")
-    found = [] if plan_file else _read(place, file)
+    found = [] if plan_file else _read(session, place, file, celery, django)
     with session.control() as control:
         plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, found)
         confirm(session, control, plans, "Apply?", yes=yes)
@@ -267,14 +273,18 @@ def _show_text(session: Session, text: str) -> None:
         emit(text)
 
 
-def _read(argument: str, option: str) -> list[recipes.Recipe]:
+def _read(
+    session: Session, argument: str, option: str, celery: str, django: str
+) -> list[recipes.Recipe]:
     if argument and option:
         raise InvalidInput(f"which recipe: {argument} or {option}?", remedy="name one")
-    place = argument or option
-    if not place:
-        raise InvalidInput("no recipe given", remedy="give a file or folder, or - for stdin")
     from flowctl.services.networks import python_flows
 
+    place = python_flows.place_of(argument or option, celery=celery, django=django)
+    if not place:
+        raise InvalidInput("no recipe given", remedy="give a file or folder, or - for stdin")
+    if celery or django:
+        print_message(session.flags, f"importing {celery or django}")
     return python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
 
 

@@ -21,6 +21,7 @@ import typer
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.listening import BehindProxy, Certificate, Key, refuse_unencrypted
 from flowctl.cli.frame.output import emit, print_message
+from flowctl.cli.frame.parameters import Celery, Django
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
@@ -166,10 +167,14 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
     print_message(session.flags, "next: flowctl init writes a project of your own")
 
 
-@dev_app.command(name="dev", epilog="flowctl dev\nflowctl dev shop.tasks:app --log")
+@dev_app.command(
+    name="dev", epilog="flowctl dev\nflowctl dev shop.tasks:app --log\nflowctl dev --celery proj"
+)
 def dev(
     ctx: typer.Context,
     recipe: AppOrRecipe = "",
+    celery: Celery = "",
+    django: Django = "",
     log: Annotated[
         bool, typer.Option("--log", help="Print the log instead of opening the cockpit.")
     ] = False,
@@ -183,8 +188,10 @@ def dev(
     from flowctl.cli.commands.logs import print_lines
     from flowctl.services.local import dev as service
     from flowctl.services.local import projects
+    from flowctl.services.networks.python_flows import place_of
 
     session, statuses = session_of(ctx), SimpleQueue[service.Status]()
+    recipe = place_of(recipe, celery=celery, django=django)
     place, folder = (recipe, Path.cwd()) if recipe else projects.find(Path.cwd())
     is_open = False
 

@@ -59,3 +59,19 @@ CallerSockets = Annotated[
         help="Socket that a caller may call (repeatable); implies --role caller.",
     ),
 ]
+Celery = Annotated[
+    str,
+    typer.Option(
+        "--celery",
+        metavar="APP",
+        help="Use a Celery application, named as for `celery -A`, instead of a recipe.",
+    ),
+]
+Django = Annotated[
+    str,
+    typer.Option(
+        "--django",
+        metavar="SETTINGS",
+        help="Use the django.tasks of the project with this settings module, instead of a recipe.",
+    ),
+]

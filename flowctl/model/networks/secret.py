@@ -11,6 +11,8 @@ MAX_SIZE = 64 * 1024
 """Maximum bytes of a value; Linux limits a variable to 128 KiB."""
 MIN_LENGTH = 4
 """Shorter values cannot be masked in logs: they would match other text everywhere."""
+SHELL_SECRET = "shell-variables"
+"""The default secret for variables of the shell."""
 
 
 class SecretReference(Struct, frozen=True):
@@ -19,12 +21,14 @@ class SecretReference(Struct, frozen=True):
     secret: Annotated[str, RecipeKey("Name of the secret, as for `flowctl secret set`.", "named")]
 
 
-class EnvFile(Struct, frozen=True, kw_only=True):
+class EnvFile(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A file with environment variables, which are stored together as one secret."""
 
     path: str
-    """Absolute, on the machine that applied it."""
+    """Absolute, on the machine that applied it; empty with `shell`."""
     secret: str
+    shell: tuple[str, ...] = ()
+    """Instead of a file: the names of variables of the shell that applies it."""
 
 
 class Secret(Struct, frozen=True, kw_only=True):

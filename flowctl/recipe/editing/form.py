@@ -299,7 +299,7 @@ def _named_value(keys: MapOf, text: str) -> tuple[str, Any]:
 def _excluded_keys(document: Values, path: Path) -> set[str]:
     """Return the keys that the type of a processor does not accept, or that only recipe files have."""
     if path[:1] != ("processors",) or not path[1:]:
-        return set() if path else {"env", "env_file", "variables"}
+        return set() if path else {"source", "env", "env_file", "variables"}
     owner = document["processors"][path[1]]
     if "network" in owner and not path[2:]:
         return {key.name for key in PROCESSOR.keys} - KEYS_OF_EMBEDDED

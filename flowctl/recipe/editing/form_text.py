@@ -11,9 +11,16 @@ from typing import Any
 from flowctl.errors import Problem, RecipeError
 from flowctl.recipe.load.parse import read_tree
 from flowctl.recipe.load.read import plain_value, read
-from flowctl.recipe.load.validate import tree_of
 from flowctl.recipe.syntax.diagnostics import Notes
-from flowctl.recipe.syntax.document import Listing, MappingNode, Node, Position, Scalar, resolve
+from flowctl.recipe.syntax.document import (
+    Listing,
+    MappingNode,
+    Node,
+    Position,
+    Scalar,
+    resolve,
+    tree_of,
+)
 from flowctl.recipe.syntax.kinds import (
     Anything,
     Forms,

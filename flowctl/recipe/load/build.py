@@ -8,7 +8,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -29,7 +29,7 @@ from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import SOURCELESS, ProcessorType
 from flowctl.model.networks.schedule import Schedule
-from flowctl.model.networks.secret import EnvFile
+from flowctl.model.networks.secret import SHELL_SECRET, EnvFile
 from flowctl.recipe.load import canvases
 from flowctl.recipe.load.nodes import inline, needs_task, no_source, schemas
 from flowctl.recipe.load.pages import build_pages
@@ -136,8 +136,19 @@ def _with_network_keys(values: Values, recipe: Values) -> Values:
     }
 
 
+def _env_files(path: str, values: Values, folder: str, notes: Notes) -> Iterator[EnvFile]:
+    for file in values.get("env_file", ()):
+        if file is not None and ("path" in file) != bool(file.get("shell")):
+            yield _env_file(file, folder)
+        elif not (notes.has(path) or notes.has("env_file")):
+            notes.add(path, 'an entry needs either "path" or "shell"')
+
+
 def _env_file(values: Values, folder: str) -> EnvFile:
     """Return a file with the name of its secret: `env-file` for .env, `env-file-api-prod` for api/.env.prod."""
+    if "path" not in values:
+        names = tuple(filter(None, values["shell"]))
+        return EnvFile(path="", secret=values.get("secret", SHELL_SECRET), shell=names)
     words = [word for word in re.findall("[A-Za-z0-9_]+", values["path"]) if word != "env"]
     secret = values.get("secret") or f"env-file-{'-'.join(words)[-50:]}".rstrip("-")
     return EnvFile(path=posixpath.normpath(posixpath.join(folder, values["path"])), secret=secret)
@@ -184,9 +195,7 @@ def _processor(
         name=name,
         requirements=tuple(requirements.resolve_relative(start, line) for line in lines),
         source=bare.source,
-        env_file=tuple(
-            _env_file(file, folder) for file in values.get("env_file", ()) if "path" in (file or ())
-        ),
+        env_file=tuple(_env_files(f"processors.{name}.env_file", values, folder, notes)),
         concurrency=concurrency,
         canvas=canvases.expression_of(name, type_, values, notes),
         sockets=tuple(sorted(sockets, key=_by_name)),

@@ -109,10 +109,11 @@ def _check_env_files(spec: NetworkSpec, notes: Notes) -> None:
     paths: dict[str, str] = {}
     for processor in spec.processors:
         for file in processor.env_file:
-            if (other := paths.setdefault(file.secret, file.path)) != file.path:
+            origin = file.path or ", ".join(file.shell)
+            if (other := paths.setdefault(file.secret, origin)) != origin:
                 notes.add(
                     f"processors.{processor.name}.env_file",
-                    f'{other} and {file.path} would both be stored as secret "{file.secret}"',
+                    f'{other} and {origin} would both be stored as secret "{file.secret}"',
                     "write one as [{path: FILE, secret: NAME}]",
                 )
 

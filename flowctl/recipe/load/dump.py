@@ -30,6 +30,7 @@ from flowctl.model.networks.flow import (
 from flowctl.model.networks.limits import Rate, RateScope, Retry, Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import Inline, InlineKind
+from flowctl.model.networks.secret import EnvFile
 from flowctl.model.networks.source import AUTO
 from flowctl.model.networks.waits import Delay
 from flowctl.model.networks.webhooks import Webhook
@@ -222,10 +223,15 @@ def _processor(spec: ProcessorSpec, pinned: int) -> dict[str, Any]:
         **canvases.to_recipe_keys(spec),
         # One line for each variable
         **_unless_empty("env", {name: _in_line(value) for name, value in spec.env.items()}),
-        **_unless_empty("env_file", [_Flow(structs.asdict(file)) for file in spec.env_file]),
+        **_unless_empty("env_file", [*map(_env_file, spec.env_file)]),
         **_unless_empty("sockets", sockets),
     }
     return _in_order(PROCESSOR.keys, values)
+
+
+def _env_file(file: EnvFile) -> Mapping[str, Any]:
+    origin = {"shell": _FlowList(file.shell)} if file.shell else {"path": file.path}
+    return _Flow(origin, secret=file.secret)
 
 
 def _source(spec: ProcessorSpec) -> Mapping[str, Any]:

@@ -16,6 +16,7 @@ from msgspec import structs
 
 from flowctl.errors import NotText, Problem, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.load.applications import Discover, with_applications
 from flowctl.recipe.load.build import build, in_order
 from flowctl.recipe.load.check import check
 from flowctl.recipe.load.embedding import Networks, expand_networks
@@ -31,6 +32,7 @@ from flowctl.recipe.syntax.document import (
     Node,
     Position,
     Scalar,
+    extent,
     resolve,
 )
 from flowctl.recipe.syntax.schema import RECIPE
@@ -71,12 +73,13 @@ def parse(
     read: Read | None = None,
     auto_concurrency: int = 1,
     networks: Networks | None = None,
+    discover: Discover | None = None,
 ) -> NetworkSpec:
     """Return the network of a recipe.
 
     Relative folders are resolved from `folder`. `read` returns the text of a file, or None if it does not
     exist; with it, the functions of `path` sources are checked too. `concurrency: auto` means `auto_concurrency`.
-    With `networks`, the use of other networks as processors is checked.
+    With `networks`, the use of other networks as processors is checked. `discover` finds the tasks of applications.
 
     Raises:
         RecipeError: the recipe is invalid; contains all problems.
@@ -93,6 +96,7 @@ def parse(
             read=read,
             auto_concurrency=auto_concurrency,
             networks=networks,
+            discover=discover,
         )
         if node
         else None
@@ -110,11 +114,13 @@ def build_checked(
     read: Read | None,
     auto_concurrency: int = 1,
     networks: Networks | None = None,
+    discover: Discover | None = None,
 ) -> NetworkSpec | None:
     """Return the network of a document; add its problems to `notes`."""
     values = read_by(RECIPE, with_variables(node, notes), "", notes)
     if values is None:
         return None
+    values = with_applications(values, folder, notes, discover)
     built = build(values, folder, notes, auto_concurrency=auto_concurrency)
     check(built.spec, notes, plug_paths=built.plug_paths, read=read)
     if networks and not notes.problems:
@@ -370,12 +376,6 @@ def _merge_entries(nodes: list[Node]) -> Iterator[KeyValue]:
                     "<< accepts only mappings", Position(place.line - 1, place.column - 1)
                 )
             yield from table.entries
-
-
-def extent(children: list[Node]) -> tuple[int, int]:
-    """Return the size and depth of a node with these children."""
-    size = 1 + sum(child.size for child in children)
-    return size, 1 + max((child.depth for child in children), default=0)
 
 
 def _place(event: Any) -> Position:

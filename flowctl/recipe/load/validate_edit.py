@@ -12,8 +12,9 @@ from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.parse import DEEPEST, LARGEST, MOST_NODES
 from flowctl.recipe.load.read import read as read_by
 from flowctl.recipe.load.tasks import Read
-from flowctl.recipe.load.validate import tree_of, validate
+from flowctl.recipe.load.validate import validate
 from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import tree_of
 from flowctl.recipe.syntax.schema import RECIPE
 
 

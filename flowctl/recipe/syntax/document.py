@@ -6,7 +6,11 @@ booleans (so `on:` is a key and `no` is a country), `010` is ten, `1:30` and dat
 
 from __future__ import annotations
 
+import json
 import re
+from collections.abc import Iterator, Mapping
+from itertools import count
+from typing import Any
 
 from msgspec import Struct
 
@@ -112,3 +116,28 @@ def name_of(node: Node) -> str:
         return "nothing"
     text = node.text if len(node.text) <= 60 else node.text[:57] + "..."
     return f'"{text}"'
+
+
+def extent(children: list[Node]) -> tuple[int, int]:
+    """Return the size and depth of a node with these children."""
+    size = 1 + sum(child.size for child in children)
+    return size, 1 + max((child.depth for child in children), default=0)
+
+
+def tree_of(value: Any) -> Node:
+    """Return plain values as a tree. Its lines only keep problems in the order of the values."""
+    return _node(value, (Position(line, 1) for line in count(1)))
+
+
+def _node(value: Any, places: Iterator[Position]) -> Node:
+    place = next(places)
+    if isinstance(value, Mapping):
+        entries = tuple(
+            KeyValue(str(key), next(places), _node(item, places)) for key, item in value.items()
+        )
+        size, depth = extent([entry.value for entry in entries])
+        return MappingNode(place, entries, size + len(entries), depth)
+    if isinstance(value, list | tuple):
+        items = tuple(_node(item, places) for item in value)
+        return Listing(place, items, *extent([*items]))
+    return Scalar(place, value if isinstance(value, str) else json.dumps(value), value)

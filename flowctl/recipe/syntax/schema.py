@@ -74,7 +74,12 @@ _PACKAGES = (
 _ENV_FILE = RecordKind(
     "a file of environment variables",
     (
-        Key("path", scalars.FILE, "File in dotenv syntax, relative to the recipe.", True),
+        Key("path", scalars.FILE, "File in dotenv syntax, relative to the recipe."),
+        Key(
+            "shell",
+            ListOf(scalars.VARIABLE),
+            "Instead of path: variables to take from the shell that applies the recipe.",
+        ),
         Key(
             "secret",
             scalars.NAMED,
@@ -82,6 +87,7 @@ _ENV_FILE = RecordKind(
             default="derived from the path",
         ),
     ),
+    either=("path", "shell"),
 )
 _ENV_FILES = Forms(scalars.ENV_FILES, ListOf(Forms(scalars.ENV_FILE, _ENV_FILE)))
 _ENV_FILE_HELP = (
@@ -235,6 +241,12 @@ RECIPE = RecordKind(
             default="balanced",
         ),
         Key("description", scalars.DESCRIPTION, "Description of the network."),
+        Key(
+            "source",
+            Variants("the source of an application", (("project", PROJECT), ("path", PATH))),
+            "Application with `celery` or `django`: each of its queues becomes a processor, which "
+            "an entry of `processors` without a source refines.",
+        ),
         Key("run_as", scalars.USER, "User of the host for processors that declare none."),
         Key(
             "env",

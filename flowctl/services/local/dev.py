@@ -97,7 +97,7 @@ def _read_when_valid(
     reader: RecipeReader, place: str, folder: Path, report: Callable[[Status], None]
 ) -> Recipe:
     """Return the recipe; while its files have an error, report it and wait for a change."""
-    module = place.partition(":")[0].replace(".", "/")
+    module = place.rpartition(" ")[2].partition(":")[0].replace(".", "/")
     names = [f"{base}{module}{end}" for base in ("", "src/") for end in (".py", "/__init__.py")]
     file = next((folder / name for name in (place, *names) if (folder / name).is_file()), None)
     root, shown = project_around((file.parent if file else folder).resolve()), ""
@@ -273,5 +273,5 @@ class _Watcher:
         for folder, exclude in folders:
             with suppress(OSError):  # a folder was removed meanwhile
                 found.update(file_statuses(folder, exclude, paths) if folder else ())
-        env_files = (Path(file.path) for item in processors for file in item.env_file)
+        env_files = (Path(file.path) for item in processors for file in item.env_file if file.path)
         return _stamps(found, {self._file, *env_files})

@@ -16,6 +16,7 @@ from flowctl import decoding
 from flowctl.errors import FlowError, InvalidInput, RecipeError
 from flowctl.services.networks import python_flows
 from flowctl.services.networks.recipes import Recipe
+from flowctl.system.processes import kill_tree
 
 _PAUSE = 0.5
 """Seconds between two looks at whether a slow import is still needed."""
@@ -72,7 +73,8 @@ class RecipeReader:
         process, self._process = self._process, None
         if process:
             with process:
-                process.kill()
+                kill_tree(process.pid, __name__)
+                process.kill()  # it may not have its arguments yet
 
 
 def explain(error: FlowError) -> str:
@@ -89,7 +91,7 @@ def _main(place: str) -> None:
         import_module(f"flowctl.recipe.load.{module}")
     if sys.stdin.readline():
         try:
-            answer = _Answer(python_flows.read(place))
+            answer = _Answer(python_flows.read(place, is_private=True))
         except FlowError as error:
             answer = _Answer(error=explain(error))
         output.write(msgspec.json.encode(answer))

@@ -1,4 +1,4 @@
-"""Reads recipes from Python: an `App`, or decorated classes."""
+"""Reads recipes from Python: an `App`, decorated classes, or a Celery or Django application."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 from types import ModuleType
+
+from msgspec.structs import replace
 
 from flowctl.authoring import recipe_of
 from flowctl.authoring.apps import home_of, place_of_app, recipe_of_app
@@ -23,10 +25,47 @@ from flowctl.services.networks.recipes import Recipe
 _PROJECT_MARKS = ("pyproject.toml", "requirements.txt", ".git")
 
 
-def read(place: str, *, stdin: bytes = b"") -> list[Recipe]:
-    """Return the recipes that a user names: `module:app`, or what `recipes.read` takes."""
+def place_of(place: str, *, celery: str = "", django: str = "") -> str:
+    """Return what `read` takes for the one of these that is given; empty for none.
+
+    >>> place_of("", celery="proj.celery:app")
+    '--celery proj.celery:app'
+
+    Raises:
+        InvalidInput: several are given.
+    """
+    given = [
+        *filter(None, (place, celery and f"--celery {celery}", django and f"--django {django}"))
+    ]
+    if given[1:]:
+        raise InvalidInput(f"which recipe: {' or '.join(given)}?", remedy="name one")
+    return "".join(given)
+
+
+def read(place: str, *, stdin: bytes = b"", is_private: bool = False) -> list[Recipe]:
+    """Return the recipes that a user names: `module:app`, `--celery APP`, or what `recipes.read` takes.
+
+    In a private instance, an application runs in its directory with all variables of the shell.
+    """
+    if named := re.fullmatch(r"--(celery|django) (.*)", place, re.DOTALL):
+        return [_application(named[1], named[2], is_private=is_private)]
     is_python = re.fullmatch(r"[\w./]+:\w+", place) and not Path(place).exists()
     return [load(place)] if is_python else recipes.read(place, stdin=stdin)
+
+
+def _application(framework: str, target: str, *, is_private: bool) -> Recipe:
+    from flowctl.services.sources.applications import Discovery
+
+    project, discovery = (
+        project_around(Path.cwd()),
+        Discovery(may_choose=True, is_private=is_private),
+    )
+    inner = str(Path.cwd().relative_to(project))
+    source = {"project": ".", **({} if inner == "." else {"path": inner}), framework: target}
+    values = {"network": framework, "source": source}
+    found = recipes.from_values(values, f"--{framework} {target}", project, discovery.find)
+    named = replace(found, spec=replace(found.spec, name=discovery.network))
+    return recipes.with_findings(named, discovery)
 
 
 def load(place: str) -> Recipe:

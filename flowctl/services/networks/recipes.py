@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from types import MappingProxyType
@@ -39,7 +40,9 @@ from flowctl.services.sources.project_code import ProjectCode
 from flowctl.text import texts
 
 if TYPE_CHECKING:
+    from flowctl.recipe.load.applications import Discover
     from flowctl.recipe.pyfi.convert import Converted
+    from flowctl.services.sources.applications import Discovery
 
 LARGEST = 16 * 1024 * 1024
 """Bytes of the largest file that is read; the parser has a smaller limit."""
@@ -65,6 +68,10 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it has the key `pages`; without it, the network keeps its pages."""
     blobs: dict[str, bytes] = {}
     """The files of its projects, which a plan has read and `apply` stores."""
+    warnings: tuple[str, ...] = ()
+    """What the import of its application has shown."""
+    unset_variables: frozenset[str] = frozenset()
+    """Those that its application looks up, and that have no value."""
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
@@ -94,17 +101,35 @@ class Saved(msgspec.Struct, frozen=True, kw_only=True):
 def read(place: str, *, stdin: bytes = b"") -> list[Recipe]:
     """Read the recipe in a file, all recipes in a folder, or for `-` the recipe in `stdin`.
 
+    The applications that they name are imported in separate processes.
+
     Raises:
         RecipeError: a recipe is invalid.
-        InvalidInput: the file cannot be read, or the folder contains no recipe.
+        InvalidInput: the file cannot be read, the folder contains no recipe, or an import fails.
     """
     if place == "-":
-        return [parse_recipe(_text(stdin, "stdin"), "stdin", Path.cwd())]
+        return [_complete(_text(stdin, "stdin"), "stdin", Path.cwd())]
     path = Path(place)
     files = sorted(_recipes_in(path)) if path.is_dir() else [path]
     if not files:
         raise InvalidInput(f"no recipe in {place}", remedy="names of recipes end in .yaml or .yml")
-    return [parse_recipe(_load(file), str(file), file.absolute().parent) for file in files]
+    return [_complete(_load(file), str(file), file.absolute().parent) for file in files]
+
+
+def _complete(text: str, source: str, folder: Path) -> Recipe:
+    if not re.search("celery|django", text):
+        return parse_recipe(text, source, folder)
+    from flowctl.services.sources.applications import Discovery
+
+    discovery = Discovery()
+    return with_findings(parse_recipe(text, source, folder, discovery.find), discovery)
+
+
+def with_findings(recipe: Recipe, discovery: Discovery) -> Recipe:
+    """Return a recipe with what the import of its applications has shown."""
+    return msgspec.structs.replace(
+        recipe, warnings=tuple(discovery.warnings), unset_variables=frozenset(discovery.unset)
+    )
 
 
 def convert(place: str, *, stdin: bytes = b"") -> Converted:
@@ -144,7 +169,7 @@ def _text(content: bytes, source: str) -> str:
         raise RecipeError((problem,), source=source) from error
 
 
-def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
+def parse_recipe(text: str, source: str, folder: Path, discover: Discover | None = None) -> Recipe:
     """Return the recipe in a text with its comments; relative paths in it are relative to `folder`.
 
     Raises:
@@ -153,7 +178,14 @@ def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
     from flowctl.recipe.load.parse import has_pages, parse, resumed_sockets
 
     cores = usable_cores()
-    spec = parse(text, source=source, folder=str(folder), read=source_text, auto_concurrency=cores)
+    spec = parse(
+        text,
+        source=source,
+        folder=str(folder),
+        read=source_text,
+        auto_concurrency=cores,
+        discover=discover,
+    )
     if "#" in text:
         from flowctl.recipe.load.kept_comments import with_comments
 
@@ -168,7 +200,12 @@ def parse_recipe(text: str, source: str, folder: Path) -> Recipe:
     )
 
 
-def from_values(values: Mapping[str, Any], source: str, folder: Path | None = None) -> Recipe:
+def from_values(
+    values: Mapping[str, Any],
+    source: str,
+    folder: Path | None = None,
+    discover: Discover | None = None,
+) -> Recipe:
     """Return the recipe whose document has these values; relative paths start in `folder`, or the current one.
 
     Raises:
@@ -187,6 +224,7 @@ def from_values(values: Mapping[str, Any], source: str, folder: Path | None = No
         folder=str(folder or Path.cwd()),
         read=source_text,
         auto_concurrency=usable_cores(),
+        discover=discover,
     )
     return Recipe(
         spec=spec, source=source, resumed=parse.resumed_sockets(values), has_pages="pages" in values
@@ -255,7 +293,9 @@ def plan(
     code = PlannedCode(control, origin, source_text)
     projects = ProjectCode(control, recipe.spec, recipe.blobs)
     spec, notes = code.fix(recipe.spec, found, projects), list[str]()
-    files = env_files.plan(control, spec, found, is_file=bool(recipe.source))
+    files = env_files.plan(
+        control, spec, found, is_file=bool(recipe.source), unset=recipe.unset_variables
+    )
     spec = files.spec
     if found and origin is not Origin.EDIT:
         spec, notes = operating_state.keep(control, spec, found, recipe.resumed)
@@ -276,7 +316,7 @@ def plan(
         revision=revision,
         changes=changes,
         waiting=affected.count_left_behind(control, changes, spec),
-        warnings=(*code.warnings, *projects.warnings, *files.warnings, *notes),
+        warnings=(*recipe.warnings, *code.warnings, *projects.warnings, *files.warnings, *notes),
         env_files=files,
     )
 
@@ -398,7 +438,9 @@ def save(plans: Sequence[Plan]) -> bytes:
     """Return plans as the content of a file; it names the snapshots of projects, without their files."""
     saved = [
         Saved(
-            version=1, revision=item.revision, recipe=msgspec.structs.replace(item.recipe, blobs={})
+            version=1,
+            revision=item.revision,
+            recipe=msgspec.structs.replace(item.recipe, blobs={}, unset_variables=frozenset()),
         )
         for item in plans
     ]

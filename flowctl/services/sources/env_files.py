@@ -8,19 +8,20 @@ import json
 import os
 import re
 from collections import ChainMap
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from msgspec.structs import replace
 
-from flowctl.errors import InvalidInput, TooLarge
+from flowctl.errors import InvalidInput, Refused, TooLarge
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec
 from flowctl.model.networks.secret import MAX_SIZE, MIN_LENGTH, EnvFile
 from flowctl.services.control import Control
 from flowctl.text import texts
 from flowctl.text.formatting import first_of
 
+_SHELL = "variables of the shell"
 _NAME = re.compile(r"[^\s=\0]+")
 _REFERENCE = re.compile(r"\$\{(\w+)(?:(:?)([-?])([^}]*))?\}")
 _SINGLE_QUOTED = re.compile(r"[^=]*=[ \t]*'")
@@ -39,7 +40,7 @@ class EnvFiles:
         """Return the changed files by processor."""
         paths = {
             processor.name: tuple(
-                file.path for file in processor.env_file if file.secret in self.changed
+                file.path or _SHELL for file in processor.env_file if file.secret in self.changed
             )
             for processor in self.spec.processors
         }
@@ -54,45 +55,89 @@ class EnvFiles:
 
 
 def plan(
-    control: Control, spec: NetworkSpec, present: NetworkSpec | None, *, is_file: bool
+    control: Control,
+    spec: NetworkSpec,
+    present: NetworkSpec | None,
+    *,
+    is_file: bool,
+    unset: Collection[str] = (),
 ) -> EnvFiles:
     """Read the files of a recipe file; of an edit only those that it adds to a processor.
 
     Otherwise the author of a stored network could choose which files of other users are read.
+    `unset` are variables that its application looks up, and that have no value.
 
     Raises:
         InvalidInput: a file is invalid, or is missing and has no stored values.
+        Refused: tasks would lose a variable of the shell that they have now.
     """
     before = {item.name: item.env_file for item in present.processors} if present else {}
     files = {
-        file.secret: file.path
+        file.secret: file
         for item in spec.processors
         for file in item.env_file
         if not control.is_remote and (is_file or file not in before.get(item.name, [file]))
     }
-    if not files:
+    lost = [file for found in before.values() for file in found if {*file.shell} & {*unset}]
+    if not (files or lost):
         return EnvFiles(spec)
     stored = {item.name: item.fingerprint for item in control.store.secrets.list_secrets(spec.name)}
+    for file in lost:
+        if file.secret in stored:
+            _refuse_unset(file, [name for name in file.shell if name in unset], spec.name)
     # The same file in another directory, such as the checkout of a colleague, is no change.
-    known = {file.secret: file for found in before.values() for file in found if is_file}
+    known = {
+        file.secret: file for found in before.values() for file in found if is_file and file.path
+    }
     found = EnvFiles(
         replace(spec, processors=tuple(_with_paths(item, known) for item in spec.processors))
     )
     read: dict[str, dict[str, str]] = {}
     earlier = {name: _earlier(spec, name) for name in files}
-    for name, path in sorted(files.items(), key=lambda file: len(earlier[file[0]])):
-        if name in stored and not os.path.lexists(path):
-            found.warnings.append(f"there is no file {path}: its stored values stay in use")
+    for name, file in sorted(files.items(), key=lambda item: len(earlier[item[0]])):
+        if absence := _absence(file, spec.name, is_stored=name in stored):
+            found.warnings.append(absence)
             continue
         given = {key: text for other in earlier[name] for key, text in read.get(other, {}).items()}
-        read[name] = parse(_read(Path(path)), path, os.environ, given, found.warnings.append)
+        read[name] = values_of(file, given, found.warnings.append)
         value = json.dumps(read[name], sort_keys=True).ljust(MIN_LENGTH)
-        _check_size(len(value.encode()), path)
+        _check_size(len(value.encode()), file.path or "the shell")
         salt = stored.get(name, "").partition(":")[0] or os.urandom(16).hex()
         digest = hashlib.scrypt(value.encode(), salt=salt.encode(), n=1 << 14, r=8, p=1)
         if (fingerprint := f"{salt}:{digest[:16].hex()}") != stored.get(name):
             found.changed[name] = value, fingerprint
     return found
+
+
+def _absence(file: EnvFile, network: str, *, is_stored: bool) -> str:
+    """Return why the stored values of a file are kept; empty if it is read."""
+    unset = [name for name in file.shell if name not in os.environ]
+    if is_stored and file.path and not os.path.lexists(file.path):
+        return f"there is no file {file.path}: its stored values stay in use"
+    if is_stored and unset and len(unset) == len(file.shell):
+        return f"this shell has none of {first_of(unset)}: their stored values stay in use"
+    if unset:
+        raise Refused(
+            f"this shell lacks {first_of(unset, 20)}",
+            remedy=f"set what is missing, or remove it from `shell` in the recipe of {network}",
+        )
+    return ""
+
+
+def _refuse_unset(file: EnvFile, names: list[str], network: str) -> None:
+    raise Refused(
+        f"the tasks have {first_of(names, 20)} from an earlier apply, but this shell does not",
+        remedy=f"set what is missing; or to do without: flowctl secret rm {network}/{file.secret} "
+        "--force, and apply again",
+    )
+
+
+def values_of(
+    file: EnvFile, earlier: Mapping[str, str], warn: Callable[[str], None] = lambda _: None
+) -> dict[str, str]:
+    """Return the variables of a file, or of the shell; see `parse`."""
+    text = "\n".join(file.shell) or _read(Path(file.path))
+    return parse(text, file.path or "the shell", os.environ, earlier, warn)
 
 
 def _earlier(spec: NetworkSpec, name: str) -> list[str]:

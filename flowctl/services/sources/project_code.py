@@ -153,7 +153,8 @@ class ProjectCode:
             )
         settings = self._control.settings
         private = [*astuple(settings.paths), settings.secret_keys]
-        private += [Path(file.path) for item in self._spec.processors for file in item.env_file]
+        files = (file for item in self._spec.processors for file in item.env_file)
+        private += [Path(file.path) for file in files if file.path]
         return read_project(folder, exclude, private)
 
     def _owner(self, snapshot: str) -> str:

@@ -1,0 +1,81 @@
+"""The processors and sockets of a Celery application, as values of a recipe."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import Any, Iterable
+
+from flowctl.portable.celery.loading import load_app
+from flowctl.portable.celery.named_queues import named_queues
+from flowctl.portable.celery.names import OTHER_TASKS, name_of
+from flowctl.portable.celery.routes import queue_of
+
+_SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
+_SHARING_POOLS = ("thread", "gevent", "eventlet")
+
+
+def describe(target: str) -> dict[str, Any]:
+    """Load an application as a worker does, and return what `discovery` reports of it.
+
+    Raises:
+        LookupError: it has no tasks.
+    """
+    app = load_app(target)
+    conf, warnings = app.conf, []
+    tasks = [task for _, task in sorted(app.tasks.items()) if not _is_built_in(task)]
+    if not tasks:
+        raise LookupError(
+            f"{target} has no tasks: name their modules in `include` or `imports`, "
+            "or call autodiscover_tasks()"
+        )
+    routed = {task.name: queue_of(app, task) for task in tasks}
+    queues = [conf.task_default_queue, *routed.values(), *app.amqp.queues, *named_queues()]
+    processors: dict[str, Any] = {
+        name_of(queue): {**_pool(conf), "sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
+        for queue in queues
+    }
+    for name, same in _collisions(queues).items():
+        warnings.append(f"the queues {' and '.join(same)} share the processor {name}")
+    shared = _collisions([*routed, OTHER_TASKS])
+    for name, same in shared.items():
+        warnings.append(
+            f"{' and '.join(same)} would both be named {name}: they run in {OTHER_TASKS}"
+        )
+    for task in tasks:
+        if name_of(task.name) not in {*shared, OTHER_TASKS}:
+            processors[name_of(routed[task.name])]["sockets"][name_of(task.name)] = _socket(task)
+    is_named = app.main and app.main != "__main__"
+    return {
+        "network": name_of(app.main if is_named else target.replace(":", ".").partition(".")[0]),
+        "default": name_of(conf.task_default_queue),
+        "concurrency": 1 if conf.worker_pool == "solo" else int(conf.worker_concurrency or 0),
+        "processors": processors,
+        "warnings": warnings,
+    }
+
+
+def _is_built_in(task: Any) -> bool:
+    return bool(task.name.startswith("celery.") and task.__module__ == "celery.app.builtins")
+
+
+def _collisions(texts: Iterable[str]) -> dict[str, list[str]]:
+    """Return the texts that have the same name in flowctl, by that name."""
+    found = defaultdict(list)
+    for text in dict.fromkeys(texts):
+        found[name_of(text)].append(text)
+    return {name: same for name, same in found.items() if len(same) > 1}
+
+
+def _pool(conf: Any) -> dict[str, Any]:
+    """Return the keys with which tasks share a process, if they do so in Celery's pool."""
+    is_shared = any(word in str(conf.worker_pool) for word in _SHARING_POOLS)
+    calls = int(conf.worker_concurrency or 0)
+    return {"calls_per_executor": calls} if is_shared and calls > 1 else {}
+
+
+def _socket(task: Any) -> dict[str, Any]:
+    keys = {"task": task.name}
+    calls, _, unit = str(task.rate_limit or 0).partition("/")
+    if float(calls) and not task.app.conf.worker_disable_rate_limits:
+        keys["rate"] = {"calls": float(calls), "per": _SECONDS[unit], "scope": "worker"}
+    return keys

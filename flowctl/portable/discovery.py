@@ -1,0 +1,115 @@
+"""Imports an application on the Python of its project, and reports its tasks and what the import used.
+
+It runs in a separate process, which `services/sources/probes.py` starts.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import sys
+import traceback
+from importlib import import_module
+from importlib.util import find_spec
+from typing import Any, Iterator, NoReturn
+
+_DESCRIBERS = {
+    "celery": "flowctl.portable.celery.description",
+    "django": "flowctl.portable.django.description",
+}
+"""Modules whose `describe(target)` returns the fields of `probes.Description`, or raises `LookupError`."""
+TIME_LIMIT = 300
+"""Seconds that an import may take."""
+
+
+def main(framework: str, target: str, report_file: str) -> NoReturn:
+    """Write the fields of `probes.Report` to a file, and end the process."""
+    standard = os.path.dirname(os.__file__)
+    installed = [path for path in sys.path if "-packages" in path or not path.startswith(standard)]
+    sys.path[:0] = [os.getcwd(), *filter(os.path.isdir, [os.path.abspath("src")])]
+    sys.argv[:] = [target]
+    variables, opened = _watch_variables(), _watch_files()
+    report: dict[str, Any] = {"python": "{}.{}".format(*sys.version_info)}
+    signal.signal(signal.SIGALRM, _time_out)
+    signal.alarm(TIME_LIMIT)
+    try:
+        if find_spec(framework) is None:
+            report["missing"] = framework
+        else:
+            report["description"] = import_module(_DESCRIBERS[framework]).describe(target)
+            report["databases"] = list(_sqlite_files())
+    except BaseException as error:
+        report.update(_failure(error))
+    modules = (
+        getattr(module, "__dict__", {}).get("__file__") for module in [*sys.modules.values()]
+    )
+    report["modules"] = [os.path.realpath(file) for file in modules if isinstance(file, str)]
+    report["opened"] = [os.path.realpath(file) for file in [*opened] if os.path.isfile(file)]
+    report["variables"] = sorted(variables)
+    report["packages"] = [path for path in installed if os.path.isdir(path)]
+    with open(report_file, "w", encoding="utf-8", errors="replace") as stream:
+        json.dump(report, stream, ensure_ascii=False)
+    os._exit(0)  # modules may have started threads
+
+
+def _time_out(*_: object) -> NoReturn:
+    raise SystemExit(f"the import did not end within {TIME_LIMIT} seconds")
+
+
+def _failure(error: BaseException) -> dict[str, Any]:
+    frames = [(frame.filename, frame.lineno) for frame in traceback.extract_tb(error.__traceback__)]
+    if type(error) is LookupError and frames[-1][0].startswith(os.path.dirname(__file__)):
+        return {"refusal": str(error)}
+    if isinstance(error, SyntaxError):
+        frames.append((error.filename or "", error.lineno))
+    lines = traceback.format_exception_only(type(error), error)
+    return {
+        "error": lines[-1 if isinstance(error, SyntaxError) else 0].strip(),
+        "frames": frames,
+        "missing": (error.name or "") if isinstance(error, ModuleNotFoundError) else "",
+    }
+
+
+def _watch_variables() -> set[str]:
+    """Return the set that gets the name of each variable that is looked up; copying all does not count."""
+    names: set[str] = set()
+    listed: dict[int, str] = {}
+    environ: Any = type(os.environ)
+    get, iterate = environ.__getitem__, environ.__iter__
+
+    def watched_get(self: object, name: Any) -> Any:
+        if isinstance(name, str) and id(name) not in listed:
+            names.add(name)
+        return get(self, name)
+
+    def watched_iterate(self: object) -> Iterator[Any]:
+        for name in iterate(self):  # each is a new object
+            yield listed.setdefault(id(name), name)
+
+    environ.__getitem__, environ.__iter__ = watched_get, watched_iterate
+    return names
+
+
+def _watch_files() -> set[str]:
+    """Return the set that gets the path of each file that is opened for reading."""
+    paths: set[str] = set()
+
+    def audit(event: str, arguments: tuple[Any, ...]) -> None:
+        is_read = event == "open" and not arguments[2] & (os.O_WRONLY | os.O_RDWR)
+        if is_read and isinstance(arguments[0], (str, os.PathLike)):
+            paths.add(str(arguments[0]))
+
+    sys.addaudithook(audit)
+    return paths
+
+
+def _sqlite_files() -> Iterator[str]:
+    """Yield the SQLite databases of Django whose paths may depend on the directory of the code."""
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    for options in settings.DATABASES.values() if settings and settings.configured else ():
+        name = str(options.get("NAME") or ":memory:")
+        is_given = os.path.isabs(name) and any(name in value for value in os.environ.values())
+        is_sqlite = str(options.get("ENGINE")).endswith(("sqlite3", "spatialite"))
+        if is_sqlite and "memory" not in os.path.basename(name) and not is_given:
+            yield os.path.realpath(name)

@@ -1,0 +1,181 @@
+"""Completes a recipe with the processors and sockets of its Celery or Django application.
+
+The recipe overrides what was found, key by key. A source with a `snapshot`, as exports have, is complete.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.portable.celery.names import OTHER_TASKS, name_of
+from flowctl.recipe.load.build import TIMES, Values, build
+from flowctl.recipe.load.read import read
+from flowctl.recipe.syntax.diagnostics import Notes
+from flowctl.recipe.syntax.document import tree_of
+from flowctl.recipe.syntax.schema import PROCESSOR
+
+_OF_CODE = frozenset({"source", "requirements", "env", "env_file", "python", "container", "run_as"})
+"""The keys that all queues take from the processor that names their application."""
+_SIZES = frozenset({"concurrency", "scale"})
+_EVERY_QUEUE = ""
+"""The name under which the `source` at the top of a recipe is handled."""
+
+
+@dataclass(frozen=True)
+class Application:
+    """What the import of an application has found, as values are written in recipes."""
+
+    processors: Mapping[str, Values]
+    keys: Values
+    """Keys that all its processors need."""
+    warn: Callable[[str], None]
+    local_reason: str = ""
+    """Why it cannot run in a copy of its directory."""
+
+
+Discover = Callable[[ProcessorSpec], Application]
+
+
+def with_applications(
+    recipe: Values, folder: str, notes: Notes, discover: Discover | None
+) -> Values:
+    """Return the values of a recipe with the processors of its applications.
+
+    Without `discover`, or after other problems, only the processors that it lists get their source.
+    """
+    given = dict(recipe.get("processors", {}))
+    if "source" in recipe:
+        if not _is_open(recipe) and not notes.has("source"):
+            remedy = "give it `celery` or `django` and no `snapshot`, or move it into a processor"
+            notes.add("source", "the source of a network is an application to import", remedy)
+        given = {_EVERY_QUEUE: {"source": recipe["source"]}, **given}
+    heads = [name for name, values in given.items() if name == _EVERY_QUEUE or _is_open(values)]
+    refining = {name for name, values in given.items() if not values.keys() & PROCESSOR.either}
+    done: dict[str, Values] = {}
+    while heads:
+        source = given[heads[0]]["source"]
+        own = [name for name in heads if given[name]["source"] == source]
+        heads = [name for name in heads if name not in own]
+        alone = build({**recipe, "processors": {own[0]: given[own[0]]}}, folder, Notes())
+        if discover and not notes.problems:
+            found = _Merge(recipe, discover(alone.spec.processors[0]), notes)
+            names = [name for name in refining if name in found.queues or not heads]
+            made = found.processors({name: given.pop(name) for name in [*own, *names]})
+        else:
+            names = [*refining]
+            made = {name: {"source": source, **given.pop(name)} for name in [*own, *names]}
+        refining -= {*names}
+        for name in made.keys() & {*given, *done}:
+            message = "is also the name of a queue of the application"
+            notes.add(f"processors.{name}", message, "rename the processor or the queue")
+        done |= made
+    done.pop(_EVERY_QUEUE, None)
+    return {**recipe, "processors": given | done}
+
+
+def _is_open(values: Values) -> bool:
+    source = values.get("source", {})
+    return bool(source.keys() & {"celery", "django"}) and "snapshot" not in source
+
+
+class _Merge:
+    """Combines one application with the processors that a recipe declares for it."""
+
+    def __init__(self, recipe: Values, application: Application, notes: Notes) -> None:
+        self._application, self._notes = application, notes
+        self._pinned = {item.get("processor") for item in recipe.get("deployments", {}).values()}
+        self._keys = self._read("source", application.keys)
+        self.queues = {
+            name: self._read(f"processors.{name}", values)
+            for name, values in application.processors.items()
+        }
+        self._homes = {
+            socket: queue for queue, values in self.queues.items() for socket in values["sockets"]
+        }
+
+    def _read(self, path: str, values: Values) -> dict[str, Any]:
+        notes = Notes()
+        found: dict[str, Any] = read(PROCESSOR, tree_of(values), path, notes)
+        for problem in notes.problems:
+            self._notes.add(problem.path, problem.message, problem.remedy)
+        return found
+
+    def processors(self, declared: dict[str, Values]) -> dict[str, Values]:
+        """Return all processors; the first declared one has the source."""
+        head, first = next(iter(declared.items()))
+        if reason := self._application.local_reason:
+            remedy = "write `path` instead of `project`, or change the settings of the application"
+            path = f"processors.{head}.source" if head else "source"
+            self._notes.add(path, f"tasks would run in a copy of the project, but {reason}", remedy)
+        shared = {key: value for key, value in first.items() if key in _OF_CODE}
+        moved: dict[str, dict[str, Values]] = {}
+        if head not in self.queues and OTHER_TASKS not in first.get("sockets", {}):
+            shared = dict(declared.pop(head))  # it is no queue, so it stands for all of them
+            for name, keys in shared.pop("sockets", {}).items():
+                if own := self._task_socket(f"processors.{head}", name, keys):
+                    moved.setdefault(self._homes[own], {})[name] = keys
+        found = {}
+        for name in {**self.queues, **declared}:
+            values = declared.get(name, {})
+            start = {} if "source" in values and name != head else shared
+            sockets = moved.get(name, {}) | values.get("sockets", {})
+            found[name] = self._processor(
+                name, _override(start, values) if name != head else values, sockets
+            )
+        return found
+
+    def _processor(self, name: str, declared: Values, sockets: Values) -> Values:
+        found = self.queues.get(name) or self._other_queue(name, declared)
+        if name in self._pinned:
+            found = {key: value for key, value in found.items() if key not in _SIZES}
+        merged = dict(found["sockets"])
+        for socket, keys in sockets.items():
+            merged[socket] = self._socket(name, socket, keys, merged.get(socket))
+        values = _override(_override(found, self._keys), declared)
+        return values | {"sockets": merged, "source": self._keys.get("source", values["source"])}
+
+    def _other_queue(self, name: str, declared: Values) -> Values:
+        """Return the processor of a queue that only the recipe names."""
+        if OTHER_TASKS not in declared.get("sockets", {}):
+            near = self._notes.near(name, self.queues)
+            hint = f'; did you mean "{near}"?' if near else ""
+            self._application.warn(
+                f"no task is routed to {name}: it gets only those that are sent to this queue{hint}"
+            )
+        like = max(self.queues.values(), key=lambda values: "scale" in values)
+        return like | {"sockets": {OTHER_TASKS: like["sockets"][OTHER_TASKS]}}
+
+    def _socket(self, queue: str, name: str, keys: Values, found: Values | None) -> Values:
+        if found is None:
+            own = self._task_socket(f"processors.{queue}", name, keys)
+            home = self.queues[self._homes[own]]["sockets"][own] if own else {}
+            found = {key: value for key, value in home.items() if key in ("task", "rate")}
+            if own == name:
+                self._application.warn(
+                    f"{found['task']} is routed to {self._homes[own]}: {queue}.{name} gets only "
+                    "the calls that are sent to its queue"
+                )
+        replaced = TIMES if keys.keys() & TIMES else ()
+        return {key: value for key, value in found.items() if key not in replaced} | dict(keys)
+
+    def _task_socket(self, path: str, name: str, keys: Values) -> str:
+        """Return the socket that the application has for the task of a declared one; report if there is none."""
+        own = name if name in self._homes else name_of(keys.get("task", name))
+        if own not in self._homes:
+            message = f'the application has no task "{keys.get("task", name)}"'
+            self._notes.add(f"{path}.sockets.{name}", message, self._notes.hint(own, self._homes))
+        return own if own in self._homes else ""
+
+
+def _override(values: Values, other: Values) -> dict[str, Any]:
+    """Return the keys of a processor with others on top; variables and their files are added."""
+    replaced = _SIZES if other.keys() & _SIZES else ()
+    return {
+        **{key: value for key, value in values.items() if key not in replaced},
+        **other,
+        "env": {**values.get("env", {}), **other.get("env", {})},
+        "env_file": (*values.get("env_file", ()), *other.get("env_file", ())),
+    }

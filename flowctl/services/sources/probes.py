@@ -1,0 +1,133 @@
+"""Runs `portable/discovery.py` on the Python of a project, which need not be that of flowctl."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from msgspec import Struct
+
+import flowctl
+from flowctl import decoding
+from flowctl.errors import InvalidInput
+from flowctl.model.networks.source import Source
+from flowctl.text.formatting import printable
+
+_PROGRAM = Path(flowctl.__file__).parent.parent / "agentd" / "runtime" / "executor.py"
+"""It provides `flowctl.portable` as in an executor."""
+
+
+class Description(Struct, frozen=True, kw_only=True):
+    """The tasks of an application."""
+
+    network: str = ""
+    default: str = ""
+    """The processor of its default queue."""
+    concurrency: int = 0
+    """That of its settings; 0 if they have none."""
+    processors: dict[str, dict[str, Any]] = {}
+    """As in a recipe."""
+    warnings: list[str] = []
+
+
+class Report(Struct, frozen=True, kw_only=True):
+    """The outcome of importing an application. Paths are absolute."""
+
+    description: Description = Description()
+    python: str = ""
+    packages: list[str] = []
+    """The import path of the interpreter, without the standard library."""
+    variables: list[str] = []
+    """The environment variables that were looked up, set or not."""
+    modules: list[str] = []
+    opened: list[str] = []
+    databases: list[str] = []
+    """Files of SQLite."""
+    refusal: str = ""
+    error: str = ""
+    frames: list[tuple[str, int | None]] = []
+    missing: str = ""
+    """The module that was not found."""
+
+
+def probe(source: Source, environ: Mapping[str, str]) -> tuple[Report, str]:
+    """Return the report of the first interpreter that has the packages of an application, and that interpreter.
+
+    Raises:
+        InvalidInput: the application cannot be imported, or has no tasks.
+    """
+    folder, failed = Path(source.project, source.path), []
+    framework = "celery" if source.celery else "django"
+    if not folder.is_dir():
+        raise InvalidInput(f"there is no folder {folder}", remedy="correct `source`")
+    for python in dict.fromkeys(_interpreters(folder, Path(source.project or folder), framework)):
+        report = _run([python, "-B", str(_PROGRAM), "discover", framework], source, environ)
+        if not (report.missing or report.error or report.refusal):
+            return report, python
+        failed.append((report, python))
+        if not report.missing:
+            break
+    report, python = next((item for item in failed if item[0].missing != framework), failed[0])
+    raise _error(source.application, folder, report, python)
+
+
+def _interpreters(folder: Path, project: Path, framework: str) -> Iterator[str]:
+    """Yield the interpreters that may have the packages of a project, the most likely first."""
+    marks = [mark for top in (folder, project) for mark in sorted(top.glob("*/pyvenv.cfg"))]
+    active = filter(None, map(os.environ.get, ("VIRTUAL_ENV", "CONDA_PREFIX")))
+    program = shutil.which("django-admin" if framework == "django" else framework)
+    of_program = [Path(program).resolve().parent.parent] if program else []
+    for home in (*(mark.parent for mark in marks), *map(Path, active), *of_program):
+        if os.access(home / "bin" / "python", os.X_OK):
+            yield sys.executable if home == Path(sys.prefix) else str(home / "bin" / "python")
+    yield sys.executable
+
+
+def _run(command: list[str], source: Source, environ: Mapping[str, str]) -> Report:
+    # Files instead of pipes, which a process that the import starts would hold open.
+    with tempfile.NamedTemporaryFile() as report, tempfile.TemporaryFile() as output:
+        with subprocess.Popen(
+            [*command, source.application, report.name],
+            cwd=Path(source.project, source.path), env=environ, process_group=0,
+            stdin=subprocess.DEVNULL, stdout=output, stderr=output,
+        ) as process:  # fmt: skip
+            try:
+                os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+            finally:
+                with suppress(OSError):
+                    os.killpg(process.pid, signal.SIGKILL)
+        if text := report.read():
+            return decoding.decode(text, Report)
+        output.seek(max(0, output.seek(0, os.SEEK_END) - 500))
+        last = output.read().decode(errors="replace").strip().splitlines()[-1:]
+    return Report(error=": ".join([f"its process ended with status {process.returncode}", *last]))
+
+
+def _error(target: str, folder: Path, report: Report, python: str) -> InvalidInput:
+    if report.refusal:
+        message, _, remedy = printable(report.refusal).partition(": ")
+        return InvalidInput(message, remedy=remedy)
+    own = [
+        f" ({os.path.relpath(file)}:{line})"
+        for file, line in report.frames
+        if Path(file).is_relative_to(folder.resolve()) and "site-packages" not in file
+    ]
+    reason = printable(" ".join(report.error.split())) or f"{report.missing} is not installed"
+    remedy = ""
+    if f"{target.replace(':', '.')}.".startswith(f"{report.missing}.") and report.error:
+        remedy = f"correct the name, or the folder in which it is searched: {folder}"
+    elif report.missing:
+        remedy = (
+            f"install the packages of the project for {python}, or activate its virtual environment"
+        )
+    return InvalidInput(
+        f"cannot import {target}: {reason[:2000]}{''.join(own[-1:])}", remedy=remedy
+    )

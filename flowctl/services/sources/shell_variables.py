@@ -1,0 +1,69 @@
+"""Chooses the variables of a shell that an application needs; the workers of Celery inherit them all."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from flowctl.text.formatting import first_of
+
+_OF_SESSION = re.compile(
+    r"PATH|HOME|LANG(?:UAGE)?|TZ|TE?MP(?:DIR)?|USER(?:NAME)?|LOGNAME|SHELL|(?:OLD)?PWD|SHLVL|HOSTNAME"
+    r"|_.*|PS\d|MAIL|EDITOR|VISUAL|\w*PAGER|\w*DISPLAY|\w*COLOR\w*|COLUMNS|LINES|CI|(?:MAN|INFO)PATH"
+    r"|(?:LC|XDG|SSH|DBUS|GPG|GIT|UV|PIP|PIPENV|POETRY|PYENV|CONDA|NVM|PYTEST|COVERAGE|FLOWCTL|SUDO)_.*"
+    r"|(?:PYTHON|TERM|TMUX|LESS|VIRTUAL_ENV|MOTD|GNOME|VSCODE).*"
+)
+"""Variables that describe a machine, a terminal or a tool, and so must not reach other hosts."""
+_OF_FRAMEWORKS = ("DJANGO_", "CELERY_", "FLASK_", "DYNACONF_", "PG")
+"""Beginnings of names that are not looked up by their name, or not in Python."""
+_QUOTED = re.compile(rb"""["']([A-Za-z][A-Za-z0-9]*_(?=["'{])|[A-Z][A-Z0-9_]+(?=["'{]))""")
+_FIELD = re.compile(rb"^ +(\w+) *:", re.MULTILINE)
+_TEST = re.compile(r"/(?:tests?/|test_[^/]*$|conftest\.py)")
+_LIKELY = re.compile(r"URL|URI|DSN|HOST|KEY|SECRET|TOKEN|PASS|AWS_")
+
+
+def own(environ: Mapping[str, str]) -> list[str]:
+    """Return the names of the variables that may be meant for an application.
+
+    >>> own({"PATH": "/bin", "SSH_AUTH_SOCK": "/s", "SQL_HOST": "db", "BASH_FUNC_f%%": ""})
+    ['SQL_HOST']
+    """
+    names = (name for name in environ if name.isascii() and name.isidentifier())
+    return sorted(name for name in names if not _OF_SESSION.fullmatch(name))
+
+
+def mentioned(folder: str, files: Iterable[str]) -> set[str]:
+    """Return the names that Python files of a folder may look up; one that ends with `_` is a prefix."""
+    names = set[bytes]()
+    for file in files:
+        if file.endswith(".py") and not _TEST.search(file.removeprefix(folder)):
+            with suppress(OSError):
+                code = Path(file).read_bytes()
+                names.update(_QUOTED.findall(code))
+                names.update(_FIELD.findall(code) if b"BaseSettings" in code else ())
+    return {name.decode().upper() for name in names}
+
+
+def used(names: Iterable[str], looked_up: Collection[str]) -> list[str]:
+    """Return the names that an application looks up.
+
+    >>> used(["SQL_HOST", "APP_DEBUG", "PGHOST", "GITHUB_TOKEN"], {"SQL_HOST", "APP_"})
+    ['SQL_HOST', 'APP_DEBUG', 'PGHOST']
+    """
+    prefixes = (*_OF_FRAMEWORKS, *(name for name in looked_up if name.endswith("_")))
+    return [name for name in names if name in looked_up or name.startswith(prefixes)]
+
+
+def sentence(passed: list[str], others: Iterable[str]) -> str:
+    """Return which variables tasks get and lack; empty if the shell has none.
+
+    >>> sentence(["SQL_HOST"], ["A", "AWS_PROFILE"])
+    'of the variables of this shell, tasks get SQL_HOST, but not AWS_PROFILE, A; a recipe with `env_file` chooses them'
+    """
+    lacking = first_of(sorted(others, key=lambda name: not _LIKELY.search(name)))
+    got = f"of the variables of this shell, tasks get {first_of(passed, 20) or 'none'}"
+    if lacking:
+        return f"{got}, {'but ' * bool(passed)}not {lacking}; a recipe with `env_file` chooses them"
+    return got if passed else ""
