@@ -20,6 +20,7 @@ from agentd.worker.call.joins import is_gathered
 from agentd.worker.commit.batches import CommitterCallbacks, commit_of, unrun_commits
 from agentd.worker.commit.committer import Committer
 from agentd.worker.commit.long_calls import CLAIMED_AFTER, LongCalls
+from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.batch_manager import BatchManager
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks
 from agentd.worker.executors.executor_setup import (
@@ -89,8 +90,9 @@ class Worker:
         """The window of the executors from which the prefetch was last derived."""
         self._has_timeouts, self._partitions = False, PartitionIntake()
         callbacks = ExecutorCallbacks(
-            self._on_ended, self._on_returned, self._on_ready, self._on_broken, self._on_yielded
-        )
+            self._on_ended, self._on_returned, self._on_ready, self._on_broken,
+            self._on_yielded, self._on_requested,
+        )  # fmt: skip
         self._executors = BatchManager(self._selector, self._make_executor, callbacks, self._clock)
         self._code = LoadedCode(self._executors.pool, identity.status, self._clock)
         self._triage = Triage(identity, self._clock, control.has_accounts)
@@ -415,6 +417,9 @@ class Worker:
 
     def _on_yielded(self, item: ActiveCall) -> None:
         self._values.pass_on_yielded(item, partial(self._committer.stream, item))
+
+    def _on_requested(self, request: CallRequest) -> None:
+        self._committer.request(request._replace(answer=self._inbox.callback_for(request.answer)))
 
     def _on_returned(self, items: Sequence[ActiveCall]) -> None:
         self._admission.put_back(items)

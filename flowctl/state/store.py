@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from flowctl.state.calls.partitions import Partitions
     from flowctl.state.calls.retried_calls import RetriedCalls
     from flowctl.state.calls.streams import Streams
+    from flowctl.state.calls.task_entries import TaskEntries
     from flowctl.state.calls.timers import Timers
     from flowctl.state.calls.unrun_calls import UnrunCalls
     from flowctl.state.calls.waits import Waits
@@ -111,6 +112,8 @@ class Traffic:
     """Decisions about the calls that approvals hold."""
     streams: Streams = _repository("calls.streams", "Streams")
     """Values that streams have passed on."""
+    entries: TaskEntries = _repository("calls.task_entries", "TaskEntries")
+    """What the result backend for Celery stores beside the records of calls."""
     waits: Waits = _repository("calls.waits", "Waits")
     """One view of held calls, values in joins and timers."""
     owners: CallOwners = _repository("calls.call_owners", "CallOwners")

@@ -27,6 +27,7 @@ from agentd.worker.commit.held_calls import HeldCallFeed
 from agentd.worker.commit.outputs import OutputBatch, Outputs
 from agentd.worker.commit.recording import record
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
+from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
 from agentd.worker.commit.streams import QueueWatch, commit_values, end_stream
 from agentd.worker.commit.timers import TimerThread
@@ -72,6 +73,7 @@ class Committer:
         self._held = HeldCallFeed(control, worker, callbacks.run_taken, callbacks.set_intake)
         self.queue_watch = QueueWatch(control, callbacks.resume, callbacks.hold)
         handlers = (
+            self._serve,
             self._commit_values,
             self._held.set_demand,
             self._held.give_back,
@@ -131,6 +133,10 @@ class Committer:
     def stream(self, item: ActiveCall) -> None:
         """Record and send the values that this call has yielded."""
         self._queue.add(self._commit_values, [item])
+
+    def request(self, request: CallRequest) -> None:
+        """Answer the request of a running call, before its outcome is recorded."""
+        self._queue.add(self._serve, [request])
 
     def wake(self) -> None:
         """Call `tick` now, because something changed."""
@@ -288,6 +294,12 @@ class Committer:
         batch = OutputBatch([], self._without_timers(done.outgoing), streams=done.calls)
         batch.on_confirmed = partial(self.queue_watch.add, done.credits)
         self._outputs.publish(batch)
+
+    def _serve(self, requests: list[CallRequest]) -> None:
+        def publish(outgoing: list[Outgoing]) -> None:
+            self._outputs.publish(OutputBatch([], self._without_timers(outgoing)))
+
+        serve(Serving(self._control, publish), requests)
 
     def _without_timers(self, committed: list[Outgoing]) -> list[Outgoing]:
         """Return the messages to publish now; the commit has stored those with a delay as timers."""
