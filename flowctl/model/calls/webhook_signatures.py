@@ -58,6 +58,12 @@ def verify(
         )
 
 
+def with_standard_names(headers: Headers) -> Headers:
+    """Return headers in which those of Svix also have the names of Standard Webhooks."""
+    names = [name for name in headers if name.startswith("svix-")]
+    return {**{name.replace("svix", "webhook", 1): headers[name] for name in names}, **headers}
+
+
 def challenge_response(secret: str, challenge: str) -> str:
     """Return the answer to the endpoint verification of Standard Webhooks.
 
@@ -84,6 +90,7 @@ def _claim(scheme: Scheme, headers: Headers) -> _Claim:
     if scheme is Scheme.SLACK:
         items, time = [header("X-Slack-Signature")], header("X-Slack-Request-Timestamp")
         return _Claim(_values(items, "v0="), f"v0:{time}:", time)
+    headers = with_standard_names(headers)
     items, time = header("webhook-signature").split(), header("webhook-timestamp")
     return _Claim(_values(items, "v1,"), f"{header('webhook-id')}.{time}.", time)
 

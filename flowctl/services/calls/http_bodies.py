@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import binascii
 import codecs
 import gzip
 import io
@@ -115,7 +116,9 @@ def _kind(content_type: str) -> str:
 
 def _parameter(headers: MimeHeaders, name: str, header: str = "content-type") -> str:
     try:
-        return collapse_rfc2231_value(headers.get_param(name, "", header))
+        found = [value for key, value in headers.get_params([], header) if key.lower() == name]
+        # `filename*` is a tuple; senders put a substitute in ASCII before it.
+        return collapse_rfc2231_value(max(found, key=lambda v: isinstance(v, tuple), default=""))
     except (ValueError, TypeError) as error:
         raise InvalidInput(f"invalid {name} in the header {header}") from error
 
@@ -183,13 +186,28 @@ def _parts(body: bytes, boundary: str) -> Iterator[tuple[str, object]]:
         headers = HeaderParser().parsestr(
             head.lstrip().decode(errors="replace") if is_valid else ""
         )
-        if not (name := _parameter(headers, "name", "content-disposition")):
-            raise InvalidInput("a field of the form has no name", remedy="see RFC 7578")
-        kind = headers.get_content_type()
         is_file = headers.get_param("filename", None, "content-disposition") is not None
+        name = _parameter(headers, "name", "content-disposition") or ("file" if is_file else "")
+        if not name:
+            raise InvalidInput("a field of the form has no name", remedy="see RFC 7578")
+        kind, content = headers.get_content_type(), _decoded(content, headers)
         if not is_file and (kind.startswith("text/") or kind.endswith(("json", "xml"))):
             yield name, _text(content, _parameter(headers, "charset"))
             continue
         filename = _parameter(headers, "filename", "content-disposition")
         text = base64.b64encode(content).decode()
         yield name, {"filename": filename, "content_type": kind, "content": text}
+
+
+def _decoded(content: bytes, headers: MimeHeaders) -> bytes:
+    """Return a field without its `Content-Transfer-Encoding`, which libraries for mail add."""
+    encoding = headers.get("content-transfer-encoding", "").strip().lower()
+    if encoding == "quoted-printable":
+        return binascii.a2b_qp(content)
+    if encoding != "base64":
+        return content
+    try:
+        return base64.b64decode(content.translate(None, b" \t\r\n"), validate=True)
+    except binascii.Error as error:
+        remedy = "encode it, or omit Content-Transfer-Encoding"
+        raise InvalidInput("a field of the form is not valid base64", remedy=remedy) from error

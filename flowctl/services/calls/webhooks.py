@@ -108,6 +108,8 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
     scheme = webhook.signature
     if scheme is Scheme.GITHUB and headers.get("x-github-event") == "ping":
         return Verification("pong")
+    if scheme is Scheme.STANDARD:
+        headers = webhook_signatures.with_standard_names(headers)
     source = webhook.delivery_id or _DELIVERY_IDS[scheme]
     value = raw = calls.bytes_payload(body)
     if not webhook.raw or source.startswith(".") or scheme is Scheme.SLACK:

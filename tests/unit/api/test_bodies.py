@@ -55,6 +55,22 @@ def test_an_upload_keeps_every_byte() -> None:
 
 
 @pytest.mark.parametrize(
+    ("head", "content", "filename"),
+    [
+        ("filename=a", "hi", "a"),
+        ("name=file; filename=Marz; filename*=utf-8''M%C3%A4rz", "hi", "März"),
+        ("name=file; filename=a\r\nContent-Transfer-Encoding: Base64", "aG\r\nk=", "a"),
+        ("name=file; filename=a\r\nContent-Transfer-Encoding: quoted-printable", "h=69", "a"),
+    ],
+)
+def test_uploads_of_other_libraries_are_read(head: str, content: str, filename: str) -> None:
+    body = f"--b\r\nContent-Disposition: form-data; {head}\r\n\r\n{content}\r\n--b--".encode()
+    assert json.loads(payload_of(body, f"{MULTIPART}; boundary=b").body) == {
+        "file": {"filename": filename, "content_type": "text/plain", "content": "aGk="}
+    }
+
+
+@pytest.mark.parametrize(
     ("body", "kind", "error", "text"),
     [
         (b"a=%E4", FORM, InvalidInput, "not UTF-8"),
@@ -65,6 +81,12 @@ def test_an_upload_keeps_every_byte() -> None:
         (b"+2AA-", "text/plain; charset=utf-7", InvalidInput, "not utf-7"),
         (b"--b\r\n\r\nx", f"{MULTIPART}; boundary=b", InvalidInput, "does not end"),
         (b"--b\r\n\r\nx\r\n--b--", f"{MULTIPART}; boundary=b", InvalidInput, "no name"),
+        (
+            b"--b\r\nContent-Disposition: form-data; name=a\r\nContent-Transfer-Encoding: base64\r\n\r\n!\r\n--b--",
+            f"{MULTIPART}; boundary=b",
+            InvalidInput,
+            "not valid base64",
+        ),
         (b"--\r\n----", MULTIPART, InvalidInput, "boundary"),
     ],
     ids=lambda value: str(value)[:30],
