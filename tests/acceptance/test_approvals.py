@@ -134,17 +134,19 @@ def test_a_timeout_requests_again_and_then_fails(office: Office) -> None:
 
 def test_a_token_needs_the_right(office: Office) -> None:
     call, api = office.submit("flight")["id"], office.api
-    viewer, operator = (
+    viewer, approver = (
         office.cluster.flowctl("token", "add", role, "--role", role).strip()
-        for role in ("viewer", "operator")
+        for role in ("viewer", "approver")
     )
     assert call in api("GET", "/v1/approvals", viewer).text
     place = f"/v1/approvals/{call}/reject"
     assert [api("POST", place, token).status_code for token in ("", viewer)] == [401, 403]
-    assert api("POST", place, operator, json={"comment": 1}).status_code == 400
-    assert api("POST", place, operator, json={"comment": "too far"}).status_code == 204
-    assert api("POST", place, operator).status_code == 409
-    assert office.wait_for("decline", "flight")["by"] == "operator (token)"
+    assert api("POST", place, approver, json={"comment": 1}).status_code == 400
+    assert api("POST", place, approver, json={"comment": "too far"}).status_code == 204
+    assert api("POST", place, approver).status_code == 409
+    assert office.wait_for("decline", "flight")["by"] == "approver (token)"
+    pay = "/v1/networks/expenses/sockets/office.pay"
+    assert api("POST", pay, approver, json=1).status_code == 403
 
 
 def test_a_link_decides_once_and_is_on_no_record(office: Office) -> None:

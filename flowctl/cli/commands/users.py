@@ -75,7 +75,7 @@ def add(
         Role | None,
         typer.Option(
             "--role",
-            help="viewer (default) reads; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything; caller only calls the sockets of --socket and reads their results; metrics only reads measurements; agent, scheduler and api are for daemons.",
+            help="viewer (default) reads; approver also decides approvals; operator also calls sockets, starts, stops and scales; developer also changes recipes; admin may do everything; caller only calls the sockets of --socket and reads their results; metrics only reads measurements; agent, scheduler and api are for daemons.",
         ),
     ] = None,
     socket: CallerSockets = None,

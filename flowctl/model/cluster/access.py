@@ -29,6 +29,7 @@ class Role(StrEnum):
     """A set of rights."""
 
     VIEWER = "viewer"
+    APPROVER = "approver"
     OPERATOR = "operator"
     DEVELOPER = "developer"
     ADMIN = "admin"
@@ -52,6 +53,7 @@ LIMITED = frozenset({Role.CALLER, Role.METRICS})
 
 RIGHTS: dict[Role, frozenset[Right]] = {
     Role.VIEWER: frozenset({Right.READ}),
+    Role.APPROVER: frozenset({Right.READ, Right.APPROVE}),
     Role.OPERATOR: frozenset({Right.READ, Right.SEND, Right.APPROVE, Right.OPERATE}),
     Role.DEVELOPER: frozenset(
         {Right.READ, Right.SEND, Right.APPROVE, Right.OPERATE, Right.DEVELOP}
