@@ -35,6 +35,8 @@ class ScalingHistory(Struct, frozen=True):
 def needed_concurrency(scale: Scale, demand: Demand) -> int:
     """Return the concurrency for this demand, within the bounds."""
     waiting = demand.ready // max(1, scale.queue) + 1 if demand.ready else 0
+    if scale.queue == 1:  # no message waits for a running call
+        waiting = max(waiting, demand.ready + demand.busy)
     held = 1 if demand.unacked else 0
     # An executor costs the same however many of its calls are used.
     executors = executors_for(max(waiting, held, demand.busy), demand.calls_per_executor)

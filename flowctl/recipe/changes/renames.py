@@ -1,4 +1,4 @@
-"""Renamed plugs, whose messages move to the queue of the new name."""
+"""Renamed plugs and rerouted tasks, whose messages move to the queue of the new name."""
 
 from __future__ import annotations
 
@@ -6,8 +6,9 @@ from collections import defaultdict
 
 from msgspec import structs
 
-from flowctl.model.networks.flow import NetworkSpec, PlugSpec
+from flowctl.model.networks.flow import NetworkSpec, PlugSpec, SocketSpec
 from flowctl.model.networks.naming import leaves_network, plug_name
+from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.recipe.changes.diff import Action, Changes
 
 
@@ -16,7 +17,7 @@ def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
 
     Plugs that gather, or whose target waits for all plugs, are left out: values are matched by the name
     of the plug, so those from before and after the change would never meet. Plugs into other networks have no
-    queue.
+    queue. The socket of an application's task that moves to another processor counts as renamed too.
     """
     meeting = {
         f"{processor.name}.{socket.name}"
@@ -24,10 +25,25 @@ def renames(changes: Changes, target: NetworkSpec) -> dict[str, str]:
         for socket in processor.sockets
         if socket.wait_all
     }
-    return {
+    return _rerouted(changes, target) | {
         plug_name(old): plug_name(new)
         for old, new in _replaced_plugs(changes)
         if not old.gather and old.target not in meeting and not leaves_network(old)
+    }
+
+
+def _rerouted(changes: Changes, target: NetworkSpec) -> dict[str, str]:
+    homes = {
+        (socket.name, socket.task): f"{processor.name}.{socket.name}"
+        for processor in target.processors
+        for socket in processor.sockets
+        if processor.source.application and socket.name != OTHER_TASKS
+    }
+    removed = ((change.name, change.before) for change in changes.of("socket", "remove"))
+    return {
+        name: homes[old.name, old.task]
+        for name, old in removed
+        if isinstance(old, SocketSpec) and (old.name, old.task) in homes
     }
 
 

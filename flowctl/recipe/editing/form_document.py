@@ -164,4 +164,7 @@ def _of_one_variant(kind: Variants, values: Values, name: str) -> Values:
     chosen = next((record for first, record in kind.records if first in values), None)
     if chosen is None or chosen.find(name) is None:
         chosen = records.get(name)
-    return {key: value for key, value in values.items() if chosen is None or chosen.find(key)}
+    if chosen is None:
+        return values
+    others = {*chosen.either} - {name} if name in chosen.either else ()
+    return {key: value for key, value in values.items() if chosen.find(key) and key not in others}

@@ -9,16 +9,19 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+from msgspec.structs import replace
+
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.portable.celery.names import OTHER_TASKS, name_of
 from flowctl.recipe.load.build import TIMES, Values, build
-from flowctl.recipe.load.read import read
+from flowctl.recipe.load.read import plain_value, read
 from flowctl.recipe.syntax.diagnostics import Notes
-from flowctl.recipe.syntax.document import tree_of
+from flowctl.recipe.syntax.document import MappingNode, Node, tree_of
 from flowctl.recipe.syntax.schema import PROCESSOR
 
 _OF_CODE = frozenset({"source", "requirements", "env", "env_file", "python", "container", "run_as"})
 """The keys that all queues take from the processor that names their application."""
+_KEYS = frozenset({"celery", "django"})
 _SIZES = frozenset({"concurrency", "scale"})
 _EVERY_QUEUE = ""
 """The name under which the `source` at the top of a recipe is handled."""
@@ -36,7 +39,34 @@ class Application:
     """Why it cannot run in a copy of its directory."""
 
 
-Discover = Callable[[ProcessorSpec], Application]
+Discover = Callable[[ProcessorSpec], Application | None]
+"""Imports the application of a processor; None leaves it as it is declared."""
+
+
+def with_socket_names(document: Node) -> Node:
+    """Return a document in which the sockets of applications have their names, where it has those of tasks."""
+    recipe = plain_value(document) if isinstance(document, MappingNode) else {}
+    processors = recipe.get("processors")
+    owners = [recipe, *(processors.values() if isinstance(processors, dict) else ())]
+    sources = (owner.get("source") for owner in owners if isinstance(owner, dict))
+    if not any(isinstance(source, dict) and source.keys() & _KEYS for source in sources):
+        return document
+    return _renamed(document, ("processors", None, "sockets"))
+
+
+def _renamed(node: Node, path: tuple[str | None, ...]) -> Node:
+    if not isinstance(node, MappingNode):
+        return node
+    entries = (
+        replace(
+            entry,
+            value=_renamed(entry.value, path[1:]) if path[0] in (None, entry.key) else entry.value,
+        )
+        if path
+        else replace(entry, key=name_of(entry.key))
+        for entry in node.entries
+    )
+    return replace(node, entries=tuple(entries))
 
 
 def with_applications(
@@ -60,8 +90,8 @@ def with_applications(
         own = [name for name in heads if given[name]["source"] == source]
         heads = [name for name in heads if name not in own]
         alone = build({**recipe, "processors": {own[0]: given[own[0]]}}, folder, Notes())
-        if discover and not notes.problems:
-            found = _Merge(recipe, discover(alone.spec.processors[0]), notes)
+        if discover and not notes.problems and (application := discover(alone.spec.processors[0])):
+            found = _Merge(recipe, application, notes)
             names = [name for name in refining if name in found.queues or not heads]
             made = found.processors({name: given.pop(name) for name in [*own, *names]})
         else:
@@ -78,7 +108,7 @@ def with_applications(
 
 def _is_open(values: Values) -> bool:
     source = values.get("source", {})
-    return bool(source.keys() & {"celery", "django"}) and "snapshot" not in source
+    return bool(source.keys() & _KEYS) and "snapshot" not in source
 
 
 class _Merge:

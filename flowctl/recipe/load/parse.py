@@ -16,7 +16,7 @@ from msgspec import structs
 
 from flowctl.errors import NotText, Problem, RecipeError
 from flowctl.model.networks.flow import NetworkSpec
-from flowctl.recipe.load.applications import Discover, with_applications
+from flowctl.recipe.load.applications import Discover, with_applications, with_socket_names
 from flowctl.recipe.load.build import build, in_order
 from flowctl.recipe.load.check import check
 from flowctl.recipe.load.embedding import Networks, expand_networks
@@ -117,7 +117,7 @@ def build_checked(
     discover: Discover | None = None,
 ) -> NetworkSpec | None:
     """Return the network of a document; add its problems to `notes`."""
-    values = read_by(RECIPE, with_variables(node, notes), "", notes)
+    values = read_by(RECIPE, with_socket_names(with_variables(node, notes)), "", notes)
     if values is None:
         return None
     values = with_applications(values, folder, notes, discover)

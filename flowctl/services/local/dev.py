@@ -39,6 +39,7 @@ from flowctl.text.formatting import first_of
 _PAUSE, _LONGEST_PAUSE = 0.1, 0.5
 """Seconds between two looks at the files; large projects get the longer one."""
 _OF_EDITORS = re.compile(r"\.#.*|#.*#|.*~|\..*\.sw.|4913|.*___jb_\w+___")
+_DATABASE = re.compile(r".*\.sqlite3?(?:-\w+)?")
 _Stamps = dict[str, tuple[int, ...]]
 
 
@@ -132,7 +133,7 @@ def _stamps(found: dict[str, os.stat_result], others: Iterable[Path]) -> _Stamps
     return {
         path: (status.st_ino, status.st_size, status.st_mtime_ns, status.st_mode)
         for path, status in found.items()
-        if not _OF_EDITORS.fullmatch(path.rpartition("/")[2])
+        if not _OF_EDITORS.fullmatch(path.rpartition("/")[2]) and not _DATABASE.fullmatch(path)
     }
 
 

@@ -101,10 +101,10 @@ def find(folder: Path) -> Found:
     found = list(_apps(project_around(folder))) or [
         Found(file.name, folder)
         for file in sorted(folder.glob("*.y*ml"))
-        if re.search(r"^processors:", source_text(str(file)) or "", re.MULTILINE)
+        if re.search(r"^(?:processors|source):", source_text(str(file)) or "", re.MULTILINE)
     ]
     if not found:
-        remedy = "flowctl init writes one; or name it: flowctl dev shop.tasks:app"
+        remedy = "flowctl init writes one; or name it: flowctl dev shop.tasks:app, or --celery shop"
         raise InvalidInput(f"no App and no recipe in {folder}", remedy=remedy)
     if len(found) > 1:
         raise InvalidInput(

@@ -19,6 +19,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.networks.naming import nearest
 from flowctl.portable import sending
 from flowctl.portable.app import App
+from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
 
@@ -58,7 +59,7 @@ def _application(framework: str, target: str, *, is_private: bool) -> Recipe:
 
     project, discovery = (
         project_around(Path.cwd()),
-        Discovery(may_choose=True, is_private=is_private),
+        Discovery(usable_cores(), may_choose=True, is_private=is_private),
     )
     inner = str(Path.cwd().relative_to(project))
     source = {"project": ".", **({} if inner == "." else {"path": inner}), framework: target}
@@ -84,6 +85,8 @@ def load(place: str) -> Recipe:
         found = getattr(module, name, None)
         if isinstance(found, App | type):
             return recipe(found)
+    if any(kind.__module__ == "celery.app.base" for kind in type(found).__mro__):
+        raise InvalidInput(f"{place} is a Celery application", remedy=f"write --celery {place}")
     apps = [key for key, value in vars(module).items() if isinstance(value, App)]
     classes = [key for key, value in vars(module).items() if isinstance(value, type)]
     near = nearest(name, apps + classes) or next(iter(apps), "")

@@ -19,6 +19,7 @@ from flowctl.errors import (
     NotText,
     Problem,
     RecipeError,
+    Refused,
     TooLarge,
 )
 from flowctl.model.cluster.access import Right
@@ -121,7 +122,7 @@ def _complete(text: str, source: str, folder: Path) -> Recipe:
         return parse_recipe(text, source, folder)
     from flowctl.services.sources.applications import Discovery
 
-    discovery = Discovery()
+    discovery = Discovery(usable_cores())
     return with_findings(parse_recipe(text, source, folder, discovery.find), discovery)
 
 
@@ -290,6 +291,7 @@ def plan(
         Refused: the code of a processor does not exist.
     """
     found, revision = since or _present(control, recipe.spec.name)
+    recipe = _with_new_applications(control, recipe, found, origin)
     code = PlannedCode(control, origin, source_text)
     projects = ProjectCode(control, recipe.spec, recipe.blobs)
     spec, notes = code.fix(recipe.spec, found, projects), list[str]()
@@ -319,6 +321,29 @@ def plan(
         warnings=(*recipe.warnings, *code.warnings, *projects.warnings, *files.warnings, *notes),
         env_files=files,
     )
+
+
+def _with_new_applications(
+    control: Control, recipe: Recipe, present: NetworkSpec | None, origin: Origin
+) -> Recipe:
+    """Find the tasks of the applications that a form, an edit or a program has named."""
+    was = {item.name: item.source.application for item in present.processors} if present else {}
+    names = [
+        item.name
+        for item in recipe.spec.processors
+        if item.source.application and not was.get(item.name)
+        if not item.sockets or (origin is Origin.EDIT and item.name in was)
+    ]
+    if not names:
+        return recipe
+    if control.is_remote:
+        remedy = "use flowctl apply"
+        raise Refused("an application cannot be imported from this cockpit", remedy=remedy)
+    from flowctl.services.sources.applications import Discovery
+
+    discovery = Discovery(usable_cores())
+    spec = discovery.complete(recipe.spec, names)
+    return with_findings(msgspec.structs.replace(recipe, spec=spec), discovery)
 
 
 def with_affected(control: Control, planned: Plan) -> Plan:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import platform
 import re
 import sys
 from collections.abc import Collection, Iterable
@@ -12,11 +11,14 @@ from itertools import islice
 from pathlib import Path
 from typing import Any
 
-from flowctl.model.networks.flow import ProcessorSpec
+from msgspec.structs import replace
+
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source
 from flowctl.model.networks.secret import SHELL_SECRET
 from flowctl.model.networks.snapshots import MAX_FILES
 from flowctl.recipe.load.applications import Application
-from flowctl.services.hosts.host_limits import usable_cores
+from flowctl.recipe.load.dump import recipe_values
+from flowctl.recipe.load.validate import from_values
 from flowctl.services.sources import env_files, shell_variables
 from flowctl.services.sources.probes import Description, Report, probe
 from flowctl.services.sources.project_files import file_statuses
@@ -31,7 +33,8 @@ _COOLDOWN = "5m"
 class Discovery:
     """Imports the applications of one recipe, and collects what its plan needs to know."""
 
-    def __init__(self, *, may_choose: bool = False, is_private: bool = False) -> None:
+    def __init__(self, cores: int, *, may_choose: bool = False, is_private: bool = False) -> None:
+        self._cores = cores
         self._may_choose = may_choose
         """Whether no recipe names the kind of source, so that the code may run in its directory."""
         self._is_private = is_private
@@ -49,72 +52,105 @@ class Discovery:
         """
         source, given = spec.source, _given_variables(spec)
         shell = [name for name in shell_variables.own(os.environ) if name not in given]
-        inherits = not spec.env_file
-        hidden = {*(() if inherits else shell), *filter(_is_of_flowctl, os.environ)}
-        environ = {name: value for name, value in os.environ.items() if name not in hidden}
-        report, python = probe(source, environ | given)
-        root = str(Path(source.project or source.path).resolve())
-        uploaded = _files(root, source.exclude)
+        hidden = {*(shell if spec.env_file else ()), *filter(_is_of_flowctl, os.environ)}
+        environ = {name: value for name, value in os.environ.items() if name not in hidden} | given
+        report, python = probe(source, environ)
+        root = Path(source.project or source.path).resolve()
+        uploaded = _files(str(root), source.exclude)
         self.network = report.description.network
         self.warnings += map(printable, report.description.warnings)
-        keys, refusal = self._place(spec, report, python, uploaded) if source.project else ({}, "")
-        looked_up = {*report.variables, *shell_variables.mentioned(root, uploaded)}
-        used = shell_variables.used(shell, looked_up)
-        if inherits:
-            self._inherit(keys, shell if self._is_private else used, shell)
-            self.unset |= looked_up - environ.keys() - given.keys()
-        elif used:
-            self.warnings.append(
-                f"{source.application} uses variables that this shell has, but its tasks do not "
-                f"get: {first_of(used, 20)}; add them to `env` or `env_file`"
-            )
-        return Application(_processors(report.description), keys, self.warnings.append, refusal)
-
-    def _inherit(self, keys: dict[str, Any], passed: list[str], shell: Iterable[str]) -> None:
-        if passed:
+        reason = _local_reason(root, report, uploaded) if source.project else ""
+        if not source.project or (self._may_choose and (reason or self._is_private)):
+            keys, reason = self._in_place(source, report, python, reason), ""
+        else:
+            keys = self._for_copy(spec, root, sorted({*report.opened} - uploaded))
+        if report.python != "{}.{}".format(*sys.version_info) and not spec.container.image:
+            keys["python"] = report.python
+        looked_up = {*report.variables, *shell_variables.mentioned(str(root), uploaded)}
+        if not (spec.env_file or self._is_private):
+            self.unset |= looked_up - environ.keys()
+        if passed := self._passed(spec, shell, shell_variables.used(shell, looked_up)):
             keys.setdefault("env_file", []).append({"shell": passed, "secret": SHELL_SECRET})
-        if not self._is_private:
-            self.warnings += filter(
-                None, [shell_variables.sentence(passed, sorted({*shell} - {*passed}))]
-            )
+        processors = _processors(report.description, min(self._cores, MOST_BY_CORES))
+        return Application(processors, keys, self.warnings.append, reason)
 
-    def _place(
-        self, spec: ProcessorSpec, report: Report, python: str, uploaded: Collection[str]
-    ) -> tuple[dict[str, Any], str]:
-        """Return the keys with which executors find what the import has used, or why they cannot."""
-        source, root = spec.source, Path(spec.source.project).resolve()
-        is_other = report.python != ".".join(platform.python_version_tuple()[:2])
-        keys: dict[str, Any] = (
-            {"python": report.python} if is_other and not spec.container.image else {}
-        )
-        reason = _local_reason(root, report, uploaded)
-        if self._may_choose and (reason or self._is_private):
-            folder = Path(source.project, source.path)
-            framework = "celery" if source.celery else "django"
-            keys["source"] = {"path": str(folder), framework: source.application}
-            paths = [
-                *filter(Path.is_dir, [folder / "src"]),
-                *report.packages * (python != sys.executable),
-            ]
-            keys["env"] = {"PYTHONPATH": os.pathsep.join(map(str, paths))} if paths else {}
-            if not self._is_private:
-                self.warnings.append(
-                    f"{reason}, so the tasks run in {folder} with the packages installed there, "
-                    "and only on this host"
-                )
-            return keys, ""
-        known = {os.path.realpath(file.path) for file in spec.env_file}
-        opened = sorted({*report.opened} - {*uploaded} - known)
-        dotenv = [
-            file for file in opened if _DOTENV.fullmatch(Path(file).name) and not spec.env_file
-        ]
-        if lacking := _inside(root, {*opened} - {*dotenv}):
+    def complete(self, spec: NetworkSpec, names: Collection[str]) -> NetworkSpec:
+        """Return a network in which these processors are replaced with those of their applications.
+
+        Raises:
+            RecipeError: the result is invalid.
+        """
+        values = recipe_values(spec)
+        for name in names:
+            values["processors"][name].pop("sockets", None)
+            values["processors"][name]["source"].pop("snapshot", None)
+        sources = {item.source.application for item in spec.processors if item.name in names}
+
+        def find(found: ProcessorSpec) -> Application | None:
+            return self.find(found) if found.source.application in sources else None
+
+        made = from_values(values, source=f"network {spec.name}", discover=find)
+        return replace(made, comments=spec.comments)
+
+    def _passed(self, spec: ProcessorSpec, shell: list[str], used: list[str]) -> list[str]:
+        """Return the variables of the shell that tasks get, and report them."""
+        if self._is_private:
+            return shell
+        if not spec.env_file:
+            self.warnings += filter(None, [shell_variables.sentence(used, shell)])
+            return used
+        if used:
             self.warnings.append(
-                f"{source.application} reads files that are not uploaded: {first_of(lacking)}"
+                f"{spec.source.application} uses variables that this shell has, but its tasks do "
+                f"not get: {first_of(used, 20)}; add them to `env` or `env_file`"
             )
-        names = [f"env-file{f'-{number}' * (number > 1)}" for number in range(1, len(dotenv) + 1)]
-        files = [{"path": file, "secret": name} for file, name in zip(dotenv, names, strict=True)]
-        return keys | {"env_file": files}, reason
+        return []
+
+    def _in_place(self, source: Source, report: Report, python: str, reason: str) -> dict[str, Any]:
+        """Return the keys with which executors use the directory and the packages that the import used."""
+        folder = Path(source.project, source.path)
+        if reason and not self._is_private:
+            self.warnings.append(
+                f"{reason}, so the tasks run in {folder} with the packages installed here, "
+                "and only on this host"
+            )
+        paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
+        paths += _named_paths() if python == sys.executable else report.packages
+        framework = "celery" if source.celery else "django"
+        return {
+            "source": {"path": str(folder), framework: source.application},
+            **_import_path(paths),
+        }
+
+    def _for_copy(self, spec: ProcessorSpec, root: Path, left_out: list[str]) -> dict[str, Any]:
+        """Return the keys that replace the files which the import has read, and a copy of the project lacks."""
+        known = {os.path.realpath(file.path) for file in spec.env_file}
+        dotenv = [file for file in left_out if _DOTENV.fullmatch(Path(file).name) and not known]
+        if lacking := _inside(root, {*left_out} - {*dotenv} - known):
+            self.warnings.append(
+                f"{spec.source.application} reads files that are not uploaded: {first_of(lacking)}"
+            )
+        files = [
+            {"path": file, "secret": f"env-file-{number}".removesuffix("-1")}
+            for number, file in enumerate(dotenv, 1)
+        ]
+        start = root / spec.source.path
+        inner = (
+            path for path in _named_paths() if Path(start, path).resolve().is_relative_to(root)
+        )
+        return {
+            "env_file": files,
+            **_import_path(os.path.relpath(start / path, start) for path in inner),
+        }
+
+
+def _named_paths() -> list[str]:
+    return [*filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))]
+
+
+def _import_path(folders: Iterable[str]) -> dict[str, Any]:
+    path = os.pathsep.join(folders)
+    return {"env": {"PYTHONPATH": path}} if path else {}
 
 
 def _is_of_flowctl(name: str) -> bool:
@@ -160,9 +196,9 @@ def _local_reason(root: Path, report: Report, uploaded: Collection[str]) -> str:
     return ""
 
 
-def _processors(found: Description) -> dict[str, dict[str, Any]]:
+def _processors(found: Description, by_cores: int) -> dict[str, dict[str, Any]]:
     """Return the processors with their concurrency; only the default queue has processes while it is idle."""
-    most = found.concurrency or min(usable_cores(), MOST_BY_CORES)
+    most = found.concurrency or by_cores
     on_demand = {"scale": {"min": 0, "max": most, "queue": 1, "cooldown": _COOLDOWN}}
     return {
         name: ({"concurrency": most} if name == found.default else on_demand) | keys

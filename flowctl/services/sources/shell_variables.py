@@ -56,12 +56,13 @@ def used(names: Iterable[str], looked_up: Collection[str]) -> list[str]:
     return [name for name in names if name in looked_up or name.startswith(prefixes)]
 
 
-def sentence(passed: list[str], others: Iterable[str]) -> str:
+def sentence(passed: list[str], shell: Iterable[str]) -> str:
     """Return which variables tasks get and lack; empty if the shell has none.
 
-    >>> sentence(["SQL_HOST"], ["A", "AWS_PROFILE"])
+    >>> sentence(["SQL_HOST"], ["A", "AWS_PROFILE", "SQL_HOST"])
     'of the variables of this shell, tasks get SQL_HOST, but not AWS_PROFILE, A; a recipe with `env_file` chooses them'
     """
+    others = (name for name in shell if name not in passed)
     lacking = first_of(sorted(others, key=lambda name: not _LIKELY.search(name)))
     got = f"of the variables of this shell, tasks get {first_of(passed, 20) or 'none'}"
     if lacking:
