@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import Any, Iterable
 
-from flowctl.portable.celery.loading import load_app
+from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.named_queues import named_queues
 from flowctl.portable.celery.names import OTHER_TASKS, name_of
-from flowctl.portable.celery.routes import queue_of
 
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
 _SHARING_POOLS = ("thread", "gevent", "eventlet")
@@ -20,15 +19,16 @@ def describe(target: str) -> dict[str, Any]:
     Raises:
         LookupError: it has no tasks.
     """
-    app = load_app(target)
-    conf, warnings = app.conf, []
+    app = _load(target)
+    conf = app.conf
+    warnings: list[str] = []
     tasks = [task for _, task in sorted(app.tasks.items()) if not _is_built_in(task)]
     if not tasks:
         raise LookupError(
             f"{target} has no tasks: name their modules in `include` or `imports`, "
             "or call autodiscover_tasks()"
         )
-    routed = {task.name: queue_of(app, task) for task in tasks}
+    routed = {task.name: _queue(app, task, warnings) for task in tasks}
     queues = [conf.task_default_queue, *routed.values(), *app.amqp.queues, *named_queues()]
     processors: dict[str, Any] = {
         name_of(queue): {**_pool(conf), "sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
@@ -52,6 +52,44 @@ def describe(target: str) -> dict[str, Any]:
         "processors": processors,
         "warnings": warnings,
     }
+
+
+def _load(target: str) -> Any:
+    module, _, name = target.partition(":")
+    try:
+        return load(target)
+    except ModuleNotFoundError as error:  # Celery tries a missing attribute as a module
+        if name and error.name == target:
+            raise LookupError(f'module {module} has no "{name}": try {module} alone') from None
+        raise
+    except AttributeError as error:
+        if not name and str(error) == f"module {module!r} has no attribute 'celery'":
+            message = f"module {module} has no Celery application: name one as module:attribute"
+            raise LookupError(message) from None
+        raise
+
+
+def _queue(app: Any, task: Any, warnings: list[str]) -> str:
+    """Return the queue of a task that is sent without arguments and options."""
+    try:
+        options = dict(task._get_exec_options())  # noqa: SLF001
+        route = app.amqp.router.route(options, task.name, (), {}, task)
+    except Exception as error:  # a router may depend on the arguments
+        warnings.append(
+            f"the route of {task.name} is not known before it is sent ({error!r}): it has its socket "
+            f"in the default queue, and runs in {OTHER_TASKS} of any other"
+        )
+        return str(app.conf.task_default_queue)
+    exchange = getattr(route.get("exchange"), "name", route.get("exchange"))
+    key = route.get("routing_key")
+    bound = (
+        queue
+        for queue in app.amqp.queues.values()
+        for binding in (queue, *queue.bindings)
+        if binding.exchange and (binding.exchange.name, binding.routing_key) == (exchange, key)
+    )
+    queue = next(bound, route.get("queue") or app.conf.task_default_queue)
+    return str(getattr(queue, "name", queue))
 
 
 def _is_built_in(task: Any) -> bool:
