@@ -8,7 +8,7 @@ from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus, WorkerStatus
-from flowctl.state.store import Store
+from flowctl.state.store import Store, open_store
 from tests.stores import apply, beat, call, shop
 
 
@@ -53,3 +53,22 @@ def test_calls_without_a_worker_heartbeat_are_reset(store: Store) -> None:
     assert store.traffic.owners.reset_unattended() == 1
     assert still_running(store, "dead", "leased", "busy", "new") == ["leased", "busy", "new"]
     assert store.traffic.owners.reset_unattended() == 0
+
+
+def test_sqlite_finds_running_calls_without_reading_all_calls(tmp_path) -> None:
+    store = open_store(f"sqlite:///{tmp_path}/state.db")
+    store.migrate()
+    database, statements = store.traffic.calls.database, []
+    connection = database._session().connection
+    connection.set_trace_callback(statements.append)
+    store.traffic.owners.reset_unattended()
+    store.fleet.forget_worker("ended")
+    connection.set_trace_callback(None)
+    plans = [
+        step[-1]
+        for statement in statements
+        if "'running'" in statement
+        for step in connection.execute(f"EXPLAIN QUERY PLAN {statement}")
+    ]
+    store.close()
+    assert sum("INDEX call_status" in step for step in plans) == 2, plans

@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
+from peewee import SQL
+
 from flowctl.model.calls.commits import Claim
 from flowctl.model.ids import CallId
 from flowctl.model.states import ALIVE, CallStatus
@@ -20,7 +22,7 @@ from flowctl.state.db.database import Database, Repository, idempotent_writing, 
 from flowctl.state.db.fields import encode, micros
 from flowctl.state.db.rows import delete, load, select, server_time, update
 from flowctl.state.db.tables import AgentRow, WorkerRow
-from flowctl.state.db.traffic_tables import CallOwnerRow, CallRow
+from flowctl.state.db.traffic_tables import IS_UNFINISHED, CallOwnerRow, CallRow
 
 _LEASE = ("call_id", "worker", "expires_at")
 _CLAIM = (*_LEASE, "queue", "message")
@@ -28,7 +30,8 @@ _REPLACE = "ON CONFLICT (call_id) DO UPDATE SET " + ", ".join(
     f"{column} = excluded.{column}" for column in _CLAIM[1:]
 )
 # By the queue, because not every account may read the message.
-_IS_CLAIMED, _IS_UNCLAIMED = CallOwnerRow.queue != "", CallOwnerRow.queue == ""
+_IS_CLAIMED, _IS_UNCLAIMED = CallOwnerRow.queue != SQL("''"), CallOwnerRow.queue == ""
+_IS_RUNNING = (CallRow.status == CallStatus.RUNNING) & SQL(IS_UNFINISHED)
 _LEASED_WITHIN = timedelta(seconds=10)
 """Time after its start within which a running call is leased."""
 
@@ -103,7 +106,7 @@ class CallOwners(Repository):
 
     @reading
     def _has_unattended(self) -> bool:
-        where = [CallRow.status == CallStatus.RUNNING, *self._unattended_conditions()]
+        where = [_IS_RUNNING, *self._unattended_conditions()]
         return bool(select(self.database, [CallRow.id], *where, limit=1))
 
     @idempotent_writing
@@ -152,5 +155,4 @@ def _abandon_claims(database: Database, *where: Any) -> None:
 
 def _reset_running(database: Database, *where: Any) -> int:
     """Record that calls do not run any more, and return their number; their messages wait again."""
-    running = [CallRow.status == CallStatus.RUNNING, *where]
-    return update(database, CallRow, running, status=CallStatus.RECEIVED)
+    return update(database, CallRow, [_IS_RUNNING, *where], status=CallStatus.RECEIVED)

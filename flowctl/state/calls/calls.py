@@ -25,6 +25,7 @@ from flowctl.state.db.fields import moment
 from flowctl.state.db.rows import count, delete, load, select, within
 from flowctl.state.db.tables import columns
 from flowctl.state.db.traffic_tables import (
+    IS_UNFINISHED,
     IS_UNRUN,
     CallRow,
     CancelRow,
@@ -275,7 +276,7 @@ class Calls(Repository):
         """Count by network, socket and plug the messages of a period whose values were stored in joins."""
         keys = (CallRow.network, CallRow.socket, CallRow.plug)
         query = CallRow.select(*keys, fn.COUNT(SQL("*"))).where(
-            SQL("status <> 'finished'"),  # enables the partial index
+            SQL(IS_UNFINISHED),
             CallRow.status.in_([CallStatus.WAITING, CallStatus.JOINED]),
             CallRow.at > since,
             CallRow.at <= until,
@@ -450,7 +451,7 @@ def _statuses(statuses: tuple[CallStatus, ...]) -> list[Any]:
     """Return the condition on the status, in the form that the partial index supports."""
     if not statuses:
         return []
-    rest = [] if CallStatus.FINISHED in statuses else [SQL("status <> 'finished'")]
+    rest = [] if CallStatus.FINISHED in statuses else [SQL(IS_UNFINISHED)]
     return [CallRow.status.in_(list(statuses)), *rest]
 
 

@@ -19,12 +19,17 @@ from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import count, update
 from flowctl.state.db.tables import PlugRow, SocketRow
-from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, FiringRow, HeldCallRow, SlotRow
+from flowctl.state.db.traffic_tables import (
+    IS_UNFINISHED,
+    IS_UNRUN,
+    CallRow,
+    FiringRow,
+    HeldCallRow,
+    SlotRow,
+)
 from flowctl.state.networks import flow_queries
 from flowctl.text.formatting import plural
 
-_UNFINISHED = SQL("status <> 'finished'")
-"""Enables the partial index."""
 _NO_PLUG = Failure(type=REMOVED, message="the plug that gathers it was removed")
 _OPEN: dict[str, Any] = {"finished_at": None, "failure": None, "error": ""}
 
@@ -40,7 +45,7 @@ def update_waiting_calls(database: Database, changes: Changes) -> None:
         if bool(before) != bool(after):
             _set_gathered(database, changes.network, change.name, is_removed=bool(before))
     ended = [
-        _UNFINISHED,
+        SQL(IS_UNFINISHED),
         CallRow.status == CallStatus.CANCELLED,
         CallRow.network == changes.network,
     ]
@@ -77,7 +82,7 @@ def _set_gathered(database: Database, network: str, plug: str, *, is_removed: bo
     holds_value = CallRow.id.in_(
         SlotRow.select(SlotRow.call_id).where(SlotRow.key.startswith(f"{plug}:"))
     )
-    where = [_UNFINISHED, CallRow.network == network, CallRow.plug == plug, holds_value]
+    where = [SQL(IS_UNFINISHED), CallRow.network == network, CallRow.plug == plug, holds_value]
     if not is_removed:
         is_cancelled = CallRow.status == CallStatus.CANCELLED
         update(database, CallRow, [*where, is_cancelled], status=CallStatus.WAITING, **_OPEN)

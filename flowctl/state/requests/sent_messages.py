@@ -19,7 +19,13 @@ from flowctl.state.db.bulk_sql import insert_new
 from flowctl.state.db.database import Database, Repository, snapshot, writing
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, insert, select, server_time, update
-from flowctl.state.db.traffic_tables import CLAIMS, DaemonRequestRow, LeaseRow, OutboxRow
+from flowctl.state.db.traffic_tables import (
+    CLAIMS,
+    IS_UNFINISHED,
+    DaemonRequestRow,
+    LeaseRow,
+    OutboxRow,
+)
 from flowctl.state.requests.message_spool import COLUMNS, outbox_row
 
 LEASE = 120.0
@@ -142,7 +148,7 @@ class SentMessages(Repository):
         is_alive = "EXISTS (SELECT 1 FROM worker WHERE name = call.worker)"
         rows = self.database.execute(
             f"SELECT id FROM call WHERE status = '{CallStatus.RUNNING}' AND at < {one}"
-            f" AND {is_alive} AND {missing}",
+            f" AND {IS_UNFINISHED} AND {is_alive} AND {missing}",
             (micros(before),),
         )
         return [call_id for (call_id,) in rows.fetchall()]
