@@ -60,7 +60,9 @@ def _load(target: str) -> Any:
         return load(target)
     except ModuleNotFoundError as error:  # Celery tries a missing attribute as a module
         if name and error.name == target:
-            raise LookupError(f'module {module} has no "{name}": try {module} alone') from None
+            raise LookupError(
+                f'module {module} has no "{name}": correct it, or name only the module'
+            ) from None
         raise
     except AttributeError as error:
         if not name and str(error) == f"module {module!r} has no attribute 'celery'":

@@ -89,8 +89,8 @@ def with_applications(
         source = given[heads[0]]["source"]
         own = [name for name in heads if given[name]["source"] == source]
         heads = [name for name in heads if name not in own]
-        alone = build({**recipe, "processors": {own[0]: given[own[0]]}}, folder, Notes())
-        if discover and not notes.problems and (application := discover(alone.spec.processors[0])):
+        head = _head(recipe, own[0], given[own[0]], folder, notes)
+        if discover and not notes.problems and (application := discover(head)):
             found = _Merge(recipe, application, notes)
             names = [name for name in refining if name in found.queues or not heads]
             made = found.processors({name: given.pop(name) for name in [*own, *names]})
@@ -104,6 +104,16 @@ def with_applications(
         done |= made
     done.pop(_EVERY_QUEUE, None)
     return {**recipe, "processors": given | done}
+
+
+def _head(recipe: Values, name: str, values: Values, folder: str, notes: Notes) -> ProcessorSpec:
+    """Return the processor that names an application, and report the problems of its keys."""
+    own = Notes()
+    (spec,) = build({**recipe, "processors": {name: values}}, folder, own).spec.processors
+    for problem in own.problems:
+        if problem.path.startswith(f"processors.{name}.") and not notes.problems:
+            notes.add(problem.path.removeprefix("processors.."), problem.message, problem.remedy)
+    return spec
 
 
 def _is_open(values: Values) -> bool:

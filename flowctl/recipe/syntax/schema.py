@@ -278,4 +278,8 @@ RECIPE = RecordKind(
 def describe() -> Json:
     """Return the JSON Schema of a recipe."""
     draft = "https://json-schema.org/draft/2020-12/schema"
-    return {"$schema": draft, **kinds.describe(RECIPE)}
+    schema = kinds.describe(RECIPE)
+    # Beside the source of a network, a processor needs none.
+    sourced = {"anyOf": schema["properties"]["processors"]["additionalProperties"].pop("anyOf")}
+    others = {"properties": {"processors": {"additionalProperties": sourced}}}
+    return {"$schema": draft, **schema, "if": {"required": ["source"]}, "else": others}

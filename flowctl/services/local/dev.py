@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import re
 import threading
@@ -13,10 +12,10 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
+from flowctl.config import dev_instances
 from flowctl.config.contexts import Context
-from flowctl.config.paths import find_paths
 from flowctl.config.settings import Settings, load
-from flowctl.errors import Conflict, FlowError
+from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.snapshots import MAX_FILES
@@ -74,10 +73,10 @@ def running(place: str, folder: Path, report: Callable[[Status], None]) -> Itera
         reader = RecipeReader(place, folder, os.environ | empty.environment())
         recipe = _read_when_valid(stack.enter_context(closing(reader)), place, folder, report)
         network = recipe.spec.name
-        home = find_paths(os.environ).data / "dev" / network
+        home = dev_instances.home_of(network)
         settings = run_recipe.private_settings(home, {**os.environ, "FLOWCTL_ADAPTORS": ""})
         settings.paths.make()
-        stack.enter_context(_alone(home, network))
+        stack.enter_context(dev_instances.running_alone(network, project_around(folder)))
         control = stack.enter_context(open_control(settings, name="flowctl dev"))
         control.store.migrate()
         watcher = _Watcher(control.for_user("cli"), reader, recipe, folder / place, report)
@@ -135,17 +134,6 @@ def _stamps(found: dict[str, os.stat_result], others: Iterable[Path]) -> _Stamps
         for path, status in found.items()
         if not _OF_EDITORS.fullmatch(path.rpartition("/")[2]) and not _DATABASE.fullmatch(path)
     }
-
-
-@contextmanager
-def _alone(home: Path, network: str) -> Iterator[None]:
-    with (home / "lock").open("w") as lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            remedy = "stop it in its terminal"
-            raise Conflict(f"flowctl dev runs already for {network}", remedy=remedy) from None
-        yield
 
 
 def _publish(home: Path, network: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -69,7 +70,7 @@ def probe(source: Source, environ: Mapping[str, str]) -> tuple[Report, str]:
     if not folder.is_dir():
         raise InvalidInput(f"there is no folder {folder}", remedy="correct `source`")
     for python in dict.fromkeys(_interpreters(folder, Path(source.project or folder), framework)):
-        report = _run([python, "-B", str(_PROGRAM), "discover", framework], source, environ)
+        report = _run([python, str(_PROGRAM), "discover", framework], source, environ)
         if not (report.missing or report.error or report.refusal):
             return report, python
         failed.append((report, python))
@@ -113,8 +114,8 @@ def _run(command: list[str], source: Source, environ: Mapping[str, str]) -> Repo
 
 def _error(target: str, folder: Path, report: Report, python: str) -> InvalidInput:
     if report.refusal:
-        message, _, remedy = printable(report.refusal).partition(": ")
-        return InvalidInput(message, remedy=remedy)
+        message, *remedy = re.split("[:;] ", printable(report.refusal), maxsplit=1)
+        return InvalidInput(message, remedy="".join(remedy))
     own = [
         f" ({os.path.relpath(file)}:{line})"
         for file, line in report.frames

@@ -20,6 +20,7 @@ ELSEWHERE = {
     ("version",): "there is only version 1",
     ("network",): "a new network gets its name from its first processor",
     ("nodes",): "a synonym of agents",
+    ("source",): "it is stored in each processor",
     ("env",): "it is stored in each processor",
     ("env_file",): "it is stored in each processor",
     ("pages",): "charts are pinned on the monitor tab",
@@ -70,7 +71,9 @@ def test_every_key_of_the_schema_has_a_field() -> None:
     known = set(written_keys(describe()))
     assert len(known) > 100
     missing = {key for key in known - found if key[:1] not in ELSEWHERE}
-    missing -= {("processors", ANY, "env_file", ANY, key) for key in ("path", "secret")}  # as text
+    missing -= {
+        ("processors", ANY, "env_file", ANY, key) for key in ("path", "shell", "secret")
+    }  # as text
     assert missing == set(), "no form can set these keys of recipes"
 
 

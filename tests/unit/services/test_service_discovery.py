@@ -1,0 +1,200 @@
+"""Finding the tasks of real Celery applications, and what their executors need."""
+
+from __future__ import annotations
+
+import os
+import sys
+import sysconfig
+import venv
+from pathlib import Path
+
+import pytest
+
+from flowctl.config import dev_instances
+from flowctl.errors import InvalidInput, RecipeError, Refused
+from flowctl.recipe.editing.form import Setting, with_settings
+from flowctl.services.control import Control
+from flowctl.services.networks import applying, python_flows, recipes
+from tests.projects import write
+
+pytestmark = pytest.mark.process
+
+SHOP = {
+    "requirements.txt": "celery\n",
+    ".gitignore": ".env\n",
+    ".env": "MAIL_HOST=mail\n",
+    "shop/__init__.py": "",
+    "shop/celery.py": """
+import os, re
+from celery import Celery, Task
+from dotenv import load_dotenv
+from kombu import Exchange, Queue
+
+print("starting")
+load_dotenv(".env")
+ALL, DATABASE = dict(os.environ), os.environ.get("shop_database", "sqlite")
+
+def by_argument(name, args, kwargs, options, task=None):
+    return {"queue": args[0]} if name == "dynamic" else None
+
+app = Celery("my.shop")
+app.conf.worker_concurrency = 3
+app.conf.task_queues = [Queue("celery"), Queue("feeds", Exchange("news", "topic"), "feed.rss")]
+app.conf.task_routes = [by_argument, {
+    "shop.tasks.mail*": "e.mail",
+    re.compile(r".*\\.scan"): {"queue": "2nd"},
+    "feed": {"exchange": "news", "routing_key": "feed.rss"},
+}]
+app.autodiscover_tasks(["shop"])
+
+class Report(Task):
+    name, queue = "report", "reports"
+    def run(self): pass
+
+app.register_task(Report())
+""",
+    "shop/tasks.py": """
+import os
+from celery import shared_task
+
+@shared_task(rate_limit="10/m")
+def mail(): return os.environ["SHOP_KEY"]
+
+@shared_task
+def scan(): pass
+
+def nothing(): pass
+
+for name in ("dynamic", "feed", "a.b", "a-b", "x" * 80):
+    shared_task(name=name)(nothing)
+""",
+    "shop/views.py": "URGENT = 'urgent'\ndef view(task): task.apply_async(queue=URGENT)\n",
+}
+SMALL = "from celery import Celery\napp = Celery()\n@app.task\ndef add(): pass\n"
+
+
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.chdir(write(tmp_path / "project", {"requirements.txt": "celery\n"}))
+    monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
+    return Path.cwd()
+
+
+def test_queues_tasks_and_variables_are_found(
+    project: Path, control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write(project, SHOP)
+    for name in ("shop_database", "SHOP_KEY", "UNRELATED_TOKEN"):
+        monkeypatch.setenv(name, "value")
+    (plan,) = applying.plan(control, python_flows.read("--celery shop"))
+    applying.carry_out(control, [plan])
+
+    found = {item.name: item for item in control.store.flows.spec("my-shop").processors}
+    tasks = {name: {s.task for s in item.sockets} - {"other-tasks"} for name, item in found.items()}
+    assert tasks == {
+        "celery": {"dynamic", "x" * 80},
+        "e-mail": {"shop.tasks.mail"},
+        "feeds": {"feed"},
+        "reports": {"report"},
+        "urgent": set(),
+        "x-2nd": {"shop.tasks.scan"},
+    }
+    assert {name: item.concurrency for name, item in found.items() if not item.scale} == {
+        "celery": 3
+    }
+    file, shell = found["urgent"].env_file
+    assert file.path == str(project / ".env")
+    assert {"shop_database", "SHOP_KEY", "UNRELATED_TOKEN"} - {*shell.shell} == {"UNRELATED_TOKEN"}
+    for part in ("the route of dynamic", "a-b and a.b", "tasks get "):
+        assert any(part in warning for warning in plan.warnings)
+
+    export = recipes.read("-", stdin=recipes.export(control, "my-shop").encode())
+    assert applying.plan(control, export)[0].changes.is_empty
+    monkeypatch.delenv("shop_database")
+    with pytest.raises(Refused, match="have shop_database from an earlier apply"):
+        applying.plan(control, python_flows.read("--celery shop.celery:app"))
+
+
+def test_a_recipe_with_env_file_takes_nothing_from_the_shell(
+    project: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    code = f"{SMALL}import os\napp.conf.task_default_queue = os.environ['Q'] + os.getenv('R', '')"
+    recipe = "network: n\nsource: {project: ., celery: tasks}\nenv_file: prod.env"
+    write(project, {"tasks.py": code, "prod.env": "Q=file", "recipe.yaml": recipe})
+    monkeypatch.setenv("R", "shell")
+    (found,) = python_flows.read("recipe.yaml")
+    assert [(item.name, len(item.env_file)) for item in found.spec.processors] == [("file", 1)]
+    assert any("do not get: " in warning and "R" in warning for warning in found.warnings)
+
+
+def test_a_django_project_keeps_its_sqlite_database(project: Path) -> None:
+    settings = "INSTALLED_APPS = ['polls']\nDATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'db.sqlite3'}}"
+    app = "import os, celery\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'settings')\napp = celery.Celery('site')\napp.autodiscover_tasks()"
+    task = "import celery\n@celery.shared_task\ndef count(): pass"
+    recipe = "network: n\nsource: {project: ., celery: site_app}"
+    write(project, {"settings.py": settings, "site_app.py": app, "polls/__init__.py": "", "polls/tasks.py": task, "r.yaml": recipe})  # fmt: skip
+    ((processor,),) = (found.spec.processors for found in python_flows.read("--celery site_app"))
+    assert (processor.source.kind, processor.source.path) == ("path", str(project))
+    assert "polls.tasks.count" in [socket.task for socket in processor.sockets]
+    with pytest.raises(RecipeError) as raised:
+        python_flows.read("r.yaml")
+    assert "the database db.sqlite3 is a file of the project" in str(raised.value.problems[0])
+
+
+def test_the_environment_of_the_project_is_used(project: Path) -> None:
+    venv.create(project / ".venv", symlinks=True)
+    packages = project / ".venv/lib/python{}.{}/site-packages".format(*sys.version_info)
+    write(packages, {"only_here.py": "", "celery.pth": sysconfig.get_path("purelib")})
+    write(project, {"tasks.py": f"import only_here\n{SMALL}"})
+    (found,) = python_flows.read("--celery tasks", is_private=True)
+    assert found.spec.name == "tasks"
+    assert str(packages) in str(found.spec.processors[0].env["PYTHONPATH"])
+
+
+def test_a_form_may_name_an_application(project: Path, control: Control) -> None:
+    write(project, {"tasks.py": SMALL})
+    text = (
+        "network: n\nprocessors: {own: {source: {project: ., module: tasks}, sockets: {add: add}}}"
+    )
+    applying.carry_out(control, applying.plan(control, recipes.read("-", stdin=text.encode())))
+    setting = Setting(("processors", "own", "source", "celery"), "tasks")
+    edited = with_settings(control.store.flows.spec("n"), [setting])
+    (processor,) = recipes.plan(
+        control, recipes.Recipe(spec=edited, source="")
+    ).recipe.spec.processors
+    assert (processor.name, processor.sockets[-1].task) == ("celery", "tasks.add")
+
+
+@pytest.mark.parametrize(
+    ("target", "code", "message"),
+    [
+        ("task", SMALL, "No module named 'task'"),
+        ("tasks:ap", SMALL, 'module tasks has no "ap"'),
+        ("tasks", "import celery\napp = celery.Celery()", "tasks has no tasks"),
+        ("tasks", "\nraise ValueError('\\x1b[31mno')", r"ValueError: .*: no \(tasks.py:2\)"),
+        ("tasks", "import os\nprint('bye', flush=True)\nos._exit(3)", "status 3: bye"),
+    ],
+)
+def test_a_failing_import_is_explained(project: Path, target: str, code: str, message: str) -> None:
+    write(project, {"tasks.py": code})
+    with pytest.raises(InvalidInput, match=message):
+        python_flows.read(f"--celery {target}")
+
+
+def test_senders_find_the_running_instance_of_their_project(
+    project: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for name in [name for name in os.environ if name.startswith("FLOWCTL_")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path / "home"))
+    home, usual = dev_instances.home_of("shop"), dev_instances.sender_settings().state
+    home.mkdir(parents=True)
+    with dev_instances.running_alone("shop", project):
+        assert dev_instances.sender_settings().paths.data == home / "data"
+        with monkeypatch.context() as patch:
+            patch.chdir(tmp_path)
+            assert dev_instances.sender_settings().state == usual
+        with monkeypatch.context() as patch:
+            patch.setenv("FLOWCTL_STATE", usual)
+            assert dev_instances.sender_settings().state == usual
+    assert dev_instances.sender_settings().state == usual
