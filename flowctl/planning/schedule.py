@@ -15,7 +15,7 @@ from cronsim import CronSim, CronSimError
 from msgspec import Struct
 
 from flowctl.errors import InvalidInput
-from flowctl.model.networks.cron import standard_cron
+from flowctl.model.networks.cron import needs_both_days, standard_cron
 from flowctl.model.networks.schedule import Catchup, Schedule
 
 TOLERANCE = timedelta(seconds=30)
@@ -164,9 +164,11 @@ def _cron_dues(schedule: Schedule, since: datetime) -> Iterator[datetime]:
 def _cron(schedule: Schedule, start: datetime, *, reverse: bool = False) -> Iterator[datetime]:
     start = start.astimezone(zone_of(schedule))
     try:
-        times: Iterator[datetime] = CronSim(standard_cron(schedule.cron), start, reverse=reverse)
+        search = CronSim(standard_cron(schedule.cron), start, reverse=reverse)
     except CronSimError as error:
         raise InvalidInput(f'cron "{schedule.cron}": {error}') from error
+    search.day_and |= needs_both_days(schedule.cron)
+    times: Iterator[datetime] = search
     return times
 
 

@@ -22,7 +22,7 @@ _RANGE = re.compile(r"(\w{1,3})-(\w{1,3})(?:/(0?[1-9]\d?))?", re.ASCII)
 
 
 def standard_cron(expression: str) -> str:
-    """Return an expression without nicknames, `?` and backward ranges; invalid parts are unchanged.
+    """Return an expression without nicknames, `?`, `+` and backward ranges; invalid parts are unchanged.
 
     >>> standard_cron("@daily"), standard_cron("0 22-2/2 ? * FRI-MON")
     ('0 0 * * *', '0 22,0,2 * * 5,6,0,1')
@@ -34,7 +34,18 @@ def standard_cron(expression: str) -> str:
     return " ".join(_field(text, position) for position, text in enumerate(fields, first))
 
 
+def needs_both_days(expression: str) -> bool:
+    """Return whether `+` before the weekday requires it and the day to match, rather than either.
+
+    >>> needs_both_days("0 6 1-7 * +MON"), standard_cron("0 6 1-7 * +MON")
+    (True, '0 6 1-7 * MON')
+    """
+    return any(field.startswith("+") for field in expression.split()[-1:])
+
+
 def _field(text: str, position: int) -> str:
+    if position == _WEEKDAY and text != "+":
+        text = text.removeprefix("+")
     if text == "?" and position in {_DAY, _WEEKDAY}:
         return "*"
     return ",".join(_term(term, position) for term in text.split(","))
