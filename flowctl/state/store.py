@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from flowctl.state.records.alerts import Alerts
     from flowctl.state.records.call_totals import CallTotals
     from flowctl.state.records.events import Events
+    from flowctl.state.records.learned_sends import LearnedSends
     from flowctl.state.records.retention import Retention
     from flowctl.state.records.stored_values import StoredValues
     from flowctl.state.renames.renaming import Renaming
@@ -186,6 +187,8 @@ class Store:
     """Recorded events."""
     call_totals: CallTotals = _repository("records.call_totals", "CallTotals")
     """Numbers of ended calls by processor."""
+    learned_sends: LearnedSends = _repository("records.learned_sends", "LearnedSends")
+    """Which socket sends to which."""
     scheduling: Scheduling = _repository("fleet.scheduling", "Scheduling")
     """Lease of the leader, fired schedules, samples."""
     journal: Journal = _repository("networks.journal", "Journal")
