@@ -22,6 +22,7 @@ from flowctl.cli.app import COMMANDS, app
 from flowctl.cli.frame.lazy import load
 from flowctl.config.settings import DEFAULTS, Settings
 from flowctl.exit_codes import MEANINGS
+from flowctl.portable.celery import support
 from flowctl.process.daemon_options import variables
 from flowctl.recipe.syntax.kinds import (
     Anything,
@@ -39,7 +40,8 @@ from schedulerd import __main__ as schedulerd
 from schedulerd.policy import Policy
 from tests.pages import DOCS, GENERATED, anchor
 
-PAGES = [DOCS / "reference" / f"{name}.md" for name in ("cli", "commands", "recipe", "settings")]
+_NAMES = ("celery", "cli", "commands", "recipe", "settings")
+PAGES = [DOCS / "reference" / f"{name}.md" for name in _NAMES]
 
 
 def _text(text: str) -> str:
@@ -193,7 +195,29 @@ def _daemon(parser: argparse.ArgumentParser, timeouts: type, signals: Mapping) -
     yield _table(("signal", "effect"), [(name, _text(text)) for name, text in signals.items()])
 
 
+def celery() -> Iterator[str]:
+    """Yield the tables by which `plan` reports the differences of a Celery application."""
+    named = {
+        "Settings": support.SETTINGS,
+        "Options of tasks": support.TASK_OPTIONS,
+        "Signals": support.SIGNALS,
+    }
+    for title, table in named.items():
+        lists = {", ".join(f"`{name}`" for name in key.split()): table[key] for key in table}
+        yield f"## {title}"
+        if same := [names for names, effect in lists.items() if effect == support.SAME]:
+            yield f"These work as in Celery: {', '.join(same)}."
+        yield _table(
+            ("name", "in flowctl"), [(k, _text(text)) for k, text in lists.items() if text]
+        )
+    yield "## Other features"
+    yield _table(
+        ("feature", "in flowctl"), [(k, _text(text)) for k, text in support.FEATURES.items()]
+    )
+
+
 BLOCKS: dict[str, Callable[[], Iterable[str]]] = {
+    "celery": celery,
     "commands": commands,
     "exits": lambda: [
         _table(("code", "meaning"), [(str(code), _text(text)) for code, text in MEANINGS.items()])

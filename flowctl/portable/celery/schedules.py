@@ -1,0 +1,147 @@
+"""The entries of `beat_schedule` as schedules of sockets.
+
+An interval or a crontab with constant JSON arguments becomes a schedule of flowctl. All other entries need
+the application's code at each due time; the task in `beat` runs them.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Any, Callable
+
+from celery import Task
+from celery.schedules import crontab, schedule
+from flowctl.portable.celery import beat
+from flowctl.portable.celery.messages import pack_arguments
+from flowctl.portable.celery.names import name_of, priority_of
+
+_OPTIONS = {"queue", "exchange", "routing_key", "expires", "priority", "headers"}
+"""The options of an entry that a schedule can express."""
+_CHECK_EVERY, _SCHEDULER_EVERY = 10, 5
+"""Seconds between the checks of entries, and between the ticks of a scheduler of the application."""
+SocketsOf = Callable[[str], "dict[str, Any]"]
+SocketOf = Callable[[Any], "tuple[str, dict[str, Any]]"]
+
+
+def add_schedules(app: Any, sockets_of: SocketsOf, socket_of: SocketOf) -> list[str]:
+    """Add the schedules of an application to its sockets, and return remarks for the user.
+
+    `sockets_of` returns the sockets of the processor of a queue, and `socket_of` the queue of an entry
+    and the keys of its task's socket.
+    """
+    place = f"{beat.PROCESSOR}.{beat.SOCKET}"
+    if beat.has_scheduler(app):
+        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(app, _SCHEDULER_EVERY, None)
+        return [f"beat_scheduler: it runs in {place}, so its entries are not listed as schedules"]
+    reasons: dict[str, list[str]] = {}
+    for name, entry in beat.entries(app).items():
+        if reason := _reason_for_code(app, entry):
+            reasons.setdefault(reason, []).append(name)
+        else:
+            queue, keys = socket_of(entry)
+            _add_schedule(app, entry, sockets_of(queue), keys)
+    if names := sorted(name for some in reasons.values() for name in some):
+        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(app, _CHECK_EVERY, names)
+    return [
+        f"beat_schedule {', '.join(some)} ({reason}): sent by the application's code in {place}, "
+        f"up to {_interval(app, _CHECK_EVERY):g} s late, and not listed as schedules"
+        for reason, some in reasons.items()
+    ]
+
+
+def _interval(app: Any, seconds: float) -> float:
+    return float(min(seconds, app.conf.beat_max_loop_interval or seconds))
+
+
+def _beat_socket(app: Any, seconds: float, names: list[str] | None) -> dict[str, Any]:
+    payload = pack_arguments([], {"names": names}, (), {"task": beat.TASK})
+    every = _interval(app, seconds)
+    return {"task": beat.TASK, "every": every, "overlap": "skip", "payload": payload}
+
+
+def _reason_for_code(app: Any, entry: Any) -> str:
+    """Return why only the application can send an entry; an empty text if a schedule can."""
+    task, options = app.tasks.get(entry.task), entry.options
+    if times_of(entry.schedule) is None:
+        return f"schedule class {type(entry.schedule).__name__}"
+    if task is None:
+        return "a task of another application"
+    if type(task).apply_async is not Task.apply_async:
+        return "a task that overrides apply_async"
+    if others := sorted(options.keys() - _OPTIONS):
+        return f"option {', '.join(others)}"
+    if not _is_json([entry.args or (), entry.kwargs, options]):
+        return "values that are not plain JSON"
+    return "" if isinstance(options.get("expires") or 0, (int, float)) else "option expires"
+
+
+def _is_json(value: Any) -> bool:
+    """Return whether JSON carries a value as Celery's serializer would."""
+    try:
+        return "__type__" not in json.dumps(value, allow_nan=False)
+    except (TypeError, ValueError):
+        return False
+
+
+def _add_schedule(app: Any, entry: Any, sockets: dict[str, Any], keys: dict[str, Any]) -> None:
+    """Schedule the socket of the task, or add one named after the entry if that is not possible."""
+    task, args = app.tasks[entry.task], entry.args or ()
+    options = {**task._get_exec_options(), **entry.options}  # noqa: SLF001
+    with suppress(Exception):  # discovery reports a router that fails
+        options = app.amqp.router.route(options, task.name, args, entry.kwargs, task)
+    details = {
+        "task": task.name,
+        **{k: options[k] for k in ("expires", "headers") if options.get(k)},
+    }
+    keys = {
+        **keys,
+        **(times_of(entry.schedule) or {}),
+        "payload": json.loads(json.dumps(pack_arguments(args, entry.kwargs, (), details))),
+    }
+    if "cron" in keys and app.conf.beat_cron_starting_deadline is not None:
+        keys["catchup"] = "skip"
+    if priority := priority_of(options.get("priority"), app.conf.task_default_priority):
+        keys["priority"] = priority
+    name = name_of(task.name)
+    # The priority of a socket would apply to the task's other calls, too.
+    if priority or name not in sockets or "payload" in sockets[name]:
+        name = name_of(entry.name)
+        while name in sockets:
+            name = name_of(f"beat-{name}")
+    sockets[name] = keys
+
+
+def times_of(times: Any) -> dict[str, Any] | None:
+    """Return the keys of a socket for a schedule of Celery; None if only its code knows the times."""
+    if type(times) is schedule and not (times.relative or times.nowfun) and times.seconds > 0:
+        return {"every": times.seconds}
+    if type(times) is not crontab or times.nowfun:
+        return None
+    zone = "UTC" if str(times.tz) == "UTC" else getattr(times.tz, "key", "")
+    return {"cron": _cron(times), "timezone": zone} if zone else None
+
+
+def _cron(times: Any) -> str:
+    # A leading * makes cron run by the elapsed time when the clock changes, which suits only "every hour".
+    is_hourly = len(times.hour) == 24
+    minute, hour = _field(times.minute, 0, 59, is_hourly), _field(times.hour, 0, 23, is_hourly)
+    day, month = _field(times.day_of_month, 1, 31), _field(times.month_of_year, 1, 12)
+    weekday = _field(times.day_of_week, 0, 6, False)
+    weekday = "*" if weekday == "0-6" else weekday if day == "*" else f"+{weekday}"
+    return f"{minute} {hour} {day} {month} {weekday}"
+
+
+def _field(values: Collection[int], least: int, most: int, has_star: bool = True) -> str:
+    """Return a field of a cron expression.
+
+    >>> _field({0, 20, 40}, 0, 59), _field({0, 20, 40}, 0, 59, False), _field({1, 2, 4}, 1, 12)
+    ('*/20', '0-40/20', '1,2,4')
+    """
+    first, *others = ordered = sorted(values)
+    step = others[0] - first if others else 1
+    if len(ordered) < 3 or ordered != list(range(first, ordered[-1] + 1, step)):
+        return ",".join(map(str, ordered))
+    is_whole = has_star and first == least and ordered[-1] + step > most
+    return ("*" if is_whole else f"{first}-{ordered[-1]}") + (f"/{step}" if step > 1 else "")

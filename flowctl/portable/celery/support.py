@@ -1,0 +1,178 @@
+"""What each setting and feature of Celery does in flowctl: the tables of `plan` and of the reference. Pure.
+
+Each key is a list of names, in which `*` stands for any text; the first match counts. Each value is the
+effect here with what to do, or `SAME`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from fnmatch import fnmatchcase
+
+SAME = ""
+_ACKS = (
+    "no effect: a call is acknowledged after its outcome is stored, and runs again if its worker "
+    "or host dies; make tasks safe to repeat"
+)
+_FAILED = "no effect: a failed call is kept as a dead letter; repeat it with `flowctl errors retry`"
+_KILLED = (
+    "no effect: a call whose executor is killed fails with WorkerLostError; "
+    "set `retry` of its processor to repeat it"
+)
+_COMPRESSED = "no effect: values are stored as they are; remove it"
+_EVENTS = (
+    "no effect: no events are sent, so Flower and `celery events` show nothing; "
+    "use `flowctl ui`, `flowctl events` or /metrics"
+)
+_NO_WORKER = "no effect: Celery's worker does not run"
+_EXPIRES = "no effect: results are kept as long as calls; set that with `flowctl gc --keep`"
+_OTHER_STORE = "no effect: it configures other result backends; remove it"
+OF_OWN_BACKEND = (_EXPIRES, _OTHER_STORE)
+"""The effects that do not apply to an application with another result backend."""
+
+SETTINGS = {
+    "accept_content result_accept_content enable_utc timezone imports include security_*": SAME,
+    "beat_schedule beat_scheduler beat_max_loop_interval broker_transport": SAME,
+    "task_always_eager": (
+        "tasks run in the process that sends them, and flowctl gets no calls; unset it for senders"
+    ),
+    "task_annotations task_eager_propagates task_store_eager_result task_routes task_queues "
+    "task_default_queue task_default_exchange task_default_exchange_type task_default_routing_key "
+    "task_create_missing_queues task_default_rate_limit task_inherit_parent_priority "
+    "task_ignore_result task_store_errors_even_if_ignored task_track_started task_serializer task_protocol "
+    "task_remote_tracebacks task_soft_time_limit task_time_limit task_repr_maxlevels "
+    "task_allow_error_cb_on_chord_header task_publish_retry task_publish_retry_policy": SAME,
+    "task_default_priority task_queue_max_priority": (
+        "numbers become three priorities: above task_default_priority high, below it low; "
+        "without a default, 5 and more are high"
+    ),
+    "task_acks_late": _ACKS,
+    "task_acks_on_failure_or_timeout task_acks_on_failure task_acks_on_timeout": _FAILED,
+    "task_reject_on_worker_lost task_retry_on_worker_lost": _KILLED,
+    "task_compression result_compression": _COMPRESSED,
+    "task_default_delivery_mode task_default_queue_type task_create_missing_queue_* "
+    "worker_detect_quorum_queues broker_native_delayed_delivery_queue_type": (
+        "no effect: flowctl's queues and delays are always durable; remove it"
+    ),
+    "task_send_sent_event worker_send_task_events event_*": _EVENTS,
+    "broker_pool_limit broker_pool_acquire_timeout": SAME,
+    "broker_transport_options": (
+        "only `network` has an effect, and `priority_steps` or `queue_order_strategy`, with which low "
+        "numbers come first as in Redis; remove the other options"
+    ),
+    "broker_*": "no effect: senders and workers use flowctl's settings; keep it only for the way back",
+    "result_backend result_serializer result_extended result_cache_max": SAME,
+    "result_expires result_failure_expires result_chord_expires": _EXPIRES,
+    "result_backend_* result_exchange* result_persistent result_chord_* "
+    "arangodb_* azureblockblob_* cache_* cassandra_* cosmosdbsql_* couchbase_* database_* "
+    "elasticsearch_* gcs_* mongodb_* redis_* s3_*": _OTHER_STORE,
+    "beat_cron_starting_deadline": (
+        "a crontab that is over 30 s late is skipped, whatever the deadline; "
+        "set `catchup: once` of its socket to run it"
+    ),
+    "beat_schedule_filename beat_sync_every beat_enable_remote_control beat_remote_control_*": (
+        "no effect: flowctl's scheduler keeps the last runs in its database; remove it"
+    ),
+    "worker_concurrency worker_disable_rate_limits worker_hijack_root_logger "
+    "worker_log_format worker_log_datefmt worker_task_log_*": SAME,
+    "worker_pool": (
+        "executors replace the pool: each is a process, with threads instead of greenlets; "
+        "set `calls_per_executor`"
+    ),
+    "worker_autoscaler": "no effect; set `scale` of the processors",
+    "worker_max_tasks_per_child worker_max_memory_per_child": (
+        "no effect: executors are not replaced between calls; set `memory` of the processors as a limit"
+    ),
+    "worker_prefetch_multiplier worker_disable_prefetch worker_eta_task_limit "
+    "worker_enable_prefetch_count_reduction": (
+        "no effect: workers prefetch by the duration of the calls, and delayed calls wait in the database"
+    ),
+    "worker_soft_shutdown_timeout worker_enable_soft_shutdown_on_idle": (
+        "no effect: a stopping worker finishes its calls; limit that with `agentd --drain-timeout`"
+    ),
+    "worker_deduplicate_successful_tasks worker_cancel_long_running_tasks_on_connection_loss": (
+        "no effect: a call that has ended is never run again, and a running one continues; remove it"
+    ),
+    "worker_direct": "no effect: workers have no queues; route to a queue, and set `hosts` of its processor",
+    "worker_state_db": "no effect: revocations are stored in flowctl's database; remove it",
+    "worker_enable_remote_control control_*": (
+        "no effect: of the remote control, only revoke works; use `flowctl status`, `scale` and `pause`"
+    ),
+    "worker_redirect_stdouts* worker_log_color": (
+        "no effect: logs and prints are recorded with their call; read them with `flowctl logs`"
+    ),
+    "worker_agent worker_consumer worker_lost_wait worker_pool_* worker_proc_alive_timeout "
+    "worker_timer*": f"{_NO_WORKER}; remove it",
+}
+
+TASK_OPTIONS = {
+    "acks_late": _ACKS,
+    "acks_on_failure_or_timeout acks_on_failure acks_on_timeout": _FAILED,
+    "reject_on_worker_lost retry_on_worker_lost": _KILLED,
+    "rate_limit": (
+        "it counts for each worker of the task's processor, and not for calls that are sent to another "
+        "queue; set `rate` of the socket for a limit over all hosts"
+    ),
+    "priority": SETTINGS["task_default_priority task_queue_max_priority"],
+    "compression": _COMPRESSED,
+    "Request": f"{_NO_WORKER}; move the code of the class into on_failure and after_return of the task",
+    "Strategy": f"{_NO_WORKER}, so each message is one call; for celery-batches, use `batch` of a socket",
+}
+
+SIGNALS = {
+    "before_task_publish after_task_publish task_sent task_prerun task_postrun task_success "
+    "task_retry task_failure task_internal_error import_modules user_preload_options "
+    "setup_logging after_setup_logger after_setup_task_logger "
+    "worker_process_init worker_process_shutdown": SAME,
+    "celeryd_init celeryd_after_setup worker_init worker_ready worker_shutting_down worker_shutdown": (
+        "sent in each executor, not once for a worker; make the handler safe to repeat"
+    ),
+    "task_received task_revoked task_rejected task_unknown": (
+        "not sent for calls that reach no executor; follow those with `flowctl events`"
+    ),
+    "heartbeat_sent": "never sent; use /health of agentd for probes",
+    "worker_before_create_process eventlet_pool_*": "never sent; use worker_process_init",
+    "beat_init beat_embedded_init": "never sent, except beat_init to another beat_scheduler",
+}
+
+FEATURES = {
+    "bootsteps": f"{_NO_WORKER}; start and stop such code in worker_process_init and worker_process_shutdown",
+    "remote control commands": "they cannot be called; make them tasks",
+    "control and inspect": (
+        "only revoke works, and other commands get no replies; use `flowctl status`, `ls`, `scale` and `purge`"
+    ),
+    "event receivers": _EVENTS,
+    "broadcast queues": "sending to one raises ValueError, as a task runs once; send it to a queue for each host",
+    "exchanges": (
+        "sending raises ValueError unless exactly one queue is bound to the routing key; send the task to each queue"
+    ),
+    "queue arguments": "no effect; set `queue` of the sockets for lengths and lifetimes",
+    "another result backend": (
+        "it keeps working, but is slower, and a chord can fire twice or never after a crash; "
+        'set result_backend = "flowctl://"'
+    ),
+    "rpc results": 'replies need Celery\'s broker; set result_backend = "flowctl://"',
+    "another transport": (
+        'senders with these settings do not reach flowctl; set broker_transport = "flowctl.celery:Transport"'
+    ),
+    "django-celery-beat": (
+        "the entries in its tables do not run; set beat_scheduler to the scheduler that "
+        "`celery beat --scheduler` names"
+    ),
+    "publish signals of schedules": (
+        "not sent for the schedules of sockets; do that work in task_prerun if it is needed there"
+    ),
+}
+UNKNOWN = "unknown to this version of flowctl; it has no effect if only Celery's worker or broker reads it"
+
+
+def effect_of(name: str, table: Mapping[str, str]) -> str:
+    """Return the text of a name in a table.
+
+    >>> effect_of("task_routes", SETTINGS) == SAME, effect_of("worker_new", SETTINGS) == UNKNOWN
+    (True, True)
+    """
+    for names, effect in table.items():
+        if any(fnmatchcase(name, pattern) for pattern in names.split()):
+            return effect
+    return UNKNOWN
