@@ -39,6 +39,7 @@ from flowctl.text.formatting import first_of
 _PAUSE, _LONGEST_PAUSE = 0.1, 0.5
 """Seconds between two looks at the files; large projects get the longer one."""
 _OF_EDITORS = re.compile(r"\.#.*|#.*#|.*~|\..*\.sw.|4913|.*___jb_\w+___")
+_DATABASE = re.compile(r".*\.sqlite3?(?:-\w+)?")
 _Stamps = dict[str, tuple[int, ...]]
 
 
@@ -97,7 +98,7 @@ def _read_when_valid(
     reader: RecipeReader, place: str, folder: Path, report: Callable[[Status], None]
 ) -> Recipe:
     """Return the recipe; while its files have an error, report it and wait for a change."""
-    module = place.partition(":")[0].replace(".", "/")
+    module = place.rpartition(" ")[2].partition(":")[0].replace(".", "/")
     names = [f"{base}{module}{end}" for base in ("", "src/") for end in (".py", "/__init__.py")]
     file = next((folder / name for name in (place, *names) if (folder / name).is_file()), None)
     root, shown = project_around((file.parent if file else folder).resolve()), ""
@@ -132,7 +133,7 @@ def _stamps(found: dict[str, os.stat_result], others: Iterable[Path]) -> _Stamps
     return {
         path: (status.st_ino, status.st_size, status.st_mtime_ns, status.st_mode)
         for path, status in found.items()
-        if not _OF_EDITORS.fullmatch(path.rpartition("/")[2])
+        if not _OF_EDITORS.fullmatch(path.rpartition("/")[2]) and not _DATABASE.fullmatch(path)
     }
 
 
@@ -273,5 +274,5 @@ class _Watcher:
         for folder, exclude in folders:
             with suppress(OSError):  # a folder was removed meanwhile
                 found.update(file_statuses(folder, exclude, paths) if folder else ())
-        env_files = (Path(file.path) for item in processors for file in item.env_file)
+        env_files = (Path(file.path) for item in processors for file in item.env_file if file.path)
         return _stamps(found, {self._file, *env_files})
