@@ -38,7 +38,9 @@ class Python:
     """Whether the process is that of a test, whose state and event loop must be left alone."""
 
     def __init__(self, setup: dict[str, Any]) -> None:
-        from .sends import Sends  # it needs `flowctl.portable`, which is not importable earlier
+        from flowctl.portable.django.loading import with_models  # not importable earlier
+
+        from .sends import Sends
 
         if not self.is_shared:
             note_changes()
@@ -58,17 +60,20 @@ class Python:
         self._state: State | None = None
         self._started: list[Any] = []
         """The apps whose `on_start` hooks have run."""
-        self._module = self._load(setup)
-        self._owner = self._instantiate() if self._class else self._module
+        self._module = with_models(lambda: self._load(setup))
+        self._owner = with_models(self._instantiate) if self._class else self._module
 
     def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
         """Return the tasks with these names; raises Fault if one is missing.
 
         The hooks of their apps run, so this raises what these do.
         """
+        from flowctl.portable.django import loading as django
+
         for value in list(vars(self._module).values()):
             if type(value).__module__ == _APPS and type(value).__name__ == "App":
                 value.hooks.prepare_import(self._wait)
+        django.set_up()
         tasks = [self._show(name) for name in names]
         self.sends.tasks = [task.declared for task in self._tasks.values() if task.declared]
         for app in dict.fromkeys(task.app for task in self.sends.tasks):
@@ -76,6 +81,10 @@ class Python:
             self._started.append(app)
         if self._loop is not None:
             self._loop.end_call(has_failed=False)
+        if django.is_set_up() and not self.is_shared:  # a test keeps its transaction
+            from flowctl.portable.django.connections import renewing
+
+            self.start = renewing(self.start)  # type: ignore[method-assign]
         self._state = None if self.is_shared else State()
         return tasks
 

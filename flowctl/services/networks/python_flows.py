@@ -19,6 +19,7 @@ from flowctl.errors import InvalidInput
 from flowctl.model.networks.naming import nearest
 from flowctl.portable import sending
 from flowctl.portable.app import App
+from flowctl.portable.django import loading as django
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
@@ -142,11 +143,15 @@ def _prepare_import(app: App) -> None:
     except (Exception, SystemExit) as error:
         message = f"a before_import hook of {place_of_app(app)} failed: {_format_error(error)}"
         raise InvalidInput(message) from error
+    try:
+        django.set_up()
+    except (Exception, SystemExit) as error:
+        raise InvalidInput(f"cannot set Django up: {_format_error(error)}") from error
 
 
 def _import_module(name: str) -> ModuleType:
     try:
-        return import_module(name)
+        return django.with_models(lambda: import_module(name))
     except (Exception, SystemExit) as error:
         raise InvalidInput(
             f"cannot import {name}: {_format_error(error)}", remedy=_remedy(name, error)
