@@ -10,6 +10,8 @@ from flowctl.portable.celery.named_queues import named_queues
 from flowctl.portable.celery.names import OTHER_TASKS, name_of
 
 _SECONDS = {"": 1, "s": 1, "m": 60, "h": 3600}
+_BROADCAST = "bcast."
+"""The start of the names that kombu invents for broadcast queues, different ones in each process."""
 _SHARING_POOLS = ("thread", "gevent", "eventlet")
 
 
@@ -29,7 +31,8 @@ def describe(target: str) -> dict[str, Any]:
             "or call autodiscover_tasks()"
         )
     routed = {task.name: _queue(app, task, warnings) for task in tasks}
-    queues = [conf.task_default_queue, *routed.values(), *app.amqp.queues, *named_queues()]
+    declared = [name for name in app.amqp.queues if not name.startswith(_BROADCAST)]
+    queues = [conf.task_default_queue, *routed.values(), *declared, *named_queues()]
     processors: dict[str, Any] = {
         name_of(queue): {**_pool(conf), "sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
         for queue in queues
@@ -44,6 +47,7 @@ def describe(target: str) -> dict[str, Any]:
     for task in tasks:
         if name_of(task.name) not in {*shared, OTHER_TASKS}:
             processors[name_of(routed[task.name])]["sockets"][name_of(task.name)] = _socket(task)
+    warnings += _schedules_and_differences(app, tasks, processors)
     is_named = app.main and app.main != "__main__"
     return {
         "network": name_of(app.main if is_named else target.replace(":", ".").partition(".")[0]),
@@ -71,11 +75,30 @@ def _load(target: str) -> Any:
         raise
 
 
-def _queue(app: Any, task: Any, warnings: list[str]) -> str:
-    """Return the queue of a task that is sent without arguments and options."""
+def _schedules_and_differences(app: Any, tasks: list[Any], processors: dict[str, Any]) -> list[str]:
+    """Add the schedules to the processors, and return what works differently in flowctl."""
+    # They import Celery, whose absence `load` has to report.
+    from flowctl.portable.celery import beat, differences, schedules
+
+    def sockets_of(queue: str) -> dict[str, Any]:
+        keys = {"concurrency": 1} if queue == beat.PROCESSOR else _pool(app.conf)
+        new = {**keys, "sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
+        sockets: dict[str, Any] = processors.setdefault(name_of(queue), new)["sockets"]
+        return sockets
+
+    def socket_of(entry: Any) -> tuple[str, dict[str, Any]]:
+        task = app.tasks[entry.task]
+        return _queue(app, task, [], entry), _socket(task)
+
+    return schedules.add_schedules(app, sockets_of, socket_of) + differences.differences(app, tasks)
+
+
+def _queue(app: Any, task: Any, warnings: list[str], entry: Any = None) -> str:
+    """Return the queue of a task that is sent without arguments and options, or by an entry of beat."""
+    args, kwargs, given = (entry.args, entry.kwargs, entry.options) if entry else ((), {}, {})
     try:
-        options = dict(task._get_exec_options())  # noqa: SLF001
-        route = app.amqp.router.route(options, task.name, (), {}, task)
+        options = dict(task._get_exec_options(), **given)  # noqa: SLF001
+        route = app.amqp.router.route(options, task.name, args, kwargs, task)
     except Exception as error:  # a router may depend on the arguments
         warnings.append(
             f"the route of {task.name} is not known before it is sent ({error!r}): it has its socket "
@@ -91,7 +114,8 @@ def _queue(app: Any, task: Any, warnings: list[str]) -> str:
         if binding.exchange and (binding.exchange.name, binding.routing_key) == (exchange, key)
     )
     queue = next(bound, route.get("queue") or app.conf.task_default_queue)
-    return str(getattr(queue, "name", queue))
+    name = str(getattr(queue, "name", queue))
+    return str(app.conf.task_default_queue) if name.startswith(_BROADCAST) else name
 
 
 def _is_built_in(task: Any) -> bool:

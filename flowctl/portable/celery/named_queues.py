@@ -24,14 +24,15 @@ def named_queues() -> Iterator[str]:
         names.get("__file__"): names
         for names in (getattr(module, "__dict__", {}) for module in [*sys.modules.values()])
     }
-    for file in _python_files():
+    for file in python_files():
         with suppress(OSError, SyntaxError, ValueError, RecursionError), open(file, "rb") as stream:
             if _MAY_SEND.search(code := stream.read()):
                 found += _queues_in(ast.parse(code), {"settings": settings, **loaded.get(file, {})})
     return (queue for queue in found if queue and isinstance(queue, str))
 
 
-def _python_files() -> Iterator[str]:
+def python_files() -> Iterator[str]:
+    """Yield the code below the working directory, without tests and environments."""
     for folder, inner, files in os.walk(os.getcwd()):
         is_environment = "pyvenv.cfg" in files or "conda-meta" in inner
         inner[:] = sorted(n for n in inner if not (is_environment or _NOT_CODE.fullmatch(n)))

@@ -201,6 +201,9 @@ def _processors(found: Description, by_cores: int) -> dict[str, dict[str, Any]]:
     most = found.concurrency or by_cores
     on_demand = {"scale": {"min": 0, "max": most, "queue": 1, "cooldown": _COOLDOWN}}
     return {
-        name: ({"concurrency": most} if name == found.default else on_demand) | keys
+        name: (
+            {"concurrency": most} if name == found.default or "concurrency" in keys else on_demand
+        )
+        | keys
         for name, keys in found.processors.items()
     }
