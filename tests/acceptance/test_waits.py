@@ -122,6 +122,17 @@ def test_values_time_out_over_the_error_plug_or_to_the_dead_letters(cluster: Clu
     until(lambda: "finished" in cluster.flowctl("trace", alone), "the value joins after all")
 
 
+def test_a_repeat_of_a_value_that_has_timed_out_does_not_wait_again(cluster: Cluster) -> None:
+    words = ("send", "quick.ship", "--arg", 'payment={"id": 3}', "--key", "paid")
+    run = cluster.flowctl(*words).strip()
+    cluster.flowctl("wait", f"run/{run}", "--timeout", "2m")
+    cluster.flowctl(*words)
+    order = send(cluster, "quick.ship", {"id": 3}, "order")
+    cluster.flowctl("wait", f"run/{order}", "--timeout", "2m")
+    for id_ in (run, order):
+        assert [call["status"] for call in items(cluster, "trace", id_)] == ["failed", "finished"]
+
+
 def test_a_run_lasts_while_its_plugs_delay_it(cluster: Cluster) -> None:
     at = datetime.now(UTC) + timedelta(seconds=2)
     run = send(cluster, "order.plan", {"at": at.isoformat()})

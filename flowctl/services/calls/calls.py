@@ -22,7 +22,7 @@ from flowctl.model.calls.call_queries import SORTED_AT_ONCE, SORTED_IF_FEW, Call
 from flowctl.model.calls.calls import Answer, Call
 from flowctl.model.calls.field_paths import text_at
 from flowctl.model.calls.held_calls import HeldQuery, HoldReason
-from flowctl.model.calls.joining import JOINED_BY, JOINED_WITH, needs
+from flowctl.model.calls.joining import JOIN_TIMEOUT, JOINED_BY, JOINED_WITH, needs
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
     Message,
@@ -159,10 +159,10 @@ def reuse_key(
         cancelled = {
             message.id for message in made if dropped & {message.run_id, alone(message.id)}
         }
-        unrun = {call.id for call in ended if call.is_unrun}
+        unrun = {call.id for call in ended if call.is_unrun and not _has_waited(call)}
         if again := sorted(unrun - cancelled):
             traffic.retries.restore(again, sent_at=made[0].sent_at)
-        ran = {call.id: call.status for call in ended if not call.is_unrun}
+        ran = {call.id: call.status for call in ended if call.id not in unrun}
         repeats = control.store.timers.find_delayed(socket.queue, ids).union(ran if delay else ())
         return KeyCheck(
             [message for message in made if message.id not in repeats],
@@ -173,6 +173,10 @@ def reuse_key(
             ],
         )
     return KeyCheck(made)
+
+
+def _has_waited(call: Call) -> bool:
+    return call.failure is not None and call.failure.type == JOIN_TIMEOUT
 
 
 def messages(

@@ -11,7 +11,7 @@ from typing import Any, TypeVar
 from msgspec import structs
 
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.joining import JOIN_TIMEOUT, Arrival, Slot
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_rows import write_calls
@@ -28,7 +28,11 @@ Held = tuple[str, Slot]
 _FIRED = "SELECT call_id, position, socket, key, argument, message FROM firing WHERE call_id = {0}"
 _WAITING = "SELECT call_id FROM slot WHERE call_id = {0}"
 _OVER = ", ".join(f"'{status}'" for status in sorted(TERMINAL))
-_ENDED = f"SELECT id FROM call WHERE id = {{0}} AND status IN ({_OVER}) AND NOT {IS_UNRUN}"
+_ENDED = (
+    f"SELECT id FROM call WHERE id = {{0}} AND status IN ({_OVER})"
+    f" AND (NOT {IS_UNRUN} OR substr(error, 1, {len(JOIN_TIMEOUT) + 1}) = '{JOIN_TIMEOUT}:')"
+)
+"""A timeout is the outcome of a value, though no worker records it: only a retry lets it wait again."""
 CLOSE = (
     f"UPDATE call SET status = '{CallStatus.JOINED}', finished_at = {{}}"
     f" WHERE status = '{CallStatus.WAITING}' AND id IN"
