@@ -82,7 +82,9 @@ def _socket(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     waiting = join_views.joins(joins.of_socket(control, found), now)
     moving = _levels(control, found.network, found.queue, dead_queue(found.queue))
-    sheet = flow_views.socket_sheet(found, all_plugs, now, waiting, moving)
+    sheet = flow_views.socket_sheet(
+        sockets.as_shown(control, found), all_plugs, now, waiting, moving
+    )
     sheet = replace(sheet, tables=(*sheet.tables, *_waits(control, [found])))
     if found.spec.webhook is None:
         return sheet

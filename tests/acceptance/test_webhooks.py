@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import hmac
 import json
 import re
@@ -36,6 +37,7 @@ processors:
       plain: {task: echo, webhook: true, schema: {type: [object, string]}}
       push: {task: echo, webhook: {signature: github, previous_secret: old, headers: [X-GitHub-Event]}}
       chat: {task: echo, webhook: slack}
+      mail: {task: echo, webhook: standard}
       private: echo
 """
 SOCKETS = "/v1/networks/shop/sockets"
@@ -179,6 +181,33 @@ def test_limited_tokens_do_nothing_else(api: Api) -> None:
         assert described == [f"{SOCKETS}/inbox.private"] * (token == caller)
     for words in (("--role", "caller"), ("--role", "viewer", "--socket", "inbox.private")):
         assert api.cluster.invoke("token", "add", "bad", *words).returncode == 2
+
+
+def test_an_unsigned_address_is_shown_only_to_those_who_may_send(api: Api) -> None:
+    add = partial(api.cluster.flowctl, "token", "add")
+    viewer, operator = (add(role, "--role", role).strip() for role in ("viewer", "operator"))
+    plain, push = (address(api, f"inbox.{name}")[-32:] for name in ("plain", "push"))
+    assert plain in api("GET", "/v1/sockets/inbox.plain", operator).text
+    assert push in api("GET", "/v1/sockets/inbox.push", viewer).text
+    for path in ("sockets/inbox.plain", "sockets", "processors/inbox", "networks/shop"):
+        answer = api("GET", f"/v1/{path}", viewer)
+        assert (answer.ok, plain in answer.text) == (True, False), path
+    env = api.cluster.env | {"FLOWCTL_READONLY": "1"}
+    shown = api.cluster.invoke("show", "network", "shop", "-o", "json", env=env).stdout
+    assert (plain in shown, push in shown) == (False, True)
+
+
+def test_svix_is_a_sender_of_standard_webhooks(api: Api) -> None:
+    place, at = address(api, "inbox.mail"), str(int(time.time()))
+    api.cluster.flowctl("secret", "set", "standard-webhook", stdin="whsec_c2lnbmluZw==")
+
+    def post(name: str) -> str:
+        digest = hmac.digest(b"signing", f"{name}.{at}.1".encode(), "sha256")
+        signature = f"v1,{base64.b64encode(digest).decode()}"
+        headers = {"Svix-Id": name, "Svix-Timestamp": at, "Svix-Signature": signature}
+        return api("POST", place, data=b"1", headers=headers).headers["flowctl-call"]
+
+    assert post("a") == post("a") != post("b")
 
 
 def test_a_signed_delivery_runs_once_also_after_a_renaming(api: Api) -> None:

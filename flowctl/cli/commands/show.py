@@ -252,13 +252,14 @@ def _show_one(session: Session, control: Control, kind: str, name: str) -> None:
 
 
 def _tree(session: Session, control: Control, name: str) -> None:
-    from flowctl.services.networks import networks  # listings do not need it
+    from flowctl.services.networks import networks, sockets  # listings do not need them
 
     whole = networks.topology(control, name)
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
         emit(flow_views.tree(whole, networks.hosts(control, name)))
     else:
-        show_object("network", flow_views.document_of(whole), session.flags, [name])
+        shown = [sockets.as_shown(control, socket) for socket in whole.sockets]
+        show_object("network", flow_views.document_of(whole, shown), session.flags, [name])
 
 
 @show_app.command(

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from operator import attrgetter
 
-from flowctl.errors import InvalidInput, NotFound
+from msgspec.structs import replace
+
+from flowctl.errors import Denied, InvalidInput, NotFound
 from flowctl.model.cluster.access import Right
 from flowctl.model.networks.flow import Socket, Task
 from flowctl.model.networks.naming import nearest
@@ -37,6 +39,20 @@ def find(control: Control, address: str) -> Socket:
         if entry := embedded.entry(control, network, name):
             return entry
         raise
+
+
+def as_shown(control: Control, socket: Socket) -> Socket:
+    """Return a socket without its ID if that would let the user call it without the right.
+
+    The ID is the address of a webhook, and one without a signature needs nothing else.
+    """
+    if socket.spec.webhook is None or socket.spec.webhook.secrets():
+        return socket
+    try:
+        control.may_send(socket.network, socket.name)
+    except Denied:
+        return replace(socket, id="")
+    return socket
 
 
 def of_function(control: Control, module: str, task: str, network: str = "") -> Socket:

@@ -34,6 +34,11 @@ def test_a_vertex_is_a_processor_and_a_plug_into_itself_a_row_of_its_card() -> N
     }
 
 
+def test_the_card_of_an_approval_names_its_socket() -> None:
+    recipe = "network: a\nprocessors: {review: {type: approval, sockets: {claim: {timeout: 3d}}}}"
+    assert build(topology_of(parse(recipe))).vertices[0].rows == ("approve claim",)
+
+
 def test_cards_may_list_their_sockets() -> None:
     assert build(SHOP, rows=True).vertices[0].rows == (". more", ". rows", "rows > more")
 
