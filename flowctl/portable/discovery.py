@@ -41,6 +41,7 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
             report["databases"] = list(_sqlite_files())
     except BaseException as error:
         report.update(_failure(error))
+    signal.alarm(0)
     modules = (
         getattr(module, "__dict__", {}).get("__file__") for module in [*sys.modules.values()]
     )
