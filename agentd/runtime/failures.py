@@ -11,7 +11,7 @@ from typing import Any
 from .values import Fault
 
 _MESSAGE = 8192
-_TRACEBACK = 64 << 10
+TRACEBACK = 64 << 10
 _LONGEST_WAIT = 1e10
 """Replaces infinity, which JSON lacks; the worker applies the limits."""
 GAP = "\n...\n"
@@ -44,7 +44,7 @@ def trace(error: BaseException) -> str:
         text = "".join(traceback.format_exception(type(error), error, place))
     except Exception:  # memory or the stack may be exhausted, or the exception cannot be shown
         return type(error).__name__ + "\n"
-    return excerpt(text, _TRACEBACK)
+    return excerpt(text, TRACEBACK)
 
 
 def stack_of(frame: FrameType | None) -> str:
@@ -65,7 +65,7 @@ def format_frames(frames: Iterable[FrameType]) -> str:
     """Return a traceback without an exception, and without frames of the executor."""
     places = [(frame, frame.f_lineno) for frame in frames if not is_ours(frame.f_code.co_filename)]
     lines = traceback.StackSummary.extract(iter(places)).format()
-    return excerpt("".join(["Traceback (most recent call last):\n", *lines]), _TRACEBACK)
+    return excerpt("".join(["Traceback (most recent call last):\n", *lines]), TRACEBACK)
 
 
 def is_ours(path: str) -> bool:

@@ -22,6 +22,7 @@ from .values import JSON, Fault, Outcome, read_input, write_value
 from .wire import Wire
 
 if TYPE_CHECKING:
+    from .celery_tasks.application import Application
     from .event_loop import EventLoop
 
 _SOURCE = 64 << 10
@@ -58,6 +59,7 @@ class Python:
         self._state: State | None = None
         self._started: list[Any] = []
         """The apps whose `on_start` hooks have run."""
+        self._celery: Application | None = None
         self._module = self._load(setup)
         self._owner = self._instantiate() if self._class else self._module
 
@@ -111,7 +113,7 @@ class Python:
         call["wire"], call["values"] = wire, self._values
         if "tests" in call:
             return self._test(call, body)
-        if "batch" in call:
+        if "batch" in call or self._celery:
             task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
             return task.start(call, body, self._limit)  # type: ignore[no-any-return]
         result, offered = self._call(call["task"], call, body)
@@ -149,11 +151,19 @@ class Python:
         """Run the `on_stop` hooks, and cancel the background tasks of async functions."""
         while self._started:
             self._started.pop().hooks.stop(self._wait)
+        if celery := self._celery:
+            self._celery = None
+            celery.stop()
         if self._loop is not None:
             self._loop.stop()
         flush()
 
     def _load(self, setup: dict[str, Any]) -> types.ModuleType:
+        if setup.get("celery"):
+            from .celery_tasks.application import Application
+
+            self._celery, self._name = Application(setup, is_shared=self.is_shared), setup["celery"]
+            return types.ModuleType(self._name)
         if setup["kind"] != "code":
             return importlib.import_module(self._name)
         name = self._name or "processor_code"  # the code of a processor `email` may import email
@@ -180,6 +190,8 @@ class Python:
         return maker()
 
     def _find(self, name: str) -> Task:
+        if self._celery:
+            return self._tasks.setdefault(name, self._celery.task(name))
         module, owner, word = self._place(name)
         function = self._override(name) if name in self._overrides else getattr(owner, word, None)
         if not callable(function):
@@ -198,7 +210,7 @@ class Python:
 
     def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
         """Return the module of `function` or `module:function`, the object that has it, and its name."""
-        other, _, word = name.rpartition(":")
+        other, _, word = ("", "", name) if self._celery else name.rpartition(":")
         module = importlib.import_module(other) if other else self._module
         return module, module if other else self._owner, word
 

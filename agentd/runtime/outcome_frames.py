@@ -12,22 +12,31 @@ from .wire import DONE, FAILED, Wire
 def send_outcome(
     wire: Wire, call: dict[str, Any], outcome: Outcome | dict[str, Any], duration: float
 ) -> None:
-    """Send the result of a call, or its failure as `failure_of` returns it."""
+    """Send the result of a call, or its failure as `failure_of` returns it.
+
+    The entries of `call["report"]` are added to the head, whatever the outcome is.
+    """
+    if "is_reported" in call:  # by its hard time limit
+        return
     if "reader" in call:
         call.pop("reader").close()
+    report = call.get("report")
     if isinstance(outcome, dict):
-        wire.send(FAILED, encode(dict(outcome, id=call["id"], duration=round(duration, 6))))
+        failure = {**outcome, **(report or {}), "id": call["id"], "duration": round(duration, 6)}
+        wire.send(FAILED, encode(failure))
         return
     is_plain = outcome.content_type == JSON and outcome.routes is None and not outcome.generator
-    if is_plain and "short" in call and not outcome.sends:
+    if is_plain and "short" in call and not outcome.sends and not report:
         wire.send(DONE, f'{{"duration":{int(duration * 1e6 + 0.5)}e-6}}', outcome.body)
         return
     generator = "true" if outcome.generator else "false"
     routes = "null" if outcome.routes is None else encode(outcome.routes)
-    sends = f',"sends":{encode(outcome.sends)}' if outcome.sends else ""
+    if outcome.sends:
+        report = {**(report or {}), "sends": [*outcome.sends, *(report or {}).get("sends", ())]}
+    more = f",{encode(report)[1:-1]}" if report else ""
     # Not by `encode`: that would take a tenth of the time of a small call.
     head = (
         f'{{"id":{_quote(call["id"])},"content_type":{_quote(outcome.content_type)},'
-        f'"duration":{duration:.6f},"generator":{generator},"routes":{routes}{sends}}}'
+        f'"duration":{duration:.6f},"generator":{generator},"routes":{routes}{more}}}'
     )
     wire.send(DONE, head, outcome.body)

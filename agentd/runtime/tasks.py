@@ -31,7 +31,7 @@ class Task:
     """The `flowctl.Task`, if an app declared it."""
 
     def __init__(self, function: Callable[..., Any]) -> None:
-        self.function, parameters = function, _parameters(function)
+        self.function, parameters = function, parameters_of(function)
         self.is_async = inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(
             function
         )
@@ -70,7 +70,8 @@ class Task:
         return self.function(*single, **given)
 
 
-def _parameters(function: Callable[..., Any]) -> list[inspect.Parameter]:
+def parameters_of(function: Callable[..., Any]) -> list[inspect.Parameter]:
+    """Return the parameters of a function."""
     try:
         return list(inspect.signature(function, **_SIGNATURE).parameters.values())
     except (TypeError, ValueError):  # some functions written in C have no signature

@@ -17,8 +17,8 @@ from typing import Any
 import msgspec
 
 from agentd.worker.call.retries import next_attempt
-from agentd.worker.call.sent_calls import Sends, sent_calls
-from flowctl.errors import InvalidInput, TooLarge
+from agentd.worker.call.sent_calls import NoTarget, Send, Sends, next_input, sent_calls
+from flowctl.errors import TooLarge
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
@@ -70,7 +70,11 @@ class CallEnd(msgspec.Struct):
     retry_after: float = 0.0
     """Seconds before the next attempt, as requested by the exception."""
     sends: Sends = ()
-    """The calls that the function sent; they take effect only if it succeeds."""
+    """The calls that the function sent; after a failure, only the tasks of Celery report any."""
+    retry: Send | None = None
+    """The next attempt, if the function has sent it, as those of Celery do."""
+    is_requeued: bool = False
+    """The function has returned its message to the queue."""
     is_stream: bool = False
     """The outputs have left while the call ran."""
 
@@ -125,14 +129,31 @@ def route_outcome(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
 ) -> Finished:
     """Return what is committed for a call that ended; `jitter` in [0, 1) randomises a retry."""
-    if outcome.failure is None:
-        finished = _route_success(route, message, outcome, received_at)
+    try:
+        finished = _route(route, message, outcome, received_at, jitter)
         if outcome.sends:
-            outcome.failure = _add_sends(finished, route, message, outcome)
-        if finished.outgoing and outcome.failure is None:
-            outcome.failure = _too_large(finished.outgoing)
-        if outcome.failure is None:
-            return finished
+            _add_sends(finished, route, message, outcome)
+        if finished.outgoing and (outcome.failure is None or outcome.sends or outcome.retry):
+            for outgoing in finished.outgoing:
+                check_size(outgoing.message)
+    except TooLarge as error:
+        outcome.failure = Failure(type="TooLarge", message=f"{error}: {error.remedy}")
+    except NoTarget as error:
+        outcome.failure = Failure(type="send", message=error.message)
+    else:
+        return finished
+    outcome.retry, outcome.is_requeued = None, False
+    return _route(route, message, outcome, received_at, jitter)
+
+
+def _route(
+    route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime, jitter: float
+) -> Finished:
+    if outcome.failure is None:
+        return _route_success(route, message, outcome, received_at)
+    if outcome.retry or outcome.is_requeued:
+        delay = outcome.retry.delay if outcome.retry else 0.0
+        return _route_retry(route, message, outcome, received_at, delay)
     if outcome.failure.type == "cancelled":
         return _route_cancellation(route, message, outcome, received_at)
     if outcome.failure.type == "rejected" and route.processor.spec.type is ProcessorType.APPROVAL:
@@ -146,28 +167,14 @@ def route_outcome(
     return _route_retry(route, message, outcome, received_at, delay)
 
 
-def _add_sends(
-    finished: Finished, route: CallRoute, message: Message, outcome: CallEnd
-) -> Failure | None:
-    """Add the calls that the function sent to a commit; return a failure if one has no target."""
-    try:
-        found = sent_calls(message, outcome.sends, route.network, route.queues, outcome.finished_at)
-    except InvalidInput as error:
-        return Failure(type="send", message=error.message)
+def _add_sends(finished: Finished, route: CallRoute, message: Message, outcome: CallEnd) -> None:
+    """Add the calls that the function sent to a commit; raises NoTarget."""
+    found = sent_calls(message, outcome.sends, route.network, route.queues, outcome.finished_at)
     finished.sent += tuple(call for call, _ in found)
     finished.outgoing += tuple(outgoing for _, outgoing in found)
-    finished.call = msgspec.structs.replace(finished.call, outputs=len(finished.outgoing))
-    return None
-
-
-def _too_large(outgoing: Sequence[Outgoing]) -> Failure | None:
-    """Return a failure for a call whose outputs exceed the size limit of every broker."""
-    try:
-        for message in outgoing:
-            check_size(message.message)
-    except TooLarge as error:
-        return Failure(type="TooLarge", message=f"{error}: {error.remedy}")
-    return None
+    finished.may_repeat = any(send.task_id for send in outcome.sends)
+    outputs = finished.call.outputs + len(found)
+    finished.call = msgspec.structs.replace(finished.call, outputs=outputs)
 
 
 def reject(route: CallRoute, message: Message, failure: Failure, at: datetime) -> Finished:
@@ -281,10 +288,13 @@ def _route_retry(
 ) -> Finished:
     call = _call(route, message, CallStatus.RETRYING, received_at, outcome)
     again = msgspec.structs.replace(message, attempt=message.attempt + 1, again=False)
+    queue = route.queue
+    if outcome.retry:
+        queue, again = next_input(again, outcome.retry, route.network, route.queues)
     note = f"attempt {message.attempt}: {_summary(outcome.failure)}; retry in {delay:.1f} s"
     return Finished(
         call=call,
-        outgoing=(Outgoing(queue=route.queue, message=again, delay=delay),),
+        outgoing=(Outgoing(queue=queue, message=again, delay=delay),),
         events=(call_event(call, "retried", note, outcome.finished_at),),
     )
 

@@ -14,9 +14,10 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
+from flowctl.portable.celery.names import call_id_of, receiver_of
 from flowctl.portable.derived_ids import sent_id
 from flowctl.portable.durations import LONGEST_DELAY
 
@@ -32,9 +33,15 @@ class Send(Struct, frozen=True, array_like=True):
     priority: Literal["", "high", "normal", "low"] = ""
     lifetime: Annotated[float, Meta(ge=0, le=LONGEST_DELAY)] = 0.0
     """Seconds until it expires; 0 for never."""
+    task_id: str = ""
+    """That of a Celery task, from which the ID of its call follows."""
 
 
 Sends = tuple[Send, ...]
+
+
+class NoTarget(InvalidInput):
+    """A function has sent to a socket that its network does not have."""
 
 
 def sent_calls(
@@ -42,33 +49,62 @@ def sent_calls(
 ) -> list[tuple[Call, Outgoing]]:
     """Return the record and the message of each send; `queues` are those of the network's sockets.
 
-    IDs and queues are never taken from the executor, so that code reaches only its network.
+    Queues are never taken from the executor, so that code reaches only its network.
 
     Raises:
-        InvalidInput: the network has no such socket.
+        NoTarget: the network has no such socket.
     """
     found: dict[CallId, tuple[Call, Outgoing]] = {}
     for index, send in enumerate(sends):
-        if (queue := queues.get(send.socket)) is None:
-            near = nearest(send.socket, list(queues))
-            raise InvalidInput(
-                f'cannot send to "{send.socket}": network {network} has no such socket'
-                + (f' (the nearest is "{near}")' if near else "")
-                + "; if it is new or was renamed, apply the app again, with its module in `include`"
-            )
-        call_id = CallId(sent_id(parent.id, index, queue, send.key))
+        socket = _target(send, network, queues)
+        queue = queues[socket]
+        call_id = CallId(
+            call_id_of(send.task_id) if send.task_id else sent_id(parent.id, index, queue, send.key)
+        )
+        if send.task_id and (call_id == parent.id or call_id in found):
+            call_id = CallId(new_id())  # Celery runs a task as often as it is sent
         message = parent.child(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
         message = structs.replace(message, keyed=True) if send.key else message
-        if send.priority or send.lifetime:
+        if send.task_id:  # no priority is inherited, and a task may send itself forever
+            message = structs.replace(message, priority=send.priority, hops=parent.hops)
+        elif send.priority or send.lifetime:
             expires = at + timedelta(seconds=send.lifetime) if send.lifetime else None
             message = structs.replace(
                 message, priority=send.priority or parent.priority, expires=expires
             )
         record = call_of(
-            message, network=network, socket=send.socket, status=CallStatus.QUEUED,
+            message, network=network, socket=socket, status=CallStatus.QUEUED,
             worker="", agent="", outputs=0,
         )  # fmt: skip
         found.setdefault(
             call_id, (record, Outgoing(queue=queue, message=message, delay=send.delay))
         )
     return list(found.values())
+
+
+def next_input(
+    attempt: Message, send: Send, network: str, queues: Mapping[str, str]
+) -> tuple[str, Message]:
+    """Return the queue and the message of an attempt that the function has sent; raises NoTarget."""
+    body, priority = send.arguments.encode(), send.priority or attempt.priority
+    return queues[_target(send, network, queues)], structs.replace(
+        attempt, body=body, content_type=ARGUMENTS, argument="", together="", priority=priority
+    )
+
+
+def _target(send: Send, network: str, queues: Mapping[str, str]) -> str:
+    """Return the socket that receives a send."""
+    socket = receiver_of(send.socket, queues) if send.task_id else send.socket
+    if socket in queues:
+        return socket
+    if send.task_id:
+        raise NoTarget(
+            f'cannot send to the queue "{send.socket.partition(".")[0]}": it is not applied in network '
+            f"{network}; name it in task_queues or task_routes, apply the app again, and retry this call"
+        )
+    near = nearest(socket, list(queues))
+    raise NoTarget(
+        f'cannot send to "{socket}": network {network} has no such socket'
+        + (f' (the nearest is "{near}")' if near else "")
+        + "; if it is new or was renamed, apply the app again, with its module in `include`"
+    )

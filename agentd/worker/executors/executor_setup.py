@@ -45,6 +45,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
     return {
         "kind": str(source.kind),
         "module": source.module,
+        "celery": source.celery,
         "code": source.code,
         "command": list(source.command),
         "python": python_command(spec, identity),
@@ -152,7 +153,7 @@ def start_process(
         raise
     process.number, process.since = number, now
     process.gpus, process.mask = gpus, Mask(variables.secrets)
-    setup = setup_of(assignment, identity) | {"scratch": scratch}
+    setup = setup_of(assignment, identity) | {"scratch": scratch, "is_executor": True}
     setup["values"] = VALUES if options.image else str(_make_values(spec, identity, user))
     if spare:  # it was started before its folder existed
         setup["cwd"] = setup["cwd"] or scratch

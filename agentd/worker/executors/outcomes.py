@@ -13,7 +13,7 @@ from agentd.execution.frames import Frame, Kind
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.emitted_events import emission
 from agentd.worker.call.routing import CallEnd, CallOutput
-from agentd.worker.call.sent_calls import Sends
+from agentd.worker.call.sent_calls import Send, Sends
 from agentd.worker.call.transcript import Transcript
 from agentd.worker.intake.cancellations import CANCELLED
 from flowctl import decoding
@@ -64,16 +64,18 @@ def from_done_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
     if "content_type" in head:
         outcome.routes = head.get("routes")
         if "sends" in head:
-            _add_sends(outcome, head["sends"])
+            _add_sends(outcome, head)
         if head.get("generator"):
             outcome.scatter, outcome.outputs = True, item.outputs or []
     return outcome
 
 
-def _add_sends(outcome: CallEnd, reported: object) -> None:
+def _add_sends(outcome: CallEnd, head: dict[str, Any]) -> None:
     """Add what a function sent; its code can write any frame, which must not end the worker."""
     try:
-        outcome.sends = decoding.convert(reported, Sends)
+        outcome.sends = decoding.convert(head.get("sends", ()), Sends)
+        if "retry" in head:
+            outcome.retry = decoding.convert(head["retry"], Send)
     except msgspec.ValidationError as error:
         outcome.failure = Failure(type="send", message=f"the executor sent invalid calls: {error}")
 
@@ -164,6 +166,8 @@ def _from_failure_frame(item: ActiveCall, head: dict[str, Any], clock: Clock) ->
     outcome = _failure_outcome(item, failure, clock, duration=float(head.get("duration") or 0.0))
     outcome.classes = tuple(map(str, head.get("classes") or ()))
     outcome.retry_after = float(head.get("retry_after") or 0.0)
+    outcome.is_requeued = bool(head.get("requeue"))
+    _add_sends(outcome, head)
     return outcome
 
 

@@ -11,6 +11,7 @@ from msgspec import structs
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
+from flowctl.model.ids import CallId, descendant_id
 from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database
@@ -35,8 +36,26 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
         repeats = {c.id for c in sender.sent if c.id not in written or first[c.id] is not c}
         if not repeats:
             continue
+        if sender.may_repeat:
+            _send_again(database, sender, repeats)
+            continue
         sender.sent = tuple(call for call in sender.sent if call.id not in repeats)
         sender.outgoing = tuple(sent for sent in sender.outgoing if sent.message.id not in repeats)
         sender.call = structs.replace(sender.call, outputs=sender.call.outputs - len(repeats))
         if sender.record:
             update(database, CallRow, [CallRow.id == sender.call.id], outputs=sender.call.outputs)
+
+
+def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> None:
+    """Give new IDs to the sent calls whose own are on record."""
+    source = sender.call.id, str(sender.call.finished_at)
+    ids = {old: CallId(descendant_id(old, "again", old, *source)) for old in repeats}
+    sender.sent = tuple(structs.replace(call, id=ids.get(call.id, call.id)) for call in sender.sent)
+    sender.outgoing = tuple(
+        structs.replace(sent, message=structs.replace(sent.message, id=ids[sent.message.id]))
+        if sent.message.id in ids
+        else sent
+        for sent in sender.outgoing
+    )
+    new = set(ids.values())
+    write_calls(database, [call for call in sender.sent if call.id in new], FIRST)

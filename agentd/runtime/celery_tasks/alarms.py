@@ -1,0 +1,47 @@
+"""One thread that runs functions at given times: time limits, and sends that must not wait any longer."""
+
+from __future__ import annotations
+
+import contextvars
+import threading
+from collections.abc import Callable
+from time import monotonic
+
+
+class Alarms:
+    """The thread starts with the first alarm, and is woken only by one that is earlier than it expects."""
+
+    def __init__(self) -> None:
+        self._set: dict[object, tuple[float, contextvars.Context, Callable[[], None]]] = {}
+        self._changed, self._next = threading.Event(), float("inf")
+        self._start = threading.Lock()
+
+    def set(self, seconds: float, function: Callable[[], None]) -> object:
+        """Run a function after some time, in a new thread with the present context; return a key for `cancel`."""
+        key, due = object(), monotonic() + seconds
+        self._set[key] = due, contextvars.copy_context(), function
+        if due < self._next:
+            if self._start.acquire(blocking=False):
+                threading.Thread(target=self._run, name="flowctl", daemon=True).start()
+            self._changed.set()
+        return key
+
+    def cancel(self, key: object) -> None:
+        """Remove an alarm, unless it has begun."""
+        self._set.pop(key, None)
+
+    def _run(self) -> None:
+        while True:
+            self._next = float("inf")
+            self._changed.clear()
+            now, later = monotonic(), []
+            for key, (due, context, function) in self._set.copy().items():
+                if due > now:
+                    later.append(due)
+                elif self._set.pop(key, None):
+                    threading.Thread(target=context.run, args=(function,), daemon=True).start()
+            self._next = min(later, default=now + 3600.0)
+            self._changed.wait(min(self._next - now, 3600.0))
+
+
+alarms = Alarms()

@@ -1,0 +1,120 @@
+"""A Celery application in an executor, and its tasks as those of sockets."""
+
+from __future__ import annotations
+
+import os
+import signal
+import threading
+from contextvars import ContextVar
+from typing import Any
+
+from celery.app import trace
+from celery.exceptions import NotRegistered
+
+from flowctl.portable.celery.loading import load
+from flowctl.portable.celery.names import OTHER_TASKS
+
+from ..tasks import Task, describe, parameters_of
+from ..values import Fault, Outcome, read_input
+from . import transport
+from .task_requests import as_arguments, request_of
+from .task_run import SOFT_LIMIT, TaskRun
+from .worker import Worker
+
+_current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)
+
+
+class Application:
+    """The application of a processor; its worker has started when this is made."""
+
+    def __init__(self, setup: dict[str, Any], *, is_shared: bool) -> None:
+        place = setup["place"]
+        self.prefix, self.frame_cap = place["prefix"], int(setup.get("frame_cap") or 0)
+        self.may_exit = bool(setup.get("is_executor"))
+        """Whether a hard time limit may end the process; not in a local run."""
+        self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
+        """Whether `SOFT_LIMIT` is handled."""
+        self._pid, self._calls = os.getpid(), setup["calls"] if self.may_exit else 1
+        self._only: TaskRun | None = None
+        """The running task if there is one at a time, for the threads that it starts."""
+        self.app = load(setup["celery"], self._prepare)
+        self._worker = Worker(self.app, place["processor"], self._calls)
+        self._worker.start()
+        for name, task in self.app.tasks.items():
+            self._build_tracer(name, task)
+        if self.has_signal:
+            signal.signal(SOFT_LIMIT, self._raise_time_limit)
+        self._worker.announce()
+
+    def _prepare(self, app: Any) -> None:
+        transport.install(app, self)
+        app.backend_cls = "celery.backends.base:DisabledBackend"  # RESULTS
+
+    def _build_tracer(self, name: str, task: Any) -> None:
+        # Through the module, where Sentry replaces the function.
+        app, hostname = self.app, self._worker.hostname
+        task.__trace__ = trace.build_tracer(name, task, app.loader, hostname, app=app)
+
+    def _raise_time_limit(self, _number: int, _frame: Any) -> None:
+        if self._only and self._only.error:
+            error, self._only.error = self._only.error, None
+            raise error
+
+    def task(self, name: str) -> CeleryTask:
+        """Return the task of a socket; raises Fault if the application does not have it."""
+        if name != OTHER_TASKS and name not in self.app.tasks:
+            raise Fault("task", f'the Celery application has no task "{name}"; apply it again')
+        return CeleryTask(self, self.app.tasks.get(name))
+
+    def running(self, purpose: str) -> TaskRun:
+        """Return the task that this code belongs to.
+
+        Raises:
+            RuntimeError: there is none.
+        """
+        run = _current.get() or self._only
+        if run is None or run.has_ended or os.getpid() != self._pid:
+            raise RuntimeError(
+                f"cannot {purpose} outside of a task: while a module is imported, in a worker signal, "
+                "in a child process, or in a thread that has outlived its task"
+            )
+        return run
+
+    def run(self, value: Any, call: dict[str, Any], body: bytes) -> Outcome:
+        """Run the task in an object of arguments."""
+        request = request_of(value, call, body, self.app)
+        request["hostname"] = self._worker.hostname
+        run = TaskRun(self, call, request)
+        token = _current.set(run)
+        if self._calls == 1:
+            self._only = run
+        try:
+            task = self.app.tasks.get(request["task"])
+            if task is None:
+                run.refuse(NotRegistered(request["task"]))
+            if task.__trace__ is None:  # it was registered later
+                self._build_tracer(task.name, task)
+            return run.run(task)
+        finally:
+            run.has_ended, self._only = True, None
+            _current.reset(token)
+
+    def stop(self) -> None:
+        """Send the signals of the shutdown."""
+        self._worker.stop()
+
+
+class CeleryTask(Task):
+    """The task of a socket; without one, the input names it."""
+
+    def __init__(self, application: Application, task: Any) -> None:
+        super().__init__(task.run if task else lambda **_: None)
+        self._application, self.offers, self.is_async = application, (), False
+        parameters = parameters_of(self.function)
+        self.arguments = [describe(position, item) for position, item in enumerate(parameters)]
+        self._names = [item.name for item in parameters if item.kind is not item.VAR_KEYWORD]
+
+    def start(self, call: dict[str, Any], body: bytes, _limit: int) -> Outcome:
+        """Run a call."""
+        value = as_arguments(read_input(call, body), call, self._names)
+        return self._application.run(value, call, body)

@@ -1,0 +1,192 @@
+"""One attempt of a task: its expiry, its time limits, and the outcome that follows from Celery's state."""
+
+from __future__ import annotations
+
+import faulthandler
+import json
+import os
+import signal
+import sys
+import threading
+from datetime import datetime, timedelta
+from time import perf_counter
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from celery import signals, states
+from celery.app.task import Context
+from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
+from kombu.utils import json as tagged
+
+from flowctl.portable import attempts
+from flowctl.portable.celery.publishing import time_of
+
+from ..call_threads import frame_of, raise_in
+from ..console import flush
+from ..failures import TRACEBACK, excerpt, explain, failure_of, stack_of
+from ..interrupts import GRACE, CallCancelled
+from ..outcome_frames import send_outcome
+from ..values import Outcome, encode, write_value
+from ..wire import INTERRUPTED
+from .alarms import alarms
+from .outbox import Outbox
+
+if TYPE_CHECKING:
+    from .application import Application
+
+SOFT_LIMIT = signal.SIGUSR1
+"""As in Celery's pool; a signal also ends a system call."""
+
+
+class TaskRun:
+    """A task from its request to its outcome."""
+
+    has_ended = False
+
+    def __init__(self, owner: Application, call: dict[str, Any], request: dict[str, Any]) -> None:
+        self._owner, self._call, self._request = owner, call, request
+        self.outbox = Outbox(call, request, owner.prefix)
+        self.error: BaseException | None = None
+        """What the handler of `SOFT_LIMIT` raises."""
+        self._thread = 0
+        """The thread that runs the task, while time limits apply."""
+
+    def run(self, task: Any) -> Outcome:
+        """Return the result of a task, or raise its exception."""
+        request = self._request
+        if request["expires"] and self._has_expired():
+            self._expire(task)
+        hard, soft = request["timelimit"] or (None, None)
+        hard, soft = hard or task.time_limit, soft or task.soft_time_limit
+        arguments = request["id"], request["args"], request["kwargs"], request
+        if hard or soft:
+            result, info = self._within_limits(task, arguments, hard, soft)[:2]
+        else:
+            result, info = task.__trace__(*arguments)[:2]
+        state, value = (info.state, info.retval) if info else (states.SUCCESS, result)
+        outcome = self._end(value, state)
+        if self.outbox.retry or state == states.RETRY:
+            self._retry(value if state == states.RETRY else None, result)
+        if state == states.REJECTED and value.requeue:
+            self._call["report"]["requeue"] = True
+        if state in (states.FAILURE, states.REJECTED):
+            self._raise(value, getattr(result, "traceback", ""))
+        return outcome
+
+    def refuse(self, error: Exception) -> NoReturn:
+        """Fail a task that cannot start; its errbacks are called, and its chord fails."""
+        self._owner.app.backend.mark_as_failure(
+            self._request["id"], error, request=Context(self._request)
+        )
+        self._end(error, states.FAILURE)
+        raise error
+
+    def _end(self, value: Any, state: str) -> Outcome:
+        """Add the sends to the report of the call, and return its result."""
+        self._call.setdefault("report", {}).update(self.outbox.close())
+        value = json.loads(tagged.dumps(value)) if state == states.SUCCESS else None  # RESULTS
+        return Outcome(*write_value(value, self._owner.frame_cap, self._call))
+
+    def _raise(self, error: BaseException, traceback: str) -> NoReturn:
+        if traceback:  # Celery has cleared the frames, or replaced the exception
+            self._call["report"]["traceback"] = _from_task(traceback)
+        raise error
+
+    def _retry(self, retry: Any, info: Any) -> NoReturn:
+        """End the attempt with the reason for the next; an exception of flowctl's is no error for Sentry."""
+        reason = getattr(retry, "exc", None) or retry
+        report = self._call["report"]
+        report["classes"] = []
+        if reason is not None:
+            report.update(type=type(reason).__name__, message=explain(reason))
+        self._raise(attempts.Retry(), getattr(info, "traceback", ""))
+
+    def _has_expired(self) -> bool:
+        expires, due = self._request["expires"], self._call["context"]["due"]
+        if isinstance(expires, str):
+            return time_of(expires, self._owner.app) < self._owner.app.now()
+        if not due:  # seconds count from the due time of a schedule
+            return False
+        end = datetime.fromisoformat(due) + timedelta(seconds=expires)
+        self._request["expires"] = end.isoformat()
+        return self._has_expired()
+
+    def _expire(self, task: Any) -> NoReturn:
+        context = Context(self._request)
+        task.backend.mark_as_revoked(
+            context.id, "expired", request=context, store_result=_stores_errors(task, context)
+        )
+        signals.task_revoked.send(
+            task, request=context, terminated=False, signum=None, expired=True
+        )
+        self._end(None, states.REVOKED)
+        message = "it did not start before it expired"
+        self._call["report"].update(type="cancelled", message=message, traceback="")
+        raise CallCancelled
+
+    def _within_limits(self, task: Any, arguments: Any, hard: float, soft: float) -> Any:
+        self._lock, self._started = threading.Lock(), perf_counter()
+        self._thread, keys = threading.get_ident(), []
+        # Code in C that keeps the interpreter lock also stops the alarms.
+        has_backstop = hard and self._owner.may_exit and not self._call["wire"].has_reader
+        try:
+            if soft:
+                keys.append(alarms.set(soft, lambda: self._interrupt(SoftTimeLimitExceeded)))
+            if hard:
+                keys.append(alarms.set(hard, lambda: self._end_by_force(task, hard)))
+            if has_backstop:
+                faulthandler.dump_traceback_later(hard + GRACE, exit=True, file=2)
+            return task.__trace__(*arguments)
+        finally:
+            with self._lock:
+                self._thread, self.error = 0, None
+            for key in keys:
+                alarms.cancel(key)
+            if has_backstop:
+                faulthandler.cancel_dump_traceback_later()
+
+    def _interrupt(self, kind: type[BaseException]) -> None:
+        """In the thread of an alarm: raise an exception in the task."""
+        with self._lock:
+            if self._thread == threading.main_thread().ident and self._owner.has_signal:
+                self.error = kind()
+                signal.pthread_kill(self._thread, SOFT_LIMIT)
+            elif self._thread:
+                raise_in(self._thread, kind)
+
+    def _end_by_force(self, task: Any, limit: float) -> None:
+        """In the thread of an alarm: fail the call, and give up the process in which the task still runs."""
+        if not self._owner.may_exit:
+            self._interrupt(TimeLimitExceeded)
+            return
+        with self._lock:
+            if not self._thread:
+                return
+            call, wire, error = self._call, self._call["wire"], TimeLimitExceeded(limit)
+            failure = {**failure_of(error), "traceback": stack_of(frame_of(self._thread))}
+            failure.update(message=f"it ran longer than {limit:g} s", exits=not wire.has_reader)
+            try:
+                context = Context(self._request)
+                task.backend.mark_as_failure(
+                    context.id, error, request=context, store_result=_stores_errors(task, context)
+                )
+            finally:
+                self._end(error, states.FAILURE)
+                flush(sys.stdout, sys.stderr)
+                send_outcome(wire, call, failure, perf_counter() - self._started)
+                if not wire.has_reader:
+                    os._exit(0)
+                call["is_reported"] = True
+                wire.send(INTERRUPTED, encode({"has_stuck_thread": True}))
+                raise_in(self._thread, CallCancelled)
+
+
+def _stores_errors(task: Any, context: Any) -> bool:
+    is_ignored = context.ignore_result or task.ignore_result
+    return bool(task.store_errors_even_if_ignored or not is_ignored)
+
+
+def _from_task(traceback: str) -> str:
+    """Return a traceback without the frames of Celery's tracer."""
+    parts = traceback.split('\n  File "')
+    own = [part for part in parts[1:-1] if "/celery/app/trace.py" not in part.partition("\n")[0]]
+    return excerpt('\n  File "'.join([parts[0], *own, *parts[1:][-1:]]), TRACEBACK)

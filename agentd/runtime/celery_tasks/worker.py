@@ -1,0 +1,64 @@
+"""The start and the end of an executor as the application sees them: those of a worker with one process."""
+
+from __future__ import annotations
+
+import logging
+import os
+import socket
+import sys
+from typing import Any
+
+from celery import _state, signals
+from celery.app import trace
+
+_LEVEL = "CELERY_WORKER_LOGLEVEL"
+
+
+class _Stderr:
+    """The present `sys.stderr`, which assigns text to the running call; Celery would log to the original one."""
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(sys.stderr, name)
+
+
+class Worker:
+    """The sender of worker signals, in place of Celery's worker and of its consumer."""
+
+    pool_cls, concurrency = "solo", 1
+
+    def __init__(self, app: Any, processor: str, calls: int) -> None:
+        self.app, self.controller = app, self
+        self.hostname = f"{processor}@{socket.gethostname()}"
+        if calls > 1:
+            self.pool_cls, self.concurrency = "threads", calls
+
+    def start(self) -> None:
+        """Set up logging, and send the signals in the order of Celery's worker."""
+        app, name = self.app, self.hostname
+        trace.setup_worker_optimizations(app, name)
+        _state._set_task_join_will_block(True)  # noqa: SLF001
+        signals.celeryd_init.send(sender=name, instance=self, conf=app.conf, options={})
+        signals.worker_init.send(sender=self)
+        level = os.environ.get(_LEVEL, "").upper()
+        app.log.setup(level or logging.INFO, hostname=name, colorize=False)
+        for handler in (*logging.root.handlers, *logging.getLogger("celery.task").handlers):
+            if type(handler) is logging.StreamHandler and handler.stream is sys.__stderr__:
+                handler.setStream(_Stderr())
+        if not level:  # the record of a call replaces the line about its success
+            trace.logger.setLevel(trace.logger.level or logging.WARNING)
+        signals.celeryd_after_setup.send(sender=name, instance=self, conf=app.conf)
+        app.loader.init_worker_process()
+        signals.worker_process_init.send(sender=None)
+
+    def announce(self) -> None:
+        """Report that tasks can run."""
+        signals.worker_ready.send(sender=self)
+
+    def stop(self) -> None:
+        """Send the signals of a warm shutdown."""
+        signals.worker_shutting_down.send(
+            sender=self.hostname, sig="SIGTERM", how="Warm", exitcode=0
+        )
+        signals.worker_process_shutdown.send(sender=None, pid=os.getpid(), exitcode=0)
+        signals.worker_shutdown.send(sender=self)
+        self.app.loader.shutdown_worker()

@@ -1,0 +1,91 @@
+"""Publishes the tasks of a group in batches, although Celery passes them to its transport one by one.
+
+Celery holds one connection of its pool while it sends a group. A thread publishes what has arrived, so nothing is
+held back, and the release of the connection waits until all is durable.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from itertools import groupby
+from typing import Any
+
+from flowctl.celery.cluster import CLUSTER
+from flowctl.model.calls.messages import Message
+from flowctl.model.networks.flow import Socket
+from flowctl.services.calls.publishing import publish
+
+_SAME_DELAY = 0.05
+"""Seconds by which the delays of a batch may differ; all get the longest."""
+
+
+class GroupSender:
+    """Replaces `release` of a connection until that is called."""
+
+    def __init__(self, connection: Any, app: Any) -> None:
+        self._connection, self._app = connection, app
+        self._release, connection.release = connection.release, self
+        self._waiting: deque[tuple[Socket, Message, float]] = deque()
+        self._arrived, self._is_complete = threading.Event(), False
+        self._error: BaseException | None = None
+        self._thread = threading.Thread(target=self._run, name="flowctl-group", daemon=True)
+        self._thread.start()
+
+    @staticmethod
+    def of(connection: Any, app: Any) -> GroupSender | None:
+        """Return the sender of a connection; None unless it is from a pool, which gives it its own `release`."""
+        release = vars(connection).get("release")
+        if release is None or isinstance(release, GroupSender):
+            return release
+        return GroupSender(connection, app)
+
+    def add(self, socket: Socket, message: Message, delay: float) -> None:
+        """Publish a message soon; raises the error of an earlier one."""
+        if error := self._error:
+            raise error
+        self._waiting.append((socket, message, delay))
+        if not self._arrived.is_set():
+            self._arrived.set()
+
+    def __call__(self) -> None:
+        """Wait until all messages are durable, and release the connection."""
+        self._connection.release = self._release
+        try:
+            self._is_complete = True
+            self._arrived.set()
+            self._thread.join()
+            if self._error:
+                raise self._error
+        except BaseException:
+            self._release_producer()
+            raise
+        self._release()
+
+    def _release_producer(self) -> None:
+        """Complete what the pool of producers omits after an error: without them, it would block forever."""
+        pool = self._app.producer_pool
+        for producer in list(pool._dirty):  # noqa: SLF001
+            if producer.__connection__ is self._connection:
+                pool.release(producer)
+                return
+        self._release()
+
+    def _run(self) -> None:
+        try:
+            is_last = False
+            while not is_last:
+                self._arrived.wait()
+                self._arrived.clear()
+                is_last = self._is_complete
+                self._publish([self._waiting.popleft() for _ in range(len(self._waiting))])
+        except Exception as error:  # noqa: BLE001 - it is raised in the thread that sends
+            self._error = error
+
+    def _publish(self, items: list[tuple[Socket, Message, float]]) -> None:
+        def batch_of(item: tuple[Socket, Message, float]) -> tuple[str, str, float]:
+            return item[0].queue, item[1].priority, -(-item[2] // _SAME_DELAY)
+
+        for _, batch in groupby(sorted(items, key=batch_of), batch_of):
+            sockets, messages, delays = zip(*batch, strict=True)
+            publish(CLUSTER.session.control, sockets[0], messages, delay=max(delays))

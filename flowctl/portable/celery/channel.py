@@ -1,0 +1,184 @@
+"""The part of the kombu transport that senders and executors share: routing, and remote control."""
+
+from __future__ import annotations
+
+import re
+from collections import deque
+from collections.abc import Iterator
+from queue import Empty
+from typing import Any
+
+from kombu import serialization
+from kombu.transport import virtual
+
+from flowctl.portable.celery.publishing import (
+    TaskMessage,
+    parameters_of,
+    task_message,
+    to_protocol_2,
+)
+
+_CONTROL, _REPLIES = ".pidbox", "reply."
+
+
+class Channel(virtual.Channel):  # type: ignore[misc]
+    """Sends tasks, and answers commands of `app.control` itself; it delivers nothing else."""
+
+    supports_fanout = True
+
+    def __init__(self, connection: Any, **options: Any) -> None:
+        super().__init__(connection, **options)
+        self._known: dict[str, tuple[Any, tuple[str, ...]]] = {}
+        """The application and the parameters of each task that was sent."""
+
+    def application(self, task: str) -> Any:
+        """Return the application that sends a task, or a command if the name is empty."""
+        raise NotImplementedError
+
+    def send(self, message: TaskMessage, app: Any) -> None:
+        """Send a task."""
+        raise NotImplementedError
+
+    def control(self, command: dict[str, Any]) -> dict[str, Any]:
+        """Carry out a command for workers, and return their replies by name."""
+        raise NotImplementedError
+
+    def parameters(self, task: str, app: Any) -> tuple[str, ...]:  # noqa: ARG002
+        """Return the positional parameters of a task that the application does not have."""
+        return ()
+
+    def prepare_message(self, body: Any, priority: Any = None, *others: Any, **named: Any) -> Any:
+        """Return the parts of a message; a priority that was not given stays None."""
+        message = super().prepare_message(body, priority, *others, **named)
+        message["properties"]["priority"] = priority
+        return message
+
+    def basic_publish(self, message: Any, exchange: str, routing_key: str, **_: Any) -> None:
+        """Send a task or a command; Celery's events are dropped, since calls are recorded anyway.
+
+        Raises:
+            ValueError: it is another message, or it has not exactly one queue.
+        """
+        if exchange.endswith(_CONTROL):
+            self._answer(message)
+            return
+        to_protocol_2(message)
+        if not (task := message["headers"].get("task")):
+            if exchange == self.application("").conf.event_exchange:
+                return
+            raise ValueError(
+                f'cannot publish to "{exchange or routing_key}": flowctl carries only tasks; '
+                "use a separate kombu.Connection for other messages"
+            )
+        app, parameters = self._known.get(task) or self._look_up(task)
+        message["properties"]["delivery_info"] = {"exchange": exchange, "routing_key": routing_key}
+        queue = self._queue(app, exchange, routing_key) if exchange else routing_key
+        self.send(task_message(message, queue, app, parameters), app)
+
+    def _look_up(self, task: str) -> tuple[Any, tuple[str, ...]]:
+        app = self.application(task)
+        if task not in app.tasks:
+            return app, self.parameters(task, app)
+        return self._known.setdefault(task, (app, parameters_of(app.tasks[task])))
+
+    def _queue(self, app: Any, exchange: str, routing_key: str) -> str:
+        """Return the queue that is bound to an exchange; Celery's workers would have declared the bindings."""
+        found = {
+            queue
+            for queue, name, kind, key in self._bindings(app)
+            if name == exchange and matches(kind, key, routing_key)
+        }
+        if self.typeof(exchange).type == "fanout" or len(found) > 1:
+            raise ValueError(
+                f'cannot broadcast a task over the exchange "{exchange}": in flowctl it runs once; '
+                "send it to one queue"
+            )
+        if not found:
+            raise ValueError(
+                f'no queue is bound to the exchange "{exchange}" with the routing key "{routing_key}"; '
+                "add one to task_queues"
+            )
+        return found.pop()
+
+    def _bindings(self, app: Any) -> Iterator[tuple[str, str, str, str]]:
+        for queue in list(app.amqp.queues.values()):
+            for bound in (queue, *queue.bindings):
+                if bound.exchange:
+                    yield queue.name, bound.exchange.name, bound.exchange.type, bound.routing_key
+        for name, exchange, key in self.list_bindings():
+            yield name, exchange, self.typeof(exchange).type, key
+
+    def _answer(self, message: Any) -> None:
+        command = serialization.loads(
+            message["body"], message["content-type"], message["content-encoding"], force=True
+        )
+        self.connection.replies.clear()
+        for worker, reply in self.control(command).items():
+            if command.get("ticket"):
+                content_type, encoding, body = serialization.dumps({worker: reply}, "json")
+                headers, properties = {"ticket": command["ticket"]}, {"delivery_tag": worker}
+                self.connection.replies.append(
+                    self.prepare_message(body, 0, content_type, encoding, headers, properties)
+                )
+
+    def basic_consume(self, queue: str, *others: Any, **named: Any) -> Any:
+        """Receive the replies to a command.
+
+        Raises:
+            NotImplementedError: it is any other queue.
+        """
+        if not (queue.endswith(_CONTROL) and _REPLIES in queue):
+            raise NotImplementedError(
+                f'cannot consume "{queue}": flowctl\'s workers run the tasks; use `flowctl apply --celery` '
+                "instead of `celery worker`, and `flowctl ui` instead of Celery's events"
+            )
+        return super().basic_consume(queue, *others, **named)
+
+    def _get(self, queue: str, timeout: float | None = None) -> Any:  # noqa: ARG002
+        if queue.endswith(_CONTROL) and self.connection.replies:
+            return self.connection.replies.popleft()
+        raise Empty
+
+    def _delete(self, *_: Any, **__: Any) -> None:
+        """Do nothing: only the bindings of a queue exist here."""
+
+    _queue_bind = _delete
+
+    def _purge(self, queue: str) -> int:
+        raise NotImplementedError(f'cannot purge "{queue}" through Celery; use `flowctl purge`')
+
+
+def matches(kind: str, binding: str, routing_key: str) -> bool:
+    """Return whether an exchange of a kind passes a routing key to a binding.
+
+    >>> matches("topic", "media.#", "media"), matches("topic", "*.small", "media.image.small")
+    (True, False)
+    """
+    if kind != "topic":
+        return kind == "fanout" or binding == routing_key
+    words = {"*": r"\.[^.]*", "#": r"(?:\.[^.]*)*"}
+    pattern = "".join(words.get(word) or re.escape(f".{word}") for word in binding.split("."))
+    return bool(re.fullmatch(pattern, f".{routing_key}"))
+
+
+class Transport(virtual.Transport):  # type: ignore[misc]
+    """Ignores the URL of the broker."""
+
+    driver_type = driver_name = "flowctl"
+    can_parse_url = True
+    implements = virtual.Transport.implements.extend(
+        exchange_type=frozenset({"direct", "topic", "fanout"})
+    )
+
+    def __init__(self, client: Any, **options: Any) -> None:
+        super().__init__(client, **options)
+        self.polling_interval = None
+        self.replies: deque[Any] = deque()
+
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:  # noqa: ARG002
+        """Deliver a reply; all were there when their command returned."""
+        super().drain_events(connection, 0)
+
+    def as_uri(self, *_: Any, **__: Any) -> str:
+        """Return what Celery shows as the address of the broker."""
+        return "flowctl://"

@@ -1,0 +1,162 @@
+"""Converts a message that Celery publishes into the input of a call, and back."""
+
+from __future__ import annotations
+
+import base64
+import inspect
+import json
+from datetime import datetime
+from typing import Any, NamedTuple, NoReturn
+
+from celery.utils.time import maybe_iso8601, maybe_make_aware
+from kombu import compression, serialization
+from kombu.utils import json as tagged
+
+from flowctl.portable.celery.messages import CANVAS, CELERY, REST, pack_arguments, pack_headers
+from flowctl.portable.celery.names import priority_of, socket_of
+from flowctl.portable.durations import to_delay
+
+JSON = "application/json"
+_PROPERTIES = ("app_id", "message_id", "timestamp", "type", "user_id")
+_REDIS_OPTIONS = ("priority_steps", "queue_order_strategy")
+_SHORT = 4096
+"""Characters of a body whose `argsrepr` is omitted if it follows from the arguments."""
+
+
+class TaskMessage(NamedTuple):
+    """A task that Celery sends."""
+
+    task: str
+    task_id: str
+    queue: str
+    value: dict[str, Any]
+    """The input of its call."""
+    priority: str
+    eta: datetime | None
+
+    @property
+    def socket(self) -> str:
+        """The socket of its task in the processor of its queue, which may not exist."""
+        return socket_of(self.queue, self.task)
+
+    def delay(self) -> float:
+        """Return the seconds from now until it is due.
+
+        Raises:
+            ValueError: that is more than 100 years.
+        """
+        if self.eta is None:
+            return 0.0
+        return to_delay(max(0.0, (self.eta - datetime.now(self.eta.tzinfo)).total_seconds()))  # noqa: TID251
+
+
+def parameters_of(task: Any) -> tuple[str, ...]:
+    """Return the names of the parameters of a task that take positional arguments."""
+    try:
+        parameters = inspect.signature(task.run).parameters.values()
+    except (TypeError, ValueError, NameError):
+        return ()
+    return tuple(item.name for item in parameters if item.kind <= item.POSITIONAL_OR_KEYWORD)
+
+
+def time_of(text: str, app: Any) -> datetime:
+    """Return the time in the header `eta` or `expires`."""
+    return maybe_make_aware(maybe_iso8601(text), app.timezone)  # type: ignore[no-any-return]
+
+
+def to_protocol_2(message: dict[str, Any]) -> None:
+    """Decompress a message that this process has made, and convert it from protocol 1 if it is a task."""
+    headers = message["headers"]
+    if method := headers.pop("compression", None):
+        message["body"] = compression.decompress(message["body"], method)
+    if "task" in headers:
+        return
+    fields = serialization.loads(
+        message["body"], message["content-type"], message["content-encoding"], force=True
+    )
+    if not (isinstance(fields, dict) and {"task", "id"} <= fields.keys()):
+        return
+    canvas = {name: fields.pop(name, None) for name in CANVAS}
+    body = fields.pop("args", ()), fields.pop("kwargs", {}), canvas
+    serializer = serialization.registry.type_to_name[message["content-type"]]
+    message["body"] = serialization.dumps(body, serializer)[2]
+    headers.update((name, fields[name]) for name in fields.keys() - {"utc", "taskset"})
+
+
+def task_message(
+    message: dict[str, Any], queue: str, app: Any, parameters: tuple[str, ...]
+) -> TaskMessage:
+    """Return the task in a message of protocol 2, as `Channel.prepare_message` returns it."""
+    headers, properties = message["headers"], message["properties"]
+    entry, number = pack_headers(headers), properties["priority"]
+    delivery = {**properties["delivery_info"], "priority": number}
+    entry["delivery"] = {name: value for name, value in delivery.items() if value not in (None, "")}
+    if given := {name: properties[name] for name in _PROPERTIES if properties.get(name)}:
+        entry["properties"] = given
+    for name in entry.keys() & {"headers", "stamps", "properties"}:
+        entry[name] = json.loads(tagged.dumps(entry[name]))
+    priority = ""
+    if number is not None:
+        is_redis = any(name in app.conf.broker_transport_options for name in _REDIS_OPTIONS)
+        priority = priority_of(int(number), app.conf.task_default_priority, is_redis=is_redis)
+    eta = time_of(headers["eta"], app) if headers.get("eta") else None
+    value = _input(message, entry, parameters)
+    return TaskMessage(headers["task"], str(headers["id"]), queue, value, priority, eta)
+
+
+def _input(
+    message: dict[str, Any], entry: dict[str, Any], parameters: tuple[str, ...]
+) -> dict[str, Any]:
+    body = message["body"]
+    parts = _strict_json(body) if message["content-type"] == JSON else None
+    if parts is None or CELERY in parts[1] or REST in parts[1]:
+        data = body.encode(message["content-encoding"]) if isinstance(body, str) else body
+        encoded = base64.b64encode(data).decode()
+        entry["body"] = [message["content-type"], message["content-encoding"], encoded]
+        for name in entry.keys() & {"argsrepr", "kwargsrepr"}:
+            entry[name] = entry[name].encode(errors="backslashreplace").decode()
+        return {CELERY: entry}
+    args, kwargs, canvas = parts
+    entry.update((name, part) for name, part in canvas.items() if part)
+    if len(body) < _SHORT:
+        for name, value in (("argsrepr", tuple(args)), ("kwargsrepr", kwargs)):
+            if entry.get(name) == repr(value):
+                del entry[name]
+    return pack_arguments(args, kwargs, parameters, entry)
+
+
+def _refuse_constant(name: str) -> NoReturn:
+    raise ValueError(name)
+
+
+_decode = json.JSONDecoder(parse_constant=_refuse_constant).decode
+
+
+def _strict_json(body: str | bytes) -> Any:
+    """Return the value of a JSON text; None if a call would change it: NaN, half a surrogate, a reference."""
+    try:
+        text = body if isinstance(body, str) else body.decode()
+        value = _decode(text)
+        if "\\ud" in text:
+            json.dumps(value, ensure_ascii=False).encode()
+    except ValueError:
+        return None
+    return None if '"$flowctl"' in text else value
+
+
+def untagged(value: Any) -> Any:
+    """Return a JSON value with the objects that kombu's tags stand for."""
+    if type(value) is dict:
+        return tagged.object_hook({name: untagged(item) for name, item in value.items()})
+    return [untagged(item) for item in value] if type(value) is list else value
+
+
+def decode_body(body: list[str], app: Any) -> Any:
+    """Return arguments, keyword arguments and canvas in the entry `body`.
+
+    Raises:
+        kombu.exceptions.ContentDisallowed: `accept_content` does not name its serializer.
+    """
+    content_type, encoding, data = body
+    accept = {JSON, *serialization.prepare_accept_content(app.conf.accept_content)}
+    return serialization.loads(base64.b64decode(data), content_type, encoding, accept=accept)
