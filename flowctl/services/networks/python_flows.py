@@ -19,6 +19,8 @@ from flowctl.errors import InvalidInput
 from flowctl.model.networks.naming import nearest
 from flowctl.portable import sending
 from flowctl.portable.app import App
+from flowctl.portable.django import loading as django
+from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes
 from flowctl.services.networks.recipes import Recipe
 
@@ -58,7 +60,7 @@ def _application(framework: str, target: str, *, is_private: bool) -> Recipe:
 
     project, discovery = (
         project_around(Path.cwd()),
-        Discovery(may_choose=True, is_private=is_private),
+        Discovery(usable_cores(), may_choose=True, is_private=is_private),
     )
     inner = str(Path.cwd().relative_to(project))
     source = {"project": ".", **({} if inner == "." else {"path": inner}), framework: target}
@@ -84,6 +86,8 @@ def load(place: str) -> Recipe:
         found = getattr(module, name, None)
         if isinstance(found, App | type):
             return recipe(found)
+    if any(kind.__module__ == "celery.app.base" for kind in type(found).__mro__):
+        raise InvalidInput(f"{place} is a Celery application", remedy=f"write --celery {place}")
     apps = [key for key, value in vars(module).items() if isinstance(value, App)]
     classes = [key for key, value in vars(module).items() if isinstance(value, type)]
     near = nearest(name, apps + classes) or next(iter(apps), "")
@@ -139,11 +143,15 @@ def _prepare_import(app: App) -> None:
     except (Exception, SystemExit) as error:
         message = f"a before_import hook of {place_of_app(app)} failed: {_format_error(error)}"
         raise InvalidInput(message) from error
+    try:
+        django.set_up()
+    except (Exception, SystemExit) as error:
+        raise InvalidInput(f"cannot set Django up: {_format_error(error)}") from error
 
 
 def _import_module(name: str) -> ModuleType:
     try:
-        return import_module(name)
+        return django.with_models(lambda: import_module(name))
     except (Exception, SystemExit) as error:
         raise InvalidInput(
             f"cannot import {name}: {_format_error(error)}", remedy=_remedy(name, error)
