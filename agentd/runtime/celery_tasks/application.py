@@ -10,7 +10,6 @@ from typing import Any
 
 from celery.app import trace
 from celery.exceptions import NotRegistered
-
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.names import OTHER_TASKS
 

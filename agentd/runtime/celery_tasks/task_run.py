@@ -15,10 +15,9 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from celery import signals, states
 from celery.app.task import Context
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
-from kombu.utils import json as tagged
-
 from flowctl.portable import attempts
 from flowctl.portable.celery.publishing import time_of
+from kombu.utils import json as tagged
 
 from ..call_threads import frame_of, raise_in
 from ..console import flush

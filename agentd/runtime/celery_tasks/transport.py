@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 import kombu
-
 from flowctl.portable.celery import channel
 from flowctl.portable.celery.publishing import TaskMessage
 

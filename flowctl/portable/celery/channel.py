@@ -43,7 +43,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         """Carry out a command for workers, and return their replies by name."""
         raise NotImplementedError
 
-    def parameters(self, task: str, app: Any) -> tuple[str, ...]:  # noqa: ARG002
+    def parameters(self, task: str, app: Any) -> tuple[str, ...]:
         """Return the positional parameters of a task that the application does not have."""
         return ()
 
@@ -134,7 +134,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             )
         return super().basic_consume(queue, *others, **named)
 
-    def _get(self, queue: str, timeout: float | None = None) -> Any:  # noqa: ARG002
+    def _get(self, queue: str, timeout: float | None = None) -> Any:
         if queue.endswith(_CONTROL) and self.connection.replies:
             return self.connection.replies.popleft()
         raise Empty
@@ -175,7 +175,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         self.polling_interval = None
         self.replies: deque[Any] = deque()
 
-    def drain_events(self, connection: Any, timeout: float | None = None) -> None:  # noqa: ARG002
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:
         """Deliver a reply; all were there when their command returned."""
         super().drain_events(connection, 0)
 

@@ -13,8 +13,9 @@ def load(target: str, prepare: Callable[[Any], None] = lambda _app: None) -> Any
         LookupError: Celery is missing or too old, or the target is not an application.
     """
     try:
-        import celery
         from celery.app.utils import find_app
+
+        import celery
     except ImportError as error:
         raise LookupError(f"cannot import Celery ({error}); add it to the dependencies") from None
     if tuple(celery.VERSION[:2]) < (5, 3):

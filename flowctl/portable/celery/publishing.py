@@ -47,7 +47,7 @@ class TaskMessage(NamedTuple):
         """
         if self.eta is None:
             return 0.0
-        return to_delay(max(0.0, (self.eta - datetime.now(self.eta.tzinfo)).total_seconds()))  # noqa: TID251
+        return to_delay(max(0.0, (self.eta - datetime.now(self.eta.tzinfo)).total_seconds()))
 
 
 def parameters_of(task: Any) -> tuple[str, ...]:
