@@ -27,6 +27,8 @@ class Finished(Struct, kw_only=True):
     outgoing: tuple[Outgoing, ...] = ()
     sent: tuple[Call, ...] = ()
     """The records of those in `outgoing` that the function sent; the commit removes repeats from both."""
+    may_repeat: bool = False
+    """Whether such repeats get new IDs instead, as Celery runs a task as often as it is sent."""
     events: tuple[Event, ...] = ()
     given: StoredInput = StoredInput()
     """The input of the call."""
