@@ -22,6 +22,7 @@ from .values import JSON, Fault, Outcome, read_input, write_value
 from .wire import Wire
 
 if TYPE_CHECKING:
+    from .celery_tasks.application import Application
     from .event_loop import EventLoop
 
 _SOURCE = 64 << 10
@@ -38,7 +39,9 @@ class Python:
     """Whether the process is that of a test, whose state and event loop must be left alone."""
 
     def __init__(self, setup: dict[str, Any]) -> None:
-        from .sends import Sends  # it needs `flowctl.portable`, which is not importable earlier
+        from flowctl.portable.django.loading import with_models  # not importable earlier
+
+        from .sends import Sends
 
         if not self.is_shared:
             note_changes()
@@ -58,17 +61,21 @@ class Python:
         self._state: State | None = None
         self._started: list[Any] = []
         """The apps whose `on_start` hooks have run."""
-        self._module = self._load(setup)
-        self._owner = self._instantiate() if self._class else self._module
+        self._celery: Application | None = None
+        self._module = with_models(lambda: self._load(setup))
+        self._owner = with_models(self._instantiate) if self._class else self._module
 
     def describe(self, names: Iterable[str]) -> list[dict[str, Any]]:
         """Return the tasks with these names; raises Fault if one is missing.
 
         The hooks of their apps run, so this raises what these do.
         """
+        from flowctl.portable.django import loading as django
+
         for value in list(vars(self._module).values()):
             if type(value).__module__ == _APPS and type(value).__name__ == "App":
                 value.hooks.prepare_import(self._wait)
+        django.set_up()
         tasks = [self._show(name) for name in names]
         self.sends.tasks = [task.declared for task in self._tasks.values() if task.declared]
         for app in dict.fromkeys(task.app for task in self.sends.tasks):
@@ -76,6 +83,10 @@ class Python:
             self._started.append(app)
         if self._loop is not None:
             self._loop.end_call(has_failed=False)
+        if django.is_set_up() and not self.is_shared:  # a test keeps its transaction
+            from flowctl.portable.django.connections import renewing
+
+            self.start = renewing(self.start)  # type: ignore[method-assign]
         self._state = None if self.is_shared else State()
         return tasks
 
@@ -111,7 +122,7 @@ class Python:
         call["wire"], call["values"] = wire, self._values
         if "tests" in call:
             return self._test(call, body)
-        if "batch" in call:
+        if "batch" in call or self._celery:
             task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
             return task.start(call, body, self._limit)  # type: ignore[no-any-return]
         result, offered = self._call(call["task"], call, body)
@@ -149,11 +160,19 @@ class Python:
         """Run the `on_stop` hooks, and cancel the background tasks of async functions."""
         while self._started:
             self._started.pop().hooks.stop(self._wait)
+        if celery := self._celery:
+            self._celery = None
+            celery.stop()
         if self._loop is not None:
             self._loop.stop()
         flush()
 
     def _load(self, setup: dict[str, Any]) -> types.ModuleType:
+        if setup.get("celery"):
+            from .celery_tasks.application import Application
+
+            self._celery, self._name = Application(setup, is_shared=self.is_shared), setup["celery"]
+            return types.ModuleType(self._name)
         if setup["kind"] != "code":
             return importlib.import_module(self._name)
         name = self._name or "processor_code"  # the code of a processor `email` may import email
@@ -180,6 +199,8 @@ class Python:
         return maker()
 
     def _find(self, name: str) -> Task:
+        if self._celery:
+            return self._tasks.setdefault(name, self._celery.task(name))
         module, owner, word = self._place(name)
         function = self._override(name) if name in self._overrides else getattr(owner, word, None)
         if not callable(function):
@@ -198,7 +219,7 @@ class Python:
 
     def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
         """Return the module of `function` or `module:function`, the object that has it, and its name."""
-        other, _, word = name.rpartition(":")
+        other, _, word = ("", "", name) if self._celery else name.rpartition(":")
         module = importlib.import_module(other) if other else self._module
         return module, module if other else self._owner, word
 
