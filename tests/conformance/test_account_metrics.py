@@ -9,6 +9,7 @@ import pytest
 
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.cluster.access import Role
+from flowctl.state.db.drivers import Mode
 from flowctl.state.store import Store
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
@@ -33,6 +34,18 @@ def count(store: Store) -> None:
     for _ in range(2):
         store.call_totals.record(totals, Mark(1, 2), term=lease.term)
     store.call_totals.forget(store.call_totals.read(), [GONE])
+
+
+def test_a_scheduler_learns_sends_and_a_viewer_only_reads_them(team: Team) -> None:
+    with team.store("metrics_scheduler") as store:
+        store.learned_sends.record({("a", "b"): 1, ("a", "c"): 1}, ())
+        store.learned_sends.record({("a", "b"): 2}, [("a", "c")])
+        assert store.learned_sends.senders(["unknown"]) == {}
+    with team.store("metrics_viewer") as store:
+        database = store.learned_sends.database
+        change = "UPDATE counter SET value = 0 WHERE name = 'sends/a/b'"
+        database.run(lambda: database.execute(change), Mode.WRITE)
+        assert store.learned_sends.read() == {("a", "b"): 2}
 
 
 def test_a_scheduler_counts_and_the_api_reads(team: Team) -> None:
