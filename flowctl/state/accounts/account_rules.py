@@ -107,14 +107,17 @@ _IS_HELD = (
     " AND reason <> 'ended' AND reason = 'approval')"
 )
 _KEEPS_VALUES = f"{_NO_PERSON} OR flowctl_may('administer')"
+_COUNTS = "name = 'revision' OR flowctl_may('scheduler') OR flowctl_may('api') OR flowctl_may('administer')"
 _STAMP = "receipt, updated_at"
 
 RULES: dict[str, Rule] = {
     "schema_version": Rule("", {}, reads=""),
     # Requests for logs increase the revision, too. Others are positions in the events, and totals of calls.
+    # Everybody reads the sends for the graph; their names are IDs of sockets.
     "counter": Rule(
-        "name = 'revision' OR flowctl_may('scheduler') OR flowctl_may('api') OR flowctl_may('administer')",
+        f"{_COUNTS} OR starts_with(name, 'sends/')",
         {"read": "UPDATE (value)", "scheduler": "INSERT, UPDATE, DELETE"},
+        limits={"UPDATE": _COUNTS},
     ),
     "token": Rule("", {"administer": _ALL, "api": "SELECT"}, "administer", author="created_by"),
     "account": Rule(
