@@ -11,6 +11,7 @@ from typing import Any
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.fleet import Agent, Resources
@@ -52,6 +53,15 @@ def _migrated_file() -> bytes:
         store.migrate()
         store.close()
         return file.read_bytes()
+
+
+def hold(store: Store, calls: Iterable[HeldCall]) -> None:
+    """Store held calls as they are, without giving them places."""
+    from flowctl.state.calls.held_calls import insert_held
+    from flowctl.state.db.drivers import Mode
+
+    database = store._database
+    database.run(partial(insert_held, database, [(call, 0) for call in calls]), Mode.WRITE)
 
 
 def empty(store: Store) -> None:

@@ -141,10 +141,11 @@ class Worker:
         callbacks = CommitterCallbacks(
             run=inbox.callback_for(self._admit),
             run_step=lambda *step: inbox.attempt(partial(self._run_step, *step)),
-            run_taken=lambda calls: inbox.run(partial(self._run_taken, calls)),
+            run_taken=inbox.callback_for(self._run_taken),
             set_intake=inbox.callback_for(self._set_intake),
             release=lambda calls: inbox.run(partial(self._release, calls)),
             counted=inbox.callback_for(self._on_counted),
+            post=inbox.post,
             on_error=inbox.callback_for(partial(self._set_error, "committer")),
             full=inbox.callback_for(self._reporter.wait_for),
             resume=lambda stream, portions: inbox.run(

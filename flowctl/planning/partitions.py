@@ -24,6 +24,8 @@ class Places(NamedTuple):
     """They wait for an executor, run, or keep their place for a retry."""
     next_start: int = 0
     """When the rate allows the next start."""
+    rank: int = 0
+    """The lowest priority of those that wait for an executor."""
 
 
 def free_places(limit: PartitionLimit | None, places: Places, now: int) -> int:

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from agentd.worker.intake.partition_demand import INTAKE_PREFETCH
 from flowctl import Flow
 from flowctl.model.calls.held_calls import HeldQuery
 from tests.cluster import Cluster, until
@@ -17,7 +18,7 @@ RECIPE = """network: crm
 processors:
   p:
     concurrency: 2
-    source:
+    source: &code
       code: |
         import os, time
         def sync(value):
@@ -32,6 +33,11 @@ processors:
       pair: {limit: {by: account, concurrency: 1}}
       save: {debounce: {by: document, wait: 1s}}
       store: {limit: {by: account, concurrency: 1}, batch: {size: 8, wait: 50ms}}
+      push: {task: sync, limit: {by: account, concurrency: 1, name: crm}}
+  q:
+    source: *code
+    sockets:
+      push: {task: sync, limit: {by: account, concurrency: 1, name: crm}}
 """
 
 
@@ -54,6 +60,12 @@ def flow(cluster: Cluster) -> Iterator[Flow]:
 def count_held(cluster: Cluster) -> int:
     with cluster.control() as control:
         return sum(found.count for found in control.store.traffic.held.counts(HeldQuery()))
+
+
+def pause(cluster: Cluster, processor: str) -> None:
+    cluster.flowctl("pause", "processor", processor)
+    with cluster.control() as control:
+        until(lambda: "paused" in {w.status for w in cluster.workers(control)}, "it is paused")
 
 
 def test_a_blocked_partition_holds_one_executor_and_keeps_its_order(
@@ -114,3 +126,30 @@ def test_callers_of_superseded_calls_get_the_result_of_the_last(
     assert "superseded" in cluster.flowctl("ls", "calls")
     assert "c" in cluster.flowctl("result", handles[0].id)
     assert handles[2].id in cluster.flowctl("show", "call", handles[0].id)
+
+
+def test_high_calls_start_first_after_a_resume(flow: Flow, cluster: Cluster) -> None:
+    pause(cluster, "p")
+    normal = flow.p.sync.send_many([{"account": n} for n in range(3)])
+    # More than the intake receives at once; all but the last wait for one place.
+    values = [{"account": "busy"}] * (INTAKE_PREFETCH + 1) + [{"account": "last"}]
+    *_, high = flow.p.sync.options(priority="high").send_many(values)
+    cluster.flowctl("resume", "processor", "p")
+    assert all(handle.result(120) for handle in (high, *normal))
+    assert all(high.call.received_at <= handle.call.received_at for handle in normal)
+    cluster.flowctl("queue", "purge", "p.sync", "--for-good", "-y")
+
+
+def test_a_paused_processor_blocks_no_socket_that_shares_its_limit(
+    flow: Flow, cluster: Cluster, tmp_path: Path
+) -> None:
+    (blocker := tmp_path / "blocker").touch()
+    busy = flow.q.push.send({"account": "a", "while": str(blocker)})
+    until(lambda: busy.status == "running", "the only executor is busy")
+    behind = flow.q.push.send_many([{"account": key} for key in "ab"])
+    until(lambda: count_held(cluster) == 2, "one waits for a place, and one has it")
+    pause(cluster, "q")
+    blocker.unlink()
+    times = [flow.p.push({"account": key}, timeout=120) for key in "ab"]
+    cluster.flowctl("resume", "processor", "q")
+    assert min(handle.result(120) for handle in behind) > max(times)

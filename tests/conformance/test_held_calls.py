@@ -9,6 +9,7 @@ from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId
 from flowctl.state.store import Store
+from tests import stores
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 SOCKET = "shop.orders.check"
@@ -25,8 +26,8 @@ def held(name: str, partition: str = "", *, run: str = "", hours: int = 0) -> He
 def test_calls_are_held_once_and_found_by_each_condition(store: Store) -> None:
     calls = store.traffic.held
     one, two, three = held("one", "a"), held("two", "a", run="one", hours=1), held("three", "b")
-    calls.hold([one, two])
-    calls.hold([two, three])
+    stores.hold(store, [one, two])
+    stores.hold(store, [two, three])
     assert (
         calls.calls(HeldQuery("shop")) == calls.calls(HeldQuery(socket=SOCKET)) == [one, two, three]
     )
@@ -47,10 +48,12 @@ def test_calls_are_held_once_and_found_by_each_condition(store: Store) -> None:
 
 
 def test_a_call_is_removed_or_released_once(store: Store) -> None:
-    calls = store.traffic.held
-    calls.hold([held("one"), held("two")])
-    assert calls.remove(["one", "other"]) == [held("one")]
-    (outgoing,) = calls.release(["one", "two"])
+    calls, waits = store.traffic.held, store.traffic.waits
+    stores.hold(store, [held("one"), held("two")])
+    assert [sent.message for sent in waits.take_out(["one", "other"], None)] == [
+        held("one").message
+    ]
+    (outgoing,) = waits.take_out(["one", "two"])
     assert (outgoing.queue, outgoing.message) == (SOCKET, held("two").message)
     assert store.traffic.outbox.unsent_message("two") == outgoing
     assert calls.calls(HeldQuery()) == []

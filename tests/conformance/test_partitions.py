@@ -20,7 +20,7 @@ from flowctl.model.cluster.access import Role
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import NetworkSpec, SocketSpec
 from flowctl.model.networks.limits import Debounce, Fairness, PartitionLimit, Rate
-from flowctl.model.states import CallStatus
+from flowctl.model.states import CallStatus, Desired
 from flowctl.state.requests.message_spool import MessageSpool
 from flowctl.state.store import Store, open_store
 from tests import stores
@@ -40,10 +40,14 @@ class Line:
         self.now = datetime.now(UTC)
         self.taken: dict[str, TakenCall] = {}
 
+    @property
+    def sockets(self) -> dict[str, SocketSpec]:
+        return {self.socket: self.spec}
+
     def send(self, names: str, *, is_repeat: bool = False, **options: object) -> set[CallId]:
         calls = [self.held(name, SendOptions(**options)) for name in names.split()]  # type: ignore[arg-type]
         repeats = [call.message.id for call in calls] if is_repeat else []
-        return self.partitions.hold({self.socket: self.spec}, calls, repeats, self.now)
+        return self.partitions.hold(self.sockets, calls, repeats, self.now)
 
     def held(self, name: str, options: SendOptions = DEFAULT_OPTIONS) -> HeldCall:
         spec, key = self.spec, name.rstrip("0123456789")
@@ -59,7 +63,7 @@ class Line:
     def take(self, most: int = 100, *, after: float = 0.0, lease: str = "w") -> str:
         self.now += timedelta(seconds=after)
         rooms = [([self.socket], most)]
-        calls = self.partitions.take({self.socket: self.spec}, lease, rooms, self.now).calls
+        calls = self.partitions.take(self.sockets, lease, rooms, self.now).calls
         self.taken |= {call.message.id: call for call in calls}
         return " ".join(call.message.id for call in calls)
 
@@ -212,11 +216,61 @@ def test_sockets_share_a_limit_even_if_one_is_stopped_after_its_outcome(store: S
     assert other.take() == "a2"
 
 
+def test_a_shared_limit_goes_by_priority_and_arrival_over_all_sockets(store: Store) -> None:
+    limit = PartitionLimit(by="key", concurrency=2, name="crm")
+    one, other = Line(store, limit=limit), Line(store, "shop.q.push", limit=limit)
+    one.send("a1 a2")
+    assert one.take() == "a1 a2"
+    other.send("a3 a4 a5")
+    one.send("a6")
+    one.send("a7", priority="high")
+    one.end("a1 a2")
+    assert (one.take(), other.take()) == ("a7", "a3")
+    one.end("a7")
+    other.end("a3")
+    assert (one.take(), other.take()) == ("", "a4 a5")
+
+
+def test_a_paused_processor_has_no_places_in_a_shared_limit(store: Store) -> None:
+    limit = structs.replace(ONE, name="crm")
+    paused, other = Line(store, limit=limit), Line(store, "shop.q.sync", limit=limit)
+    both = (structs.replace(stores.processor(name, "sync"), sockets=(other.spec,)) for name in "pq")
+    stores.apply(store, NetworkSpec(name="shop", processors=tuple(both)))
+    other.send("a1")
+    paused.send("a2 a3 a4 b1 b2")
+    other.send("a5 b3")
+    assert (other.take(), other.partitions.paused_partners(other.sockets)) == ("a1", set())
+    store.flows.request("shop", "p", Desired.PAUSED)
+    other.end("a1")
+    assert other.take() == "a5"  # a freed place
+    other.partitions.free_places_of(other.partitions.paused_partners(other.sockets), other.sockets)
+    assert other.take() == "b3"  # a place that it had before the pause
+    other.end("a5 b3")
+    store.traffic.waits.take_out(["a2"], None)
+    assert other.take() == ""
+    other.send("a6")
+    assert (other.run(1), other.take()) == ("a6", "")
+    store.traffic.waits.take_out(["a3"], None)
+    store.flows.request("shop", "p", Desired.RUNNING)
+    assert (paused.take(), paused.taken["a4"].has_expired) == ("a4 b1", False)
+    paused.end("a4 b1")
+    assert (paused.run(1), paused.take(), store.dump()["held_call"]) == ("b2", "", [])
+
+
+def test_a_higher_call_takes_the_place_of_one_that_has_not_started(store: Store) -> None:
+    line = Line(store, limit=ONE)
+    line.send("a1 a2")
+    line.send("b1", priority="low")
+    line.send("a3", priority="high")
+    line.send("b2")
+    assert line.run(5) == "a3 a1 b2 a2 b1"
+
+
 def test_removed_and_expired_calls_let_the_others_continue(store: Store) -> None:
     line = Line(store, limit=ONE)
     line.send("a1 a2")
     line.send("a3", lifetime=5)
-    store.traffic.held.remove(["a1"])
+    store.traffic.waits.take_out(["a1"], None)
     assert (line.take(), line.take(after=6)) == ("a2", "a3")
     assert [call.has_expired for call in line.taken.values()] == [False, True]
     line.send("a4")
@@ -239,7 +293,7 @@ def test_the_last_value_runs_and_a_later_one_begins_a_new_wait(store: Store) -> 
     line.send("a1 a2 b1")
     assert line.take(after=4) == ""
     line.send("a3 a4")
-    store.traffic.held.remove(["a4"])
+    store.traffic.waits.take_out(["a4"], None)
     assert (line.take(after=1), line.take(after=3.9), line.take(after=0.1)) == ("b1", "", "a3")
     line.send("a5")
     assert line.take(after=5) == ""
@@ -321,7 +375,7 @@ def test_only_agents_let_calls_run_and_partitions_are_payloads(
             assert agent.traffic.calls.get("a1").status == "superseded"
             with pytest.raises(Denied):
                 Line(operator, limit=ONE).take()
-            assert len(operator.traffic.held.remove(["b1"])) == 1
+            assert len(operator.traffic.waits.take_out(["b1"], None)) == 1
             with team.store("held_blind") as blind, team.store("held_stranger") as stranger:
                 assert blind.traffic.held.depths([SOCKET]) == {SOCKET: (1, 0)}
                 assert stranger.traffic.held.depths([SOCKET]) == {}

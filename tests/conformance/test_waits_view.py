@@ -35,7 +35,7 @@ def fill(store: Store, partitions: str = "aaba") -> None:
         )
         for number, name in enumerate(partitions)
     ]  # fmt: skip
-    store.traffic.held.hold([first, *limited])
+    stores.hold(store, [first, *limited])
     store.traffic.recorder.begin([stores.call("decide", status=CallStatus.WAITING)])
     slot = Slot(socket=SOCKET, key=field_key("7"), argument="a", message=stores.message("v"))
     value = Arrival(slot=slot, call=stores.call("v"), mode="zip", needs=("a", "b"), field="7")

@@ -75,6 +75,8 @@ class CommitterCallbacks:
     """These calls are acknowledged and can be dropped."""
     counted: Callable[[list[str]], None]
     """Of the queues that were to be counted, these have ready messages."""
+    post: Callable[[Callable[[], None]], None]
+    """Call this when the deliveries that were received until now have passed the admission."""
     on_error: Callable[[str], None]
     """Why state or broker are unavailable; empty when they answer again."""
     full: Callable[[str], None]

@@ -70,7 +70,9 @@ class Committer:
         self._duplicates = Duplicates(control, worker)
         self._outputs = Outputs(control, self._acknowledge, callbacks.on_error, callbacks.full)
         self._timers = TimerThread(control, consumer.queues)
-        self._held = HeldCallFeed(control, worker, callbacks.run_taken, callbacks.set_intake)
+        self._held = HeldCallFeed(
+            control, worker, callbacks.run_taken, callbacks.set_intake, self._count_unread
+        )
         self.queue_watch = QueueWatch(control, callbacks.resume, callbacks.hold)
         handlers = (
             self._serve,
@@ -82,6 +84,7 @@ class Committer:
             self._look_up,
             self._arrive,
             self._hold,
+            self._held.set_unread,
             self._start,
             self._count_ready,
             self._record_running,
@@ -365,13 +368,21 @@ class Committer:
             self.commit(decided)
 
     def _count_ready(self, queues: list[str]) -> None:
+        self._callbacks.counted(self._filled(queues))
+
+    def _count_unread(self, queues: list[str]) -> None:
+        self._callbacks.post(
+            partial(self._queue.add, self._held.set_unread, [self._filled(queues)])
+        )
+
+    def _filled(self, queues: list[str]) -> list[str]:
         filled = queues
         # Commits must not wait for the broker.
         with suppress(Unavailable), within(_COUNT_SECONDS):
             depths = physical(self._control.broker).depth(queues)
             self._consumer.flush()  # messages that were no longer ready must arrive first
             filled = [queue for queue, depth in depths.items() if depth.ready]
-        self._callbacks.counted(filled)
+        return filled
 
     def _run_unless_fatal(self, items: Sequence[ActiveCall]) -> None:
         """Run calls, except those that crashed every worker."""

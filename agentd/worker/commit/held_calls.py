@@ -21,6 +21,7 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.services.control import Control
+from flowctl.state.calls.partitions import LOWEST_RANK
 
 BUSY_POLL, IDLE_POLL = 0.04, 0.25
 """Seconds between checks for calls that other workers have made ready: while any are held, and else."""
@@ -40,6 +41,7 @@ class HeldCallFeed:
         worker: str,
         run: Callable[[list[TakenCall]], None],
         set_intake: Callable[[frozenset[str]], None],
+        count_unread: Callable[[list[str]], None],
     ) -> None:
         self._control, self._worker = control, worker
         self._run, self._set_intake = run, set_intake
@@ -59,10 +61,20 @@ class HeldCallFeed:
         self._lapsed: dict[tuple[str, int | None], float] = {}
         """Since when each lease of another worker is seen with this expiry."""
         self._intake = _Intake(control, worker)
+        self._unread = _Unread(count_unread)
 
     def set_demand(self, demands: Sequence[Demand]) -> None:
         """Follow the last of these."""
         self._demand, self.due = demands[-1], 0.0
+        for demand in demands:
+            self._unread.follow(demand)
+
+    def set_unread(self, counts: Sequence[list[str]]) -> None:
+        """Report the queues in which `count_unread` has found messages; those received until then are stored."""
+        mine, now = self._demand.assignment, self._control.clock.monotonic()
+        is_elsewhere = mine is not None and mine.workers > 1 and not self._intake.is_open
+        self._unread.report(counts[-1], now, is_elsewhere=is_elsewhere)
+        self.due = 0.0
 
     def hold(self, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> list[ActiveCall]:
         """Store calls of sockets with partitions; return those that have run already."""
@@ -104,7 +116,7 @@ class HeldCallFeed:
             self._assign(demand.assignment)
         if self._intake.update(demand, now, is_storing=is_storing):
             self._set_intake(self._intake.queues if self._intake.is_open else frozenset())
-        self.due = self._intake.due
+        self.due = min(self._intake.due, self._unread.count(now))
         if not self._sockets:
             return []
         partitions = self._control.store.traffic.partitions
@@ -136,20 +148,22 @@ class HeldCallFeed:
         self.is_needed = bool(sockets)
 
     def _check_leases(self, now: float) -> None:
-        """Renew the own lease, and recover the calls of workers that have lost theirs."""
+        """Renew the own lease, and recover the calls of workers that have lost theirs, or are paused."""
         traffic = self._control.store.traffic
         if now - self._renewed >= LEASE / 4:
             traffic.owners.lease(self._worker, [self._lease], LEASE)
             self._renewed = now
-        lapsed = traffic.partitions.lapsed_leases(self._sockets)
+        paused = traffic.partitions.paused_partners(self._sockets)
+        lapsed = traffic.partitions.lapsed_leases(sockets := [*self._sockets, *paused])
         self._lapsed = {key: self._lapsed.get(key, now) for key in lapsed.items()}
         # After an outage of the database, living workers get time to renew theirs.
         if over := [
             lease for (lease, until), since in self._lapsed.items()
             if until is None or now - since >= LEASE / 3
         ]:  # fmt: skip
-            traffic.partitions.recover(self._sockets, over)
-        self._checked = now
+            traffic.partitions.recover(sockets, over)
+        if not (paused and traffic.partitions.free_places_of(paused, self._sockets)):
+            self._checked = now
 
     def _take(self, demand: Demand, now: float) -> list[Message]:
         partitions, sockets = self._control.store.traffic.partitions, self._sockets
@@ -170,8 +184,9 @@ class HeldCallFeed:
                 self._sockets = {}
             return []
         self._has_returns = True  # if the answer is lost
-        taken = partitions.take(sockets, self._lease, rooms)
-        self._has_returns, self.due = False, now + SHORTEST_PAUSE
+        taken = partitions.take(sockets, self._lease, rooms, rank=self._unread.rank)
+        is_held_back = self._unread.queues and not taken.calls
+        self._has_returns, self.due = False, now + (BUSY_POLL if is_held_back else SHORTEST_PAUSE)
         reach("worker.taken")
         # It still has those that it lost with its lease, and took again.
         if calls := [call for call in taken.calls if call.place.seq not in self._taken]:
@@ -195,6 +210,43 @@ class HeldCallFeed:
         return [(sockets, free) for sockets, free in rooms if free > 0]
 
 
+class _Unread:
+    """The queues of higher priorities that were filled before a start or resume; lower calls wait until they are stored."""
+
+    def __init__(self, count: Callable[[list[str]], None]) -> None:
+        self._count, self._count_at = count, inf
+        self._ranks: dict[str, int] = {}
+        self.queues: list[str] = []
+        self._filled: list[str] = []
+        """Those of the last report."""
+
+    @property
+    def rank(self) -> int:
+        """That of the lowest calls that may be taken."""
+        return min((self._ranks[queue] for queue in self.queues), default=LOWEST_RANK)
+
+    def follow(self, demand: Demand) -> None:
+        """Assume messages in all queues when the worker begins to accept them."""
+        ranks = intake_queues(demand.assignment if demand.accepts else None)
+        if ranks != self._ranks:
+            lowest = max(ranks.values(), default=0)
+            self.queues = self._filled = [queue for queue, rank in ranks.items() if rank < lowest]
+            self._ranks, self._count_at = ranks, 0.0
+
+    def count(self, now: float) -> float:
+        """Request a count if one is due; return when the next is."""
+        if self.queues and now >= self._count_at:
+            self._count_at = inf
+            self._count(self.queues)
+        return self._count_at if self.queues else inf
+
+    def report(self, filled: list[str], now: float, *, is_elsewhere: bool) -> None:
+        """Keep the filled queues; if another worker is the intake, it gets time to store their last messages."""
+        kept = {*filled, *self._filled} if is_elsewhere else filled
+        self.queues, self._filled = [queue for queue in self.queues if queue in kept], filled
+        self._count_at = now + (HANDOVER if is_elsewhere else BUSY_POLL)
+
+
 class _Intake:
     """The right to consume the queues of the sockets with partitions."""
 
@@ -211,7 +263,7 @@ class _Intake:
 
     def update(self, demand: Demand, now: float, *, is_storing: bool) -> bool:
         """Get, keep or release the lease; return whether `is_open` has changed."""
-        queues = intake_queues(demand.assignment if demand.accepts else None)
+        queues = frozenset(intake_queues(demand.assignment if demand.accepts else None))
         if queues != self.queues:
             was_open, self.queues = self.is_open, queues
             self.is_open, self._since, self._opens, self.due = False, now, inf, now

@@ -21,6 +21,8 @@ Handler = Callable[[list[T]], object]
 
 MAX_BATCH = 256
 """Maximum outcomes in one commit."""
+MAX_HELD_BATCH = 512
+"""The same for calls that were held: their commit and the taking of further ones have more statements."""
 MARK_SENT_INTERVAL = 1.0
 """Seconds for which published messages may stay in the outbox; after 5 s the scheduler resends them."""
 
@@ -104,7 +106,8 @@ class WorkQueue:
                 return None
             waiting, self._jobs = self._jobs, {}
             jobs = [(h, waiting[h]) for h in self._handlers if h in waiting] if waiting else []
-            outcomes, self._outcomes = self._outcomes[:MAX_BATCH], self._outcomes[MAX_BATCH:]
+            most = MAX_HELD_BATCH if self._outcomes and self._outcomes[0].item.place else MAX_BATCH
+            outcomes, self._outcomes = self._outcomes[:most], self._outcomes[most:]
             now = self._now()
             if jobs and not outcomes and now < self._sent_due:  # a commit follows soon
                 return Round(jobs, outcomes, [])

@@ -10,7 +10,7 @@ from agentd.worker.call.active_call import DOUBTED_AFTER, ActiveCall
 from agentd.worker.intake.prefetch import MeanDuration
 from agentd.worker.intake.triage import Triage, local_delivery
 from flowctl.model.calls.held_calls import Place, TakenCall
-from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.messages import Outgoing, rank_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.naming import priority_queue
 
@@ -49,7 +49,7 @@ class PartitionIntake:
         """Return the lanes with a separate one for each queue of the intake, and without those of another."""
         ordered = intake_queues(assignment)
         others = {queue: lane for queue, lane in lanes.items() if queue not in ordered}
-        return others | {queue: queue for queue in ordered & self.queues}
+        return others | {queue: queue for queue in ordered.keys() & self.queues}
 
     def windows(self, *, accepts: bool) -> dict[str, int]:
         """Return the prefetch of those lanes."""
@@ -63,15 +63,20 @@ class PartitionIntake:
         return None if demand == before else demand
 
 
-def intake_queues(assignment: Assignment | None) -> frozenset[str]:
-    """Return the queues of the sockets with partitions; values for gathers have no order, and are omitted."""
+def intake_queues(assignment: Assignment | None) -> dict[str, int]:
+    """Return the queues of the sockets with partitions, with the ranks of their priorities.
+
+    Values for gathers have no order, and are omitted.
+    """
     if assignment is None:
-        return frozenset()
-    queues = {s.name: s.queue for s in assignment.sockets if s.spec.has_partitions}
-    plugs = (p.queue for p in assignment.inbound if p.spec.target in queues and not p.spec.gather)
-    whole = (*queues.values(), *plugs)
-    parts = (priority_queue(q, own) for q in whole for own in assignment.priorities.get(q, ()))
-    return frozenset((*whole, *parts))
+        return {}
+    sockets = {s.name: s for s in assignment.sockets if s.spec.has_partitions}
+    whole = {socket.queue: socket.default_priority(None) for socket in sockets.values()}
+    for plug in assignment.inbound:
+        if plug.spec.target in sockets and not plug.spec.gather:
+            whole[plug.queue] = sockets[plug.spec.target].default_priority(plug)
+    parts = {priority_queue(q, own): own for q in whole for own in assignment.priorities.get(q, ())}
+    return {queue: rank_of(priority) for queue, priority in (whole | parts).items()}
 
 
 def taken_window(pace: MeanDuration, capacity: int) -> int:

@@ -159,7 +159,7 @@ def retry(
     session = session_of(ctx)
     with session.control() as control:
         which = _choice(control, names, every, processor, socket, type_, since, before)
-        chosen = replays.failures(control, which)
+        chosen = replays.failures(control, which) + replays.unrecorded(control, which)
         if not chosen:
             _refuse_unknown(control, processor, socket)
         if not names:
@@ -196,6 +196,7 @@ def rm(
     with session.control() as control:
         which = _choice(control, names, every, processor, socket, type_, since, before)
         chosen = replays.failures(control, replace(which, repeated=True))
+        chosen += replays.unrecorded(control, which)
         if not chosen:
             _refuse_unknown(control, processor, socket)
             print_message(session.flags, "no matching failed calls")

@@ -99,7 +99,9 @@ def canonical(field: Scalar) -> str:
     >>> canonical(7), canonical(7.0), canonical("7"), canonical(True)
     ('7', '7', '7', 'true')
     """
-    if not isinstance(field, str):
+    if type(field) is int:  # ten times as fast as JSON
+        field = str(field)
+    elif not isinstance(field, str):
         is_whole = isinstance(field, float) and field.is_integer()
         field = json.dumps(int(field) if is_whole else field)
     if len(field) <= MAX_TEXT and field.isprintable():

@@ -14,10 +14,11 @@ from itertools import islice
 from msgspec import Struct, structs
 
 from flowctl.errors import Refused
+from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Gather, Message, Outgoing, Payload, SendOptions
+from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, alone, new_id
@@ -96,6 +97,41 @@ def failure_pages(control: Control, which: Choice) -> Iterator[list[Call]]:
     for page in call_pages.pages(control, call_filter):
         mine = [call for call in page if not which.type or _type(call) == which.type]
         yield mine if which.repeated else not_replayed(control, mine)
+
+
+def unrecorded(control: Control, which: Choice) -> list[Call]:
+    """Return failed calls for the selected dead letters that have no record, such as after `gc`.
+
+    Their time is that of their send; without one they count as old.
+    """
+    if which.names:
+        return []
+    sockets = {
+        dead_queue(socket.queue): socket
+        for socket in control.store.flows.sockets(scope(control), which.processor)
+        if which.socket in ("", socket.name)
+    }
+    since, until, found = which.filter.since, which.filter.until, []
+    for dead, depth in control.broker.depth(sockets).items():
+        letters = queues.all_messages(control, dead) if depth.ready else []
+        ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
+        recorded = {call.id for call in ended}
+        found += [_failed(sockets[dead], letter) for letter in letters if letter.id not in recorded]
+    return [
+        call
+        for call in found
+        if which.type in ("", _type(call))
+        and not (since and (call.sent_at is None or call.sent_at < since))
+        and not (until and call.sent_at and call.sent_at >= until)
+    ]
+
+
+def _failed(socket: Socket, letter: Message) -> Call:
+    kind, _, text = letter.reason.partition(": ")
+    return call_of(
+        letter, network=socket.network, socket=socket.name, status=CallStatus.FAILED, worker="", agent="",
+        outputs=0, failure=Failure(type=kind, message=text),
+    )  # fmt: skip
 
 
 def not_replayed(control: Control, calls: Sequence[Call]) -> list[Call]:
@@ -270,10 +306,10 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     for dead, names in letters.items():
         for name in names:
             control.broker.remove(dead, name)
-    gone: Counter[str] = Counter()
+    gone = Counter({name: 1 for names in letters.values() for name in names})
     for call in calls:
         call_filter = CallFilter(text=call.id, run_id=call.run_id)
-        gone[call.id] += control.store.traffic.calls.delete(call_filter)
+        gone[call.id] = max(gone[call.id], control.store.traffic.calls.delete(call_filter))
     for number, some in numbers.items():
         count = sum(gone[call.id] for call in some)
         control.store.journal.record_result(number, f"{plural(count, 'failed call')} deleted")

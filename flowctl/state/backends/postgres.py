@@ -16,6 +16,8 @@ from contextlib import AbstractContextManager, suppress
 from math import ceil
 from typing import Any
 
+import msgspec
+
 from flowctl.clock import SystemClock, until_deadline
 from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
@@ -378,7 +380,7 @@ class PostgresDriver(Driver):
         lookup = query.format(*(f"look.{name}" for name in names))
         cursor.execute(
             f"SELECT found.* FROM unnest({values}) AS look ({', '.join(names)}), LATERAL ({lookup}) AS found",
-            [list(column) for column in zip(*looks, strict=True)],
+            [_array(column) for column in zip(*looks, strict=True)],
         )
         rows: list[Any] = cursor.fetchall()
         return rows
@@ -412,6 +414,12 @@ class PostgresDriver(Driver):
         cursor.execute("SELECT current_setting('server_version'), current_database()")
         version, database = cursor.fetchone()
         return f"Postgres {version}, database {database} at {self.place}: ok"
+
+
+def _array(values: Sequence[Any]) -> str | list[Any]:
+    """Return the parameter for an array: if possible one text, since the server would parse and plan each element."""
+    text = msgspec.json.encode(values).decode()
+    return list(values) if "\\" in text else f"{{{text[1:-1]}}}"
 
 
 def _final(code: str, text: str) -> FlowError:

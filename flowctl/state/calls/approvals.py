@@ -22,7 +22,7 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_rows import OUTCOME, WITH_INPUT, call_row
-from flowctl.state.calls.held_calls import IS_OPEN, insert_held, lock_held, remove_held
+from flowctl.state.calls.held_calls import IS_OPEN, insert_held, lock_held, release_held
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, delete_keys, insert_new, look_up, upsert
 from flowctl.state.db.database import Database, Repository, reading, writing
@@ -141,10 +141,8 @@ class Approvals(Repository):
         is_decided = DecisionRow.call_id.in_(sorted(ids)), _IS_NEW
         decided = set(select(database, [DecisionRow.call_id], *is_decided))
         update(database, DecisionRow, is_decided, is_released=1)
-        calls = remove_held(database, [id_ for id_, _ in held if (id_,) in decided])
-        back = [Outgoing(queue=call.queue, message=call.message).as_repeat() for call in calls]
-        put(database, [(outgoing.message.id, outgoing) for outgoing in back])
-        return back
+        released = [id_ for id_, _ in held if (id_,) in decided]
+        return release_held(database, released, is_decided=True)
 
     @writing
     def forget_ended(self) -> int:

@@ -24,7 +24,7 @@ from flowctl.state.calls.call_owners import leased_ids
 from flowctl.state.calls.joins import lock_places
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
-from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
+from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
 from flowctl.state.db.rows import count, delete, select, server_time, update, within
 from flowctl.state.db.tables import SocketRow, columns
@@ -35,7 +35,8 @@ RUNNING, ENDED = "running", "ended"
 IS_OPEN = SQL("reason <> 'ended'")
 """As text, like all conditions of partial indexes: SQLite uses none for a parameter."""
 _IS_HELD = SQL("reason <> 'ended' AND reason <> 'running'")
-_HAS_PLACE = HeldCallRow.reason.in_([HoldReason.FAIR, HoldReason.RETRY])
+_HAS_SUCCESSORS = SQL("(reason IN ('fair', 'retry') OR reason = 'limit' AND due_at = 0)")
+"""It has a place, or was passed over: the calls behind it depend on its row."""
 _PLAIN = tuple(name for name in HeldCall.__struct_fields__ if name != "message")
 _COLUMNS = (*_PLAIN, "call_id", "attempt", "run_id", "canvas", "priority", "turn", "message")
 _DEPTH = (
@@ -45,7 +46,7 @@ _DEPTH = (
 _IS_LAST = (
     "(SELECT seq FROM held_call AS next WHERE next.reason = 'limit'"
     " AND next.limit_name = held_call.limit_name AND next.limit_partition = held_call.limit_partition"
-    " ORDER BY next.priority, next.seq LIMIT 1) IS NULL"
+    " ORDER BY next.socket, next.priority, next.seq LIMIT 1) IS NULL"
 )
 """No call waits in the partition. With an order and a limit, so that Postgres reads one entry of the index whatever its statistics are."""
 _BY_INDEX = "SET LOCAL enable_seqscan = off; SET LOCAL enable_bitmapscan = off; SET LOCAL jit = off"
@@ -55,14 +56,12 @@ _MOST_WRITTEN = 16 * 1024 * 1024
 """Bytes of messages in one statement."""
 
 
+class _ShortMessage(Message, frozen=True, omit_defaults=True):
+    """Its JSON has a third of the size, and Postgres copies it at each change of the row."""
+
+
 class HeldCalls(Repository):
     """Held calls. `socket` is always `network.processor.socket`."""
-
-    @idempotent_writing
-    def hold(self, calls: Sequence[HeldCall]) -> None:
-        """Store calls; one that is held already is unchanged."""
-        lock_held(self.database, {call.socket for call in calls})
-        insert_held(self.database, [(call, 0) for call in calls])
 
     @reading
     def calls(
@@ -134,19 +133,6 @@ class HeldCalls(Repository):
         delete(database, row, own, row.reason == ENDED, SQL(_IS_LAST))
         return len(released)
 
-    @writing
-    def remove(self, ids: Collection[str], *, with_payload: bool = True) -> list[HeldCall]:
-        """Delete held calls, and return those that were still held; the calls behind them continue.
-
-        Of two transactions that remove a call, only one gets it.
-        """
-        return remove_held(self.database, ids, with_payload=with_payload)
-
-    @writing
-    def release(self, ids: Collection[str]) -> list[Outgoing]:
-        """Move held calls to the outbox, for the queues that they came from; return the messages to publish."""
-        return release_held(self.database, ids)
-
 
 def _selection(query: HeldQuery) -> list[Any]:
     row, network = HeldCallRow, query.network
@@ -201,38 +187,45 @@ def _row(call: HeldCall, turn: int) -> Row:
         call.socket, call.queue, str(call.reason), micros(call.since), call.partition,
         call.due_at and micros(call.due_at), call.limit_name, call.limit_partition,
         call.fair_partition, message.id, message.attempt, message.run_id,
-        pointer.canvas if pointer else "", rank_of(message.priority), turn, encode(message),
+        pointer.canvas if pointer else "", rank_of(message.priority), turn,
+        encode(_ShortMessage(**structs.asdict(message))),
     )  # fmt: skip
 
 
-def remove_held(
-    database: Database, ids: Collection[str], *, with_payload: bool = True
-) -> list[HeldCall]:
-    """Delete held calls in the present transaction, and return them; see `HeldCalls.remove`."""
+def _remove(database: Database, ids: Collection[str]) -> list[HeldCall]:
+    """Delete held calls, and return those that were still held; the calls behind them continue."""
     row, removed = HeldCallRow, []
     parts = [(row.call_id.in_(some), _IS_HELD) for some in chunks(sorted(ids))]
     lock_held(
         database, {name for where in parts for (name,) in select(database, [row.socket], *where)}
     )
     for where in parts:
-        removed += database.rows(
-            row.select(*_fields(with_payload=with_payload), row.seq).where(*where)
-        )
-        update(database, row, [*where, _HAS_PLACE], reason=ENDED, due_at=0, message=None)
+        removed += database.rows(row.select(*_fields(with_payload=True), row.seq).where(*where))
+        update(database, row, [*where, _HAS_SUCCESSORS], reason=ENDED, due_at=0, message=None)
         delete(database, row, *where)
     return [_held_call(found[:-1]) for found in sorted(removed, key=lambda found: found[-1])]
 
 
-def release_held(database: Database, ids: Collection[str]) -> list[Outgoing]:
-    """Move held calls to the outbox in the present transaction; see `HeldCalls.release`."""
-    calls = remove_held(database, ids)
-    withdraw_approvals(database, calls)
-    back = [Outgoing(queue=call.queue, message=call.message) for call in calls]
-    put(database, [(outgoing.message.id, outgoing) for outgoing in back])
+def release_held(
+    database: Database, ids: Collection[str], target: str | None = "", *, is_decided: bool = False
+) -> list[Outgoing]:
+    """Move held calls to the outbox, for a queue or for those that they came from; return their messages.
+
+    With the target None they are deleted. Of two transactions that release a call, only one gets it.
+    `is_decided` means that they are calls of approvals, whose workers are to carry out the decision.
+    """
+    calls = _remove(database, ids)
+    back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
+    if is_decided:
+        back = [outgoing.as_repeat() for outgoing in back]
+    else:
+        _withdraw_approvals(database, calls)
+    if target is not None:
+        put(database, [(outgoing.message.id, outgoing) for outgoing in back])
     return back
 
 
-def withdraw_approvals(database: Database, calls: Sequence[HeldCall]) -> None:
+def _withdraw_approvals(database: Database, calls: Sequence[HeldCall]) -> None:
     """Record that removed calls no longer wait for a decision: from now on they end like any queued call."""
     for some in chunks([call.message.id for call in calls if call.reason is HoldReason.APPROVAL]):
         update(database, CallRow, [CallRow.id.in_(some), is_waiting()], status=CallStatus.QUEUED)

@@ -23,7 +23,7 @@ from peewee import SQL
 
 from flowctl.model.calls.commits import Known
 from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place, Room, TakenCall
-from flowctl.model.calls.messages import Message, rank_of
+from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.planning.partitions import SECOND, interval, next_start
@@ -41,8 +41,11 @@ from flowctl.state.calls.places import (
     Partition,
     fill_places,
     next_turns,
+    overtake,
+    paused_sockets,
     read_places,
     set_numbers,
+    take_places,
     unclaimed_places,
 )
 from flowctl.state.db.bulk_sql import Row, chunks, look_up
@@ -54,6 +57,7 @@ from flowctl.state.db.traffic_tables import HeldCallRow
 Sockets = Mapping[str, SocketSpec]
 """The sockets of one processor, by `network.processor.socket`."""
 
+LOWEST_RANK = rank_of(LOW)
 MOST_DUE = 1000
 """Due rows of a socket that one transaction handles."""
 _OWN_DUE = (
@@ -65,10 +69,15 @@ _SHARED_DUE = (
     " AND due_at <= {1} ORDER BY due_at"
 )
 """The worker of another socket with the same limit may have been stopped after an outcome."""
-_DUE = "SELECT seq, reason, socket, limit_name, limit_partition, next_start "
+_DUE = "SELECT seq, reason, socket, limit_name, limit_partition, next_start, due_at "
 _READY = (
     "SELECT priority, turn, seq, socket, limit_name, limit_partition FROM held_call"
-    " WHERE socket = {0} AND reason = 'fair' ORDER BY priority, turn, seq"
+    " WHERE socket = {0} AND reason = 'fair' AND priority <= {1} ORDER BY priority, turn, seq"
+)
+_UNUSED_PLACES = (
+    "SELECT seq, limit_name, limit_partition FROM held_call WHERE socket = {0} AND reason = 'fair'"
+    " AND limit_name || '' = {1} AND next_start <= {2} ORDER BY priority, turn, seq"
+    f" LIMIT {MOST_DUE}"
 )
 # With an order, Postgres reads one entry of the index whatever its statistics are.
 _EXISTS = (
@@ -116,6 +125,7 @@ class _Due(NamedTuple):
     limit_name: str
     limit_partition: str
     next_start: int
+    due_at: int
 
 
 class Partitions(Repository):
@@ -168,10 +178,12 @@ class Partitions(Repository):
         lease: str,
         rooms: Sequence[Room],
         now: datetime | None = None,
+        rank: int = LOWEST_RANK,
     ) -> Taken:
         """Continue the partitions that are due, and give calls to the holder of a lease.
 
-        Each room is filled by priority, and then from its sockets in turn. Calls that have expired need no room.
+        Each room is filled by priority, down to `rank`, and then from its sockets in turn. Calls that have expired
+        need no room.
         """
         database = self.database
         lock_held(database, sockets)
@@ -180,7 +192,7 @@ class Partitions(Repository):
         debounced = [row.seq for row in due if row.reason == HoldReason.DEBOUNCE]
         superseded, passed = debouncing.continue_due(database, sockets, debounced, at)
         expired = _continue_due(database, sockets, due, passed, at)
-        chosen = [row for room in rooms for row in _choose(database, *room)]
+        chosen = [row for room in rooms for row in _choose(database, *room, rank)]
         _use_rates(database, sockets, chosen, at)
         return Taken(_give(database, lease, [row[2] for row in chosen], expired), superseded)
 
@@ -196,6 +208,31 @@ class Partitions(Repository):
         """Free the places of calls that were taken, and whose outcome was already on record."""
         lock_held(self.database, {place.socket for place in places})
         end_places(self.database, places)
+
+    @reading
+    def paused_partners(self, sockets: Sockets) -> set[str]:
+        """Return the sockets of paused processors that share a limit with one of these."""
+        return paused_sockets(self.database, _shared_limits(sockets)).difference(sockets)
+
+    def free_places_of(self, paused: Collection[str], sockets: Sockets) -> bool:
+        """Give places for which paused sockets have no executor to other calls; return whether more may be left."""
+        return bool(self._unused_places(paused, sockets)) and self._free_places(paused, sockets)
+
+    @reading
+    def _unused_places(self, paused: Collection[str], sockets: Sockets) -> list[Row]:
+        now = micros(server_time(self.database))
+        looks = [(socket, name, now) for socket in paused for name in _shared_limits(sockets)]
+        return look_up(self.database, _UNUSED_PLACES, looks)
+
+    @idempotent_writing
+    def _free_places(self, paused: Collection[str], sockets: Sockets) -> bool:
+        database, shared = self.database, _shared_limits(sockets)
+        lock_held(database, sockets)
+        rows = self._unused_places(self.paused_partners(sockets).intersection(paused), sockets)
+        take_places(database, [row[0] for row in rows])
+        limits = {row[1:]: sockets[shared[row[1]]].limit for row in rows}
+        fill_places(database, limits, sockets, micros(server_time(database)))
+        return len(rows) >= MOST_DUE
 
     @reading
     def lapsed_leases(self, sockets: Collection[str]) -> dict[str, int | None]:
@@ -237,20 +274,27 @@ def _insert(database: Database, sockets: Sockets, calls: list[HeldCall], now: in
     """Write new calls; one that finds a free place, and no call waiting for it, gets it at once."""
     limited = [(n, call) for n, call in enumerate(calls) if call.reason is HoldReason.LIMIT]
     limits = {(c.limit_name, c.limit_partition): sockets[c.socket].limit for _, c in limited}
-    free, doubted = unclaimed_places(database, limits, now), {}
-    for number, call in sorted(limited, key=lambda item: rank_of(item[1].message.priority)):
+    places = read_places(database, limits, now)
+    free, doubted = unclaimed_places(database, limits, places, now), {}
+    higher: dict[Partition, int] = {}
+    for rank, number in sorted((rank_of(call.message.priority), n) for n, call in limited):
+        call = calls[number]
         if free.get(key := (call.limit_name, call.limit_partition)):
             free[key] -= 1
             calls[number] = structs.replace(
                 call, reason=HoldReason.FAIR, partition=call.fair_partition, due_at=None
             )
+        elif rank < places[key].rank:
+            higher.setdefault(key, rank)
+            doubted[key] = limits[key]
         elif key in free:  # the call that got the place may be a repeat, which is not written
             doubted[key] = limits[key]
     ready = [call for call in calls if call.reason is HoldReason.FAIR]
     lines = [(c.socket, rank_of(c.message.priority), c.fair_partition) for c in ready]
     turns = iter(next_turns(database, lines))
     insert_held(database, [(c, next(turns) if c.reason is HoldReason.FAIR else 0) for c in calls])
-    fill_places(database, doubted, now)
+    overtake(database, higher, now)
+    fill_places(database, doubted, sockets, now)
 
 
 def _shared_limits(sockets: Sockets) -> dict[str, str]:
@@ -288,26 +332,29 @@ def _continue_due(
             database.execute(f"{statement} WHERE seq IN ({found}) AND {condition}")
 
     update = "UPDATE held_call SET"
-    change(f"{update} reason = 'running', due_at = NULL, limit_name = ''", [HoldReason.LIMIT])
+    expire = f"{update} reason = 'running', due_at = NULL, limit_name = ''"
+    change(expire, [HoldReason.LIMIT], "due_at <> 0")
+    change(f"{update} due_at = NULL", [HoldReason.LIMIT])  # it was passed over
     change(f"{update} reason = 'limit', due_at = NULL, turn = 0", [HoldReason.RETRY])
     change(
         f"{update} due_at = CASE WHEN next_start > {now} THEN next_start END",
         [HoldReason.FAIR, RUNNING],
     )
     limited = {row[2:5] for row in due if row.limit_name and row.reason != HoldReason.DEBOUNCE}
-    fill_places(database, {row[1:]: sockets[row[0]].limit for row in limited.union(passed)}, now)
+    limits = {row[1:]: sockets[row[0]].limit for row in limited.union(passed)}
+    fill_places(database, limits, sockets, now)
     # Last: an ended row has the last turn of its partition, and the time of its next start.
     change("DELETE FROM held_call", [ENDED], f"next_start <= {now}")
     if any(row.next_start > now for row in due):
         change(f"{update} due_at = next_start", [ENDED])
-    return [row.seq for row in due if row.reason == HoldReason.LIMIT]
+    return [row.seq for row in due if row.reason == HoldReason.LIMIT and row.due_at]
 
 
-def _choose(database: Database, sockets: Sequence[str], most: int) -> list[Row]:
+def _choose(database: Database, sockets: Sequence[str], most: int, rank: int) -> list[Row]:
     """Return the rows of `_READY` whose turn has come."""
     by_socket: dict[str, list[Row]] = {socket: [] for socket in sockets}
     for row in sorted(
-        look_up(database, f"{_READY} LIMIT {most}", [(socket,) for socket in sockets])
+        look_up(database, f"{_READY} LIMIT {most}", [(socket, rank) for socket in sockets])
     ):
         by_socket[row[3]].append(row)
     in_turn = [row for rows in zip_longest(*by_socket.values()) for row in rows if row]

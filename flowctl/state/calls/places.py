@@ -2,18 +2,24 @@
 
 Nothing is counted in a column: the places in use are the rows that have one. Each query reads a few entries of an
 index, however many calls are held.
+
+The calls of a paused processor have no places in a limit that it shares. They are *passed over*: the first of each
+partition is due at the time 0, so their worker continues the partition when it takes calls again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from itertools import chain
+from collections.abc import Collection, Mapping, Sequence
+from operator import itemgetter
 
 from flowctl.model.networks.limits import PartitionLimit
+from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.planning.partitions import TURN, Places, entry_turn, free_places, latest_start
 from flowctl.state.calls.held_calls import numbers
-from flowctl.state.db.bulk_sql import chunks, look_up
+from flowctl.state.db.bulk_sql import Row, chunks, look_up
 from flowctl.state.db.database import Database
+from flowctl.state.db.rows import select
+from flowctl.state.db.tables import ProcessorRow, SocketRow
 
 Partition = tuple[str, str]
 """The columns `limit_name` and `limit_partition`."""
@@ -21,17 +27,33 @@ Limits = Mapping[Partition, PartitionLimit | None]
 Line = tuple[str, int, str]
 """The columns `socket`, `priority` and `fair_partition`: calls that have their turns one after the other."""
 
+_IN_PLACES = (
+    "FROM held_call WHERE limit_name = {0} AND limit_partition = {1}"
+    " AND reason IN ('fair', 'running', 'retry', 'ended') AND limit_name <> ''"
+)
 _PLACES = (
     "SELECT {0}, {1}, COUNT(CASE reason WHEN 'fair' THEN 1 END), COUNT(NULLIF(reason, 'ended')),"
-    " MAX(CASE WHEN next_start <= {2} THEN next_start ELSE 0 END) FROM held_call"
-    " WHERE limit_name = {0} AND limit_partition = {1}"
-    " AND reason IN ('fair', 'running', 'retry', 'ended') AND limit_name <> ''"
+    " MAX(CASE WHEN next_start <= {2} THEN next_start ELSE 0 END),"
+    f" MAX(CASE reason WHEN 'fair' THEN priority END) {_IN_PLACES}"
+)
+# A row with a later `next_start` is all that remains of the rate of its partition.
+_OVERTAKEN = (
+    f"SELECT seq {_IN_PLACES} AND reason || '' = 'fair' AND priority > {{2}}"
+    " AND starts = 0 AND attempt = 1 AND next_start <= {3}"
 )
 _NEXT = (
     "SELECT seq, limit_name, limit_partition, socket, priority, fair_partition FROM held_call"
-    " WHERE reason = 'limit' AND limit_name = {0} AND limit_partition = {1}"
-    " ORDER BY priority, seq"
+    " WHERE reason = 'limit' AND limit_name = {0} AND limit_partition = {1} AND socket > {2}"
+    " ORDER BY socket, priority, seq"
 )
+_IN_ORDER, _BY_RANK = itemgetter(3, 4, 0), itemgetter(4, 0)
+_IS_PAUSED = (
+    (ProcessorRow.requested_status != Desired.RUNNING)
+    | ProcessorRow.status.in_([ProcessorStatus.PAUSED, ProcessorStatus.STOPPED])
+    | ProcessorRow.status.in_([ProcessorStatus.PENDING, ProcessorStatus.ERROR])
+    & (ProcessorRow.running_concurrency == 0)
+)
+"""Also if it is stopped, or cannot start."""
 _LAST_TURN = (
     "SELECT socket, priority, fair_partition, turn FROM held_call"
     " WHERE socket = {0} AND priority = {1} AND fair_partition = {2} AND turn > 0"
@@ -51,27 +73,88 @@ def read_places(database: Database, limits: Limits, now: int) -> dict[Partition,
     rows = look_up(
         database, _PLACES, [(*key, latest_start(limit, now)) for key, limit in limits.items()]
     )
-    return {row[:2]: Places(row[2], row[3], row[4] or 0) for row in rows}
+    return {row[:2]: Places(row[2], row[3], row[4] or 0, row[5] or 0) for row in rows}
 
 
-def unclaimed_places(database: Database, limits: Limits, now: int) -> dict[Partition, int]:
+def unclaimed_places(
+    database: Database, limits: Limits, places: Mapping[Partition, Places], now: int
+) -> dict[Partition, int]:
     """Return the free places of the partitions that have some; 0 where calls wait for them."""
-    places = read_places(database, limits, now)
     free = {key: n for key in limits if (n := free_places(limits[key], places[key], now))}
-    for row in look_up(database, f"{_NEXT} LIMIT 1", list(free)):
+    for row in look_up(database, f"{_NEXT} LIMIT 1", [(*key, "") for key in free]):
         free[row[1:3]] = 0
     return free
 
 
-def fill_places(database: Database, limits: Limits, now: int) -> None:
-    """Give the free places of these partitions to their first waiting calls."""
+def overtake(database: Database, ranks: Mapping[Partition, int], now: int) -> None:
+    """Take the places of calls that have lower priorities than these, and have never started."""
+    rows = look_up(database, _OVERTAKEN, [(*key, rank, now) for key, rank in ranks.items()])
+    take_places(database, [row[0] for row in rows])
+
+
+def take_places(database: Database, rows: Sequence[int]) -> None:
+    """Let calls that wait for an executor wait for a place again; their partitions must be filled afterwards."""
+    waits = "reason = 'limit', partition = limit_partition, due_at = NULL, turn = 0, next_start = 0"
+    for some in chunks(rows):
+        database.execute(f"UPDATE held_call SET {waits} WHERE seq IN ({numbers(some)})")
+
+
+def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
+    """Return the sockets that have one of these limits, and whose processors take no calls."""
+    if not names:
+        return set()
+    owner, networks = ProcessorRow, sorted({name.partition(".")[0] for name in names})
+    paused = select(database, [owner.network, owner.name], owner.network.in_(networks), _IS_PAUSED)
+    if not paused:
+        return set()
+    where = SocketRow.network.in_(networks), SocketRow.processor.in_([name for _, name in paused])
+    return {
+        socket
+        for socket, spec in select(database, [SocketRow.queue, SocketRow.spec], *where)
+        if spec.limit_name(socket) in names and tuple(socket.split(".")[:2]) in paused
+    }
+
+
+def _first_calls(database: Database, looks: Sequence[Row], most: int) -> dict[Partition, list[Row]]:
+    """Return the first rows of `_NEXT` of each socket that has calls in these partitions."""
+    found: dict[Partition, list[Row]] = {}
+    while looks:
+        sockets: dict[Partition, str] = {}
+        # For a limit that is a parameter, Postgres would plan to read a tenth of the rows.
+        for row in sorted(look_up(database, f"{_NEXT} LIMIT {most}", looks), key=_IN_ORDER):
+            if sockets.setdefault(key := row[1:3], row[3]) == row[3]:
+                found.setdefault(key, []).append(row)
+        looks = [(*key, socket) for key, socket in sockets.items() if socket != key[0]]
+    return found
+
+
+def _next_calls(
+    database: Database, free: Mapping[Partition, int], active: Collection[str]
+) -> list[Row]:
+    """Return the calls that get these free places, and pass over those of paused processors."""
+    looks: dict[int, list[Row]] = {}
+    for key, most in free.items():
+        looks.setdefault(most, []).append((*key, ""))
+    found: dict[Partition, list[Row]] = {}
+    for most in filter(None, looks):
+        found |= _first_calls(database, looks[most], most)
+    others = [row for rows in found.values() for row in rows if row[3] not in active]
+    paused = paused_sockets(database, {row[1] for row in others}).difference(active)
+    if passed := numbers({row[1:4]: row[0] for row in others[::-1] if row[3] in paused}.values()):
+        is_new = "COALESCE(due_at, 1) <> 0"
+        database.execute(f"UPDATE held_call SET due_at = 0 WHERE seq IN ({passed}) AND {is_new}")
+    return sorted(
+        row
+        for key, rows in found.items()
+        for row in sorted((row for row in rows if row[3] not in paused), key=_BY_RANK)[: free[key]]
+    )
+
+
+def fill_places(database: Database, limits: Limits, active: Collection[str], now: int) -> None:
+    """Give the free places of these partitions to their first waiting calls; `active` are the worker's sockets."""
     places = read_places(database, limits, now)
-    looks: dict[int, list[Partition]] = {}
-    for key, limit in limits.items():
-        looks.setdefault(free_places(limit, places[key], now), []).append(key)
-    # For a limit that is a parameter, Postgres would plan to read a tenth of the rows.
-    found = (look_up(database, f"{_NEXT} LIMIT {free}", looks[free]) for free in looks if free)
-    rows = sorted(chain.from_iterable(found))
+    free = {key: free_places(limit, places[key], now) for key, limit in limits.items()}
+    rows = _next_calls(database, free, active)
     turns = next_turns(database, [row[3:] for row in rows])
     # The time of the next start must outlast the call that ended.
     values = [

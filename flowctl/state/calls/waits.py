@@ -15,8 +15,7 @@ from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.calls.waits import DELAY, JOIN, WaitGroup
 from flowctl.model.states import CallStatus
-from flowctl.state.calls.held_calls import is_waiting, remove_held, withdraw_approvals
-from flowctl.state.calls.outbox import put
+from flowctl.state.calls.held_calls import is_waiting, release_held
 from flowctl.state.calls.timers import cancelled_names
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
@@ -163,16 +162,8 @@ class Waits(Repository):
 
     @writing
     def take_out(self, ids: Sequence[str], target: str | None = "") -> list[Outgoing]:
-        """Move held calls to the outbox, for a queue or for those that they came from; return their messages.
-
-        With the target None they are deleted.
-        """
-        calls = remove_held(self.database, ids)
-        withdraw_approvals(self.database, calls)
-        back = [Outgoing(queue=target or call.queue, message=call.message) for call in calls]
-        if target is not None:
-            put(self.database, [(outgoing.message.id, outgoing) for outgoing in back])
-        return back
+        """Move held calls to the outbox, or delete them; see `release_held`."""
+        return release_held(self.database, ids, target)
 
 
 def _held_totals(database: Database, sockets: Sequence[tuple[str]]) -> Iterator[Total]:

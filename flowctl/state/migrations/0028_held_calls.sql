@@ -31,7 +31,7 @@ CREATE INDEX held_call_run ON held_call (run_id) WHERE run_id <> call_id;
 CREATE INDEX held_call_canvas ON held_call (canvas) WHERE canvas <> '';
 CREATE INDEX held_call_debounce ON held_call (socket, partition, seq) WHERE reason = 'debounce' AND successor = '';
 CREATE INDEX held_call_shared ON held_call (limit_name, due_at) WHERE reason = 'ended' AND limit_name <> socket;
-CREATE INDEX held_call_limit ON held_call (limit_name, limit_partition, priority, seq) WHERE reason = 'limit';
+CREATE INDEX held_call_limit ON held_call (limit_name, limit_partition, socket, priority, seq) WHERE reason = 'limit';
 CREATE INDEX held_call_place ON held_call (limit_name, limit_partition)
     WHERE reason IN ('fair', 'running', 'retry', 'ended') AND limit_name <> '';
 CREATE INDEX held_call_turn ON held_call (socket, fair_partition, priority, turn) WHERE turn > 0;

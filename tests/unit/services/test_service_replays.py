@@ -21,7 +21,7 @@ from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 from flowctl.services.records import call_pages
-from tests.stores import NOON, apply, finished_commit, outgoing, shop
+from tests.stores import NOON, apply, finished_commit, message, outgoing, shop
 
 
 @pytest.fixture
@@ -159,3 +159,26 @@ def test_a_dead_letter_that_does_not_arrive_is_not_replaced_by_a_new_call(
     assert queues.peek(control, "shop.store.save") == []
     control.broker.publish([letter])  # its worker died before it could clear the outbox
     assert [repeat.id for repeat in replays.retry(control, found)] == ["a1"]
+
+
+def test_dead_letters_without_records_are_selected_retried_and_removed(control: Control) -> None:
+    dead = "shop.store.save.dead"
+    queues.ensure(control, [dead])
+    control.store.traffic.recorder.commit([failed_commit("kept", socket="store.save")])
+    reasons = {"kept": "KeyError: pot", "a1": "KeyError: pot", "b1": "OSError: full"}
+    control.broker.publish([
+        Outgoing(queue=dead, message=structs.replace(message(name), reason=reason, sent_at=NOON))
+        for name, reason in reasons.items()
+    ])  # fmt: skip
+    later = NOON + timedelta(hours=1)
+    for which, expected in (
+        (Choice(), ["a1", "b1"]),
+        (Choice(type="OSError", socket="store.save", filter=CallFilter(until=later)), ["b1"]),
+        (Choice(filter=CallFilter(since=later)), []),
+        (Choice(processor="price"), []),
+    ):
+        assert [call.id for call in replays.unrecorded(control, which)] == expected
+    first, second = replays.unrecorded(control, Choice())
+    assert (replays.retry(control, [first])[0].id, replays.remove(control, [second])) == ("a1", 1)
+    assert [letter.id for letter in queues.peek(control, "shop.store.save")] == ["a1"]
+    assert [letter.id for letter in queues.peek(control, dead)] == ["kept"]

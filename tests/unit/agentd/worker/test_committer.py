@@ -69,6 +69,7 @@ def keeper(traffic: Traffic, done: Event, ticks: SimpleQueue[str]) -> Iterator[C
     ignore: Any = lambda *_: None  # noqa: E731
     callbacks = CommitterCallbacks(
         counted=lambda _filled: None,
+        post=lambda work: work(),
         resume=lambda _stream, _portions: None,
         hold=lambda _queue: None,
         run_taken=lambda _calls: None,

@@ -50,6 +50,7 @@ def keeper(
     consumer: Any = SimpleNamespace(ack=lambda _: None, queues=frozenset)
     answers = CommitterCallbacks(
         counted=lambda _filled: None,
+        post=lambda work: work(),
         resume=lambda _stream, _portions: None,
         hold=lambda _queue: None,
         run_taken=lambda _calls: None,
