@@ -8,6 +8,7 @@ import math
 import random
 import sys
 import tempfile
+from itertools import product
 from pathlib import Path
 
 from tests.chaos.awaited import CALLS
@@ -34,22 +35,26 @@ def main() -> int:
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--count", type=int, help="instead of seconds: until so many were accepted")
     parser.add_argument("--seed", type=int, default=random.randrange(10_000))
-    parser.add_argument("--mode", choices=MODES, default="messages")
+    parser.add_argument("--mode", choices=MODES, help="default: messages, then partitions")
     parser.add_argument("--rate", type=float, help="messages, canvases or pairs a second")
     parser.add_argument("--pause", type=float, default=2.0, help="seconds between kills")
     parser.add_argument("--pair", choices=PAIRS, action="append")
     options = parser.parse_args()
     bad = False
     seconds = options.seconds if options.count is None else math.inf
-    for name in options.pair or PAIRS:
-        print(f"{name}: {options.count or f'{seconds:.0f} s'}, seed {options.seed}", flush=True)
+    modes = [options.mode] if options.mode else ["messages", "partitions"]
+    for mode, name in product(modes, options.pair or PAIRS):
+        print(
+            f"{mode}, {name}: {options.count or f'{seconds:.0f} s'}, seed {options.seed}",
+            flush=True,
+        )
         with tempfile.TemporaryDirectory() as home, pair(name, Path(home)) as (cluster, outages):
             verdict = wreak(
-                MODES[options.mode], cluster, seconds=seconds, count=options.count, seed=options.seed, rate=options.rate,
+                MODES[mode], cluster, seconds=seconds, count=options.count, seed=options.seed, rate=options.rate,
                 pause=options.pause, outages=outages, log=lambda line: print("  " + line, flush=True),
             )  # fmt: skip
         print(f"{name}: {verdict.sentence()}", flush=True)
-        print(json.dumps({"pair": name, "seed": options.seed, "lost": len(verdict.lost),
+        print(json.dumps({"mode": mode, "pair": name, "seed": options.seed, "lost": len(verdict.lost),
                           "doubled": len(verdict.doubled), "wrong": len(verdict.wrong), "again": verdict.again}))  # fmt: skip
         bad |= bool(verdict.lost or verdict.doubled or verdict.wrong)
     return int(bad)

@@ -57,3 +57,12 @@ def test_a_call_is_removed_or_released_once(store: Store) -> None:
     assert (outgoing.queue, outgoing.message) == (SOCKET, held("two").message)
     assert store.traffic.outbox.unsent_message("two") == outgoing
     assert calls.calls(HeldQuery()) == []
+
+
+def test_many_calls_with_any_text_are_stored_and_found_unchanged(store: Store) -> None:
+    for texts in (["NULL", "", '{"a", b}', "\\", "\\n", "ü %s"], ["\n", "\\\t", '"\x01']):
+        names = [f"{text}{len(texts)}-{number}" for text in texts for number in range(30)]
+        calls = [held(name, texts[n % len(texts)], hours=n % 2) for n, name in enumerate(names)]
+        stores.hold(store, calls)
+        assert store.traffic.held.calls(HeldQuery(ids=names)) == calls
+        assert {store.traffic.waits.queue_of(name) for name in names[::30]} == {SOCKET}

@@ -7,6 +7,7 @@ calls, each under one lease, with which its places end if it dies.
 
 from __future__ import annotations
 
+import sys
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
@@ -28,6 +29,8 @@ BUSY_POLL, IDLE_POLL = 0.04, 0.25
 CHECK_INTERVAL = 1.0
 """Seconds between checks of leases."""
 SHORTEST_PAUSE = 0.005
+SWITCH_INTERVAL = 0.0005
+"""Seconds for which the committer waits for other threads after each of its many statements; Python's default is 5 ms."""
 HANDOVER = 0.25
 """Seconds for which a former intake may still store or return what it has received."""
 
@@ -146,6 +149,8 @@ class HeldCallFeed:
         self._assignment, self._sockets = assignment, sockets
         self._has_returns = self._renewed > -inf  # under a new name, perhaps
         self.is_needed = bool(sockets)
+        if sockets:
+            sys.setswitchinterval(SWITCH_INTERVAL)
 
     def _check_leases(self, now: float) -> None:
         """Renew the own lease, and recover the calls of workers that have lost theirs, or are paused."""

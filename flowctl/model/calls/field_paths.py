@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import hashlib
 import json
-from functools import lru_cache
+from collections.abc import Callable
+from functools import cache, lru_cache
 
 import msgspec
 
@@ -127,5 +128,10 @@ def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:
 
 
 def _level(body: msgspec.Raw) -> _Level:
-    found: _Level = decoding.decode(body, _Level)  # type: ignore[arg-type]
-    return found
+    return _level_decoder()(body)
+
+
+@cache
+def _level_decoder() -> Callable[[msgspec.Raw], _Level]:
+    """Return the decoder; to look it up by the hash of a union takes longer than decoding."""
+    return decoding.json_decoder(_Level).decode  # type: ignore[arg-type]

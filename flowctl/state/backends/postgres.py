@@ -65,6 +65,8 @@ _BEGIN = {
     Mode.HOT: f"BEGIN; {_LIMITS}",
     Mode.LOSSY: f"BEGIN; {_LIMITS} SET LOCAL synchronous_commit = off",
 }
+_MANY_ROWS = 64
+"""Rows from which an array for each column is faster than JSON, though it takes longer to plan."""
 CONNECTING = 5
 """Timeout of connecting in seconds."""
 _CROWDED_PAUSE = (1.0, 6.0)
@@ -354,9 +356,14 @@ class PostgresDriver(Driver):
     ) -> None:
         """Insert rows under a conflict rule."""
         names = ", ".join(f'"{name}"' for name in columns)
-        source = f"json_populate_recordset(NULL::{table}, %s)"
-        sql = f"INSERT INTO {table} ({names}) SELECT {names} FROM {source} {rule}"
-        cursor.execute(sql, (json_rows(columns, rows),))
+        if len(rows) < _MANY_ROWS:
+            source = f"{names} FROM json_populate_recordset(NULL::{table}, %s)"
+            values: list[Any] = [json_rows(columns, rows)]
+        else:  # the second array gives the first its type
+            array = 'unnest(COALESCE(%s, ARRAY[(NULL::{})."{}"]))'
+            source = ", ".join(array.format(table, name) for name in columns)
+            values = [_array(column) for column in zip(*rows, strict=True)]
+        cursor.execute(f"INSERT INTO {table} ({names}) SELECT {source} {rule}", values)
 
     def upsert(
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
@@ -418,8 +425,12 @@ class PostgresDriver(Driver):
 
 def _array(values: Sequence[Any]) -> str | list[Any]:
     """Return the parameter for an array: if possible one text, since the server would parse and plan each element."""
+    if bytes in map(type, values):
+        values = [f"\\x{value.hex()}" if type(value) is bytes else value for value in values]
     text = msgspec.json.encode(values).decode()
-    return list(values) if "\\" in text else f"{{{text[1:-1]}}}"
+    # JSON escapes quotes and backslashes as an array does, but not control characters.
+    has_controls = "\\" in text.replace("\\\\", "").replace('\\"', "")
+    return list(values) if has_controls else f"{{{text[1:-1]}}}"
 
 
 def _final(code: str, text: str) -> FlowError:

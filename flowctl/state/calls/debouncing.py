@@ -18,7 +18,7 @@ from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.states import CallStatus
 from flowctl.planning.partitions import debounce_end
 from flowctl.state.calls.commit import write_commit
-from flowctl.state.calls.held_calls import numbers
+from flowctl.state.calls.held_calls import seq_in
 from flowctl.state.calls.places import make_ready, next_turns, set_numbers
 from flowctl.state.db.bulk_sql import Row, look_up
 from flowctl.state.db.database import Database
@@ -41,7 +41,7 @@ def continue_due(
     """Handle due rows; return the superseded messages, and the socket, limit and partition of calls that continue."""
     if not due:
         return [], set()
-    read = f"SELECT seq, socket, partition, successor FROM held_call WHERE seq IN ({numbers(due)})"
+    read = f"SELECT seq, socket, partition, successor FROM held_call WHERE {seq_in(database, due)}"
     waiting = [row[:3] for row in database.execute(read).fetchall() if not row[3]]
     arrivals = look_up(database, _ARRIVALS, list({row[1:] for row in waiting}))
     ends = {row[:2]: debounce_end(sockets[row[0]].debounce, *row[2:]) for row in arrivals}
@@ -51,9 +51,9 @@ def continue_due(
     ready = [row for row in winners if not row[4]]
     turns = next_turns(database, [(row[0], *row[6:]) for row in ready])
     make_ready(database, [(row[2], turn, 0) for row, turn in zip(ready, turns, strict=True)])
-    if limited := numbers(row[2] for row in winners if row[4]):
+    if limited := [row[2] for row in winners if row[4]]:
         passed = "reason = 'limit', partition = limit_partition, due_at = NULL"
-        database.execute(f"UPDATE held_call SET {passed} WHERE seq IN ({limited})")
+        database.execute(f"UPDATE held_call SET {passed} WHERE {seq_in(database, limited)}")
     one = database.driver.parameter
     supersede = (
         f"UPDATE held_call SET successor = {one}, due_at = 0 WHERE {_WAITS.format(one, one)}"
@@ -74,8 +74,8 @@ def _last_calls(database: Database, partitions: Sequence[Row]) -> list[Row]:
     rows = look_up(database, _LASTS, partitions)
     queues = Counter(row[:2] for row in rows)
     sent: dict[int, int] = {}
-    if doubted := numbers(row[2] for row in rows if queues[row[:2]] > 1):
-        read = f"SELECT seq, since, message FROM held_call WHERE seq IN ({doubted})"
+    if doubted := [row[2] for row in rows if queues[row[:2]] > 1]:
+        read = f"SELECT seq, since, message FROM held_call WHERE {seq_in(database, doubted)}"
         for seq, since, text in database.execute(read).fetchall():
             sent[seq] = _sent_at(database, HeldCallRow.message.python_value(text)) or since
     rows.sort(key=lambda row: (sent.get(row[2], 0), row[2]))
@@ -92,7 +92,7 @@ def _sent_at(database: Database, message: Message) -> int | None:
 
 def _record_superseded(database: Database, due: Sequence[int], now: int) -> list[Message]:
     """Replace those of the rows that have a successor by records; further ones are due at once."""
-    rows = f"FROM held_call WHERE seq IN ({numbers(due)}) AND successor <> ''"
+    rows = f"FROM held_call WHERE {seq_in(database, due)} AND successor <> ''"
     found = database.execute(f"SELECT socket, since, successor, message {rows}").fetchall()
     if not found:
         return []

@@ -268,10 +268,8 @@ def end_places(database: Database, places: Sequence[Place]) -> None:
     A row remains as `ENDED` if a call waits for its place, or if it has the next start of its partition.
     """
     for lease in {place.lease for place in places}:
-        own = numbers(place.seq for place in places if place.lease == lease)
-        where = (
-            f"WHERE seq IN ({own}) AND reason = 'running' AND lease = {database.driver.parameter}"
-        )
+        own = seq_in(database, (place.seq for place in places if place.lease == lease))
+        where = f"WHERE {own} AND reason = 'running' AND lease = {database.driver.parameter}"
         database.execute(
             f"DELETE FROM held_call {where} AND next_start = 0 AND {_IS_LAST}", [lease]
         )
@@ -279,6 +277,9 @@ def end_places(database: Database, places: Sequence[Place]) -> None:
         database.execute(f"UPDATE held_call SET {ended} {where}", [lease])
 
 
-def numbers(values: Iterable[int]) -> str:
-    """Return whole numbers as a list in SQL."""
-    return ", ".join(map(int.__repr__, values))
+def seq_in(database: Database, values: Iterable[int]) -> str:
+    """Return the condition that a row is one of these."""
+    numbers = ", ".join(map(int.__repr__, values))
+    # Postgres would parse and estimate each number of a list, and may then prefer another index.
+    array = f"seq = ANY ((SELECT '{{{numbers}}}'::bigint[])::bigint[])"
+    return array if database.driver.shared else f"seq IN ({numbers})"

@@ -35,7 +35,7 @@ from flowctl.state.calls.held_calls import (
     end_places,
     insert_held,
     lock_held,
-    numbers,
+    seq_in,
 )
 from flowctl.state.calls.places import (
     Partition,
@@ -200,7 +200,7 @@ class Partitions(Repository):
     def give_back(self, sockets: Collection[str], lease: str, kept: Collection[int]) -> None:
         """Let the calls under a lease wait for an executor again, in their turn, except the rows `kept`."""
         lock_held(self.database, sockets)
-        others = SQL(f"seq NOT IN ({numbers([0, *kept])})")
+        others = SQL(f"NOT {seq_in(self.database, kept)}")
         _return(self.database, sockets, [lease], others, starts=HeldCallRow.starts - 1)
 
     @idempotent_writing
@@ -328,8 +328,8 @@ def _continue_due(
     """Fill the partitions of due rows and those `passed` by a debounce; return the calls that have expired."""
 
     def change(statement: str, reasons: Collection[str], condition: str = "TRUE") -> None:
-        if found := numbers(row.seq for row in due if row.reason in reasons):
-            database.execute(f"{statement} WHERE seq IN ({found}) AND {condition}")
+        if found := [row.seq for row in due if row.reason in reasons]:
+            database.execute(f"{statement} WHERE {seq_in(database, found)} AND {condition}")
 
     update = "UPDATE held_call SET"
     expire = f"{update} reason = 'running', due_at = NULL, limit_name = ''"
@@ -381,14 +381,18 @@ def _give(database: Database, lease: str, chosen: list[int], expired: list[int])
     """Mark calls as running under a lease, and return them in this order."""
     if not (order := [*expired, *chosen]):
         return []
-    named = f"seq IN ({numbers(order)})"
+    named, read = seq_in(database, order), "seq, socket, queue, starts, message"
     running = f"reason = 'running', starts = starts + 1, lease = {database.driver.parameter}"
-    database.execute(f"UPDATE held_call SET {running} WHERE {named}", [lease])
-    read = f"SELECT seq, socket, queue, starts, message FROM held_call WHERE {named}"
+    update = f"UPDATE held_call SET {running} WHERE {named}"
+    if database.driver.shared:
+        rows = database.execute(f"{update} RETURNING {read}", [lease]).fetchall()
+    else:  # SQLite before 3.35 has no RETURNING
+        database.execute(update, [lease])
+        rows = database.execute(f"SELECT {read} FROM held_call WHERE {named}").fetchall()
     decode, late = HeldCallRow.message.python_value, set(expired)
     calls = {
         seq: TakenCall(Place(socket, seq, lease), queue, decode(message), starts, seq in late)
-        for seq, socket, queue, starts, message in database.execute(read).fetchall()
+        for seq, socket, queue, starts, message in rows
     }
     return [calls[seq] for seq in order]
 

@@ -15,7 +15,7 @@ from operator import itemgetter
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.planning.partitions import TURN, Places, entry_turn, free_places, latest_start
-from flowctl.state.calls.held_calls import numbers
+from flowctl.state.calls.held_calls import seq_in
 from flowctl.state.db.bulk_sql import Row, chunks, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import select
@@ -96,7 +96,7 @@ def take_places(database: Database, rows: Sequence[int]) -> None:
     """Let calls that wait for an executor wait for a place again; their partitions must be filled afterwards."""
     waits = "reason = 'limit', partition = limit_partition, due_at = NULL, turn = 0, next_start = 0"
     for some in chunks(rows):
-        database.execute(f"UPDATE held_call SET {waits} WHERE seq IN ({numbers(some)})")
+        database.execute(f"UPDATE held_call SET {waits} WHERE {seq_in(database, some)}")
 
 
 def paused_sockets(database: Database, names: Collection[str]) -> set[str]:
@@ -140,9 +140,9 @@ def _next_calls(
         found |= _first_calls(database, looks[most], most)
     others = [row for rows in found.values() for row in rows if row[3] not in active]
     paused = paused_sockets(database, {row[1] for row in others}).difference(active)
-    if passed := numbers({row[1:4]: row[0] for row in others[::-1] if row[3] in paused}.values()):
-        is_new = "COALESCE(due_at, 1) <> 0"
-        database.execute(f"UPDATE held_call SET due_at = 0 WHERE seq IN ({passed}) AND {is_new}")
+    if passed := {row[1:4]: row[0] for row in others[::-1] if row[3] in paused}:
+        is_new = f"{seq_in(database, passed.values())} AND COALESCE(due_at, 1) <> 0"
+        database.execute(f"UPDATE held_call SET due_at = 0 WHERE {is_new}")
     return sorted(
         row
         for key, rows in found.items()
@@ -189,5 +189,5 @@ def set_numbers(database: Database, assignments: str, rows: Sequence[tuple[int, 
         # The list of keys keeps Postgres from reading the whole table.
         database.execute(
             f"UPDATE held_call SET {assignments} FROM (VALUES {values}) AS new"
-            f" WHERE seq = new.column1 AND seq IN ({numbers(row[0] for row in some)})"
+            f" WHERE seq = new.column1 AND {seq_in(database, (row[0] for row in some))}"
         )
