@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import hashlib
 import json
-from functools import lru_cache
+from collections.abc import Callable
+from functools import cache, lru_cache
 
 import msgspec
 
@@ -99,7 +100,9 @@ def canonical(field: Scalar) -> str:
     >>> canonical(7), canonical(7.0), canonical("7"), canonical(True)
     ('7', '7', '7', 'true')
     """
-    if not isinstance(field, str):
+    if type(field) is int:  # ten times as fast as JSON
+        field = str(field)
+    elif not isinstance(field, str):
         is_whole = isinstance(field, float) and field.is_integer()
         field = json.dumps(int(field) if is_whole else field)
     if len(field) <= MAX_TEXT and field.isprintable():
@@ -125,5 +128,10 @@ def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:
 
 
 def _level(body: msgspec.Raw) -> _Level:
-    found: _Level = decoding.decode(body, _Level)  # type: ignore[arg-type]
-    return found
+    return _level_decoder()(body)
+
+
+@cache
+def _level_decoder() -> Callable[[msgspec.Raw], _Level]:
+    """Return the decoder; to look it up by the hash of a union takes longer than decoding."""
+    return decoding.json_decoder(_Level).decode  # type: ignore[arg-type]

@@ -16,6 +16,8 @@ from contextlib import AbstractContextManager, suppress
 from math import ceil
 from typing import Any
 
+import msgspec
+
 from flowctl.clock import SystemClock, until_deadline
 from flowctl.config.passwords import Candidates
 from flowctl.config.settings import redact
@@ -63,6 +65,8 @@ _BEGIN = {
     Mode.HOT: f"BEGIN; {_LIMITS}",
     Mode.LOSSY: f"BEGIN; {_LIMITS} SET LOCAL synchronous_commit = off",
 }
+_MANY_ROWS = 64
+"""Rows from which an array for each column is faster than JSON, though it takes longer to plan."""
 CONNECTING = 5
 """Timeout of connecting in seconds."""
 _CROWDED_PAUSE = (1.0, 6.0)
@@ -352,9 +356,14 @@ class PostgresDriver(Driver):
     ) -> None:
         """Insert rows under a conflict rule."""
         names = ", ".join(f'"{name}"' for name in columns)
-        source = f"json_populate_recordset(NULL::{table}, %s)"
-        sql = f"INSERT INTO {table} ({names}) SELECT {names} FROM {source} {rule}"
-        cursor.execute(sql, (json_rows(columns, rows),))
+        if len(rows) < _MANY_ROWS:
+            source = f"{names} FROM json_populate_recordset(NULL::{table}, %s)"
+            values: list[Any] = [json_rows(columns, rows)]
+        else:  # the second array gives the first its type
+            array = 'unnest(COALESCE(%s, ARRAY[(NULL::{})."{}"]))'
+            source = ", ".join(array.format(table, name) for name in columns)
+            values = [_array(column) for column in zip(*rows, strict=True)]
+        cursor.execute(f"INSERT INTO {table} ({names}) SELECT {source} {rule}", values)
 
     def upsert(
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
@@ -378,7 +387,7 @@ class PostgresDriver(Driver):
         lookup = query.format(*(f"look.{name}" for name in names))
         cursor.execute(
             f"SELECT found.* FROM unnest({values}) AS look ({', '.join(names)}), LATERAL ({lookup}) AS found",
-            [list(column) for column in zip(*looks, strict=True)],
+            [_array(column) for column in zip(*looks, strict=True)],
         )
         rows: list[Any] = cursor.fetchall()
         return rows
@@ -412,6 +421,16 @@ class PostgresDriver(Driver):
         cursor.execute("SELECT current_setting('server_version'), current_database()")
         version, database = cursor.fetchone()
         return f"Postgres {version}, database {database} at {self.place}: ok"
+
+
+def _array(values: Sequence[Any]) -> str | list[Any]:
+    """Return the parameter for an array: if possible one text, since the server would parse and plan each element."""
+    if bytes in map(type, values):
+        values = [f"\\x{value.hex()}" if type(value) is bytes else value for value in values]
+    text = msgspec.json.encode(values).decode()
+    # JSON escapes quotes and backslashes as an array does, but not control characters.
+    has_controls = "\\" in text.replace("\\\\", "").replace('\\"', "")
+    return list(values) if has_controls else f"{{{text[1:-1]}}}"
 
 
 def _final(code: str, text: str) -> FlowError:
