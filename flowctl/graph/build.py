@@ -2,8 +2,8 @@
 
 A vertex is a processor or a socket; an edge is a plug, or leads from a canvas to a socket that it
 calls, or from a task to one that it sends to. Another network, or a socket of it, is a vertex too if something is
-connected with it. A plug back into its own vertex becomes a row of its card instead of an edge, as does a join by a field.
- The card of a
+connected with it. A plug back into its own vertex becomes a row of its card instead of an edge, as do a join by a field
+and the socket of an approval. The card of a
 processor that stands for a network shows the name of that network.
 """
 
@@ -16,6 +16,7 @@ from types import MappingProxyType
 from msgspec import Struct
 
 from flowctl.model.networks.flow import Join, Plug, PlugKind, Topology
+from flowctl.model.networks.nodes import ProcessorType
 from flowctl.text.formatting import duration, plural
 
 DELAY = "◷"
@@ -133,9 +134,12 @@ def _inner_rows(topology: Topology, edges: list[Edge], grain: VertexKind) -> dic
     for plug, edge in zip(topology.plugs, edges, strict=False):
         if edge.source == edge.target:
             rows.setdefault(edge.source, []).append(f"{_loop(plug)}{_delay(plug)}")
+    approvals = {own.name for own in topology.processors if own.spec.type is ProcessorType.APPROVAL}
     for socket in topology.sockets:
         card = socket.name if grain is VertexKind.SOCKET else socket.processor
         rows.setdefault(card, []).extend(_join(socket.spec.join))
+        if socket.processor in approvals:
+            rows[card].append(f"approve {socket.spec.name}" if card != socket.name else "approve")
     for edge in edges:
         if edge.sends and edge.source == edge.target:
             found = [_send_row(*pair, grain) for pair in edge.sends]

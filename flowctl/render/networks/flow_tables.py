@@ -293,7 +293,8 @@ def _webhook(socket: Socket) -> tuple[tuple[str, str], ...]:
         return ()
     secrets = " or ".join(webhook.secrets())
     signature = f"{webhook.signature}, with secret {secrets}" if secrets else "none"
-    return ("webhook", f"POST {PATH}{socket.id}"), ("signature", signature)
+    address = f"POST {PATH}{socket.id}" if socket.id else "the address needs the right send"
+    return ("webhook", address), ("signature", signature)
 
 
 def socket_sheet(
@@ -318,7 +319,7 @@ def socket_sheet(
         name=socket.name,
         properties=properties(SOCKETS, socket, now) + _own_limits(socket.spec) + _webhook(socket),
         document=builtin(socket)
-        | ({"webhook": PATH + socket.id} if socket.spec.webhook else {})
+        | ({"webhook": PATH + socket.id} if socket.spec.webhook and socket.id else {})
         | ({"joins": list(joins.items)} if joins else {})
         | ({"queues": list(queues.items)} if queues else {}),
         tables=tuple(item for item in tables if item[1].rows),
@@ -459,11 +460,11 @@ def _tree_label(indent: int, word: str, name: str) -> str:
     return f"{' ' * indent}{word}::{name}"
 
 
-def document_of(topology: Topology) -> Document:
-    """Return a whole network as one JSON document."""
+def document_of(topology: Topology, shown: Sequence[Socket]) -> Document:
+    """Return a whole network as one JSON document, with its sockets as the user may see them."""
     return {
         **builtin(topology.network),
         "processors": to_document(topology.processors),
-        "sockets": builtin(topology.sockets),
+        "sockets": builtin(shown),
         "plugs": builtin(topology.plugs),
     }
