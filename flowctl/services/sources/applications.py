@@ -13,15 +13,18 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from flowctl.errors import FlowError
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source
 from flowctl.model.networks.secret import SHELL_SECRET
 from flowctl.model.networks.snapshots import MAX_FILES
+from flowctl.recipe.dependencies.detect import read_dependencies
 from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.validate import from_values
 from flowctl.services.sources import env_files, shell_variables
 from flowctl.services.sources.probes import Description, Report, probe
 from flowctl.services.sources.project_files import file_statuses
+from flowctl.text import texts
 from flowctl.text.formatting import first_of, printable
 
 MOST_BY_CORES = 8
@@ -54,14 +57,16 @@ class Discovery:
         shell = [name for name in shell_variables.own(os.environ) if name not in given]
         hidden = {*(shell if spec.env_file else ()), *filter(_is_of_flowctl, os.environ)}
         environ = {name: value for name, value in os.environ.items() if name not in hidden} | given
-        report, python = probe(source, environ)
+        report = probe(source, environ)
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
         self.network = report.description.network
         self.warnings += map(printable, report.description.warnings)
         reason = _local_reason(root, report, uploaded) if source.project else ""
+        if self._may_choose and not (reason or _lists_dependencies(source, report.python)):
+            reason = "the project has no file that lists its dependencies"
         if not source.project or (self._may_choose and (reason or self._is_private)):
-            keys, reason = self._in_place(source, report, python, reason), ""
+            keys, reason = self._in_place(spec, report, reason), ""
         else:
             keys = self._for_copy(spec, root, sorted({*report.opened} - uploaded))
         if report.python != "{}.{}".format(*sys.version_info) and not spec.container.image:
@@ -106,16 +111,16 @@ class Discovery:
             )
         return []
 
-    def _in_place(self, source: Source, report: Report, python: str, reason: str) -> dict[str, Any]:
+    def _in_place(self, spec: ProcessorSpec, report: Report, reason: str) -> dict[str, Any]:
         """Return the keys with which executors use the directory and the packages that the import used."""
-        folder = Path(source.project, source.path)
+        source, folder = spec.source, Path(spec.source.project, spec.source.path)
         if reason and not self._is_private:
             self.warnings.append(
                 f"{reason}, so the tasks run in {folder} with the packages installed here, "
                 "and only on this host"
             )
         paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
-        paths += _named_paths() if python == sys.executable else report.packages
+        paths += [] if spec.requirements or spec.container.image else report.packages
         framework = "celery" if source.celery else "django"
         return {
             "source": {"path": str(folder), framework: source.application},
@@ -134,9 +139,9 @@ class Discovery:
             {"path": file, "secret": f"env-file-{number}".removesuffix("-1")}
             for number, file in enumerate(dotenv, 1)
         ]
-        start = root / spec.source.path
+        start, named = root / spec.source.path, os.environ.get("PYTHONPATH", "").split(os.pathsep)
         inner = (
-            path for path in _named_paths() if Path(start, path).resolve().is_relative_to(root)
+            path for path in named if path and Path(start, path).resolve().is_relative_to(root)
         )
         return {
             "env_file": files,
@@ -144,8 +149,14 @@ class Discovery:
         }
 
 
-def _named_paths() -> list[str]:
-    return [*filter(None, os.environ.get("PYTHONPATH", "").split(os.pathsep))]
+def _lists_dependencies(source: Source, python: str) -> bool:
+    def read(path: str) -> str | None:
+        file = Path(source.project, path)
+        return texts.read(file) if file.is_file() else None
+
+    with suppress(FlowError, OSError):  # the plan reports it
+        return bool(read_dependencies(source, read, python).file)
+    return True
 
 
 def _import_path(folders: Iterable[str]) -> dict[str, Any]:

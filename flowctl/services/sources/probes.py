@@ -59,8 +59,8 @@ class Report(Struct, frozen=True, kw_only=True):
     """The module that was not found."""
 
 
-def probe(source: Source, environ: Mapping[str, str]) -> tuple[Report, str]:
-    """Return the report of the first interpreter that has the packages of an application, and that interpreter.
+def probe(source: Source, environ: Mapping[str, str]) -> Report:
+    """Return the report of the first interpreter that has the packages of an application.
 
     Raises:
         InvalidInput: the application cannot be imported, or has no tasks.
@@ -72,7 +72,7 @@ def probe(source: Source, environ: Mapping[str, str]) -> tuple[Report, str]:
     for python in dict.fromkeys(_interpreters(folder, Path(source.project or folder), framework)):
         report = _run([python, str(_PROGRAM), "discover", framework], source, environ)
         if not (report.missing or report.error or report.refusal):
-            return report, python
+            return report
         failed.append((report, python))
         if not report.missing:
             break
