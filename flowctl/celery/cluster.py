@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from flowctl.client.session import FRESH, ClientSession
 from flowctl.clock import within
-from flowctl.config.settings import load
+from flowctl.config.dev_instances import sender_settings
 from flowctl.errors import InvalidInput, NotFound, StateUnavailable
 from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
@@ -41,7 +41,7 @@ class Cluster:
         if self._session is None:
             with self._lock:
                 if self._session is None:
-                    session = ClientSession(load())
+                    session = ClientSession(sender_settings())
                     session.open()
                     atexit.register(self.close)
                     self._session = session
