@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from pika import BasicProperties, SelectConnection, URLParameters
@@ -30,6 +31,8 @@ from flowctl.broker.rabbit.amqp.codec import (
 
 PERSISTENT = 2
 """The delivery mode of durable messages."""
+_CHUNK = 100_000
+"""Maximum bytes of one read; for more, `recv` may map and unmap memory at each call."""
 OnContent = Callable[[Delivered | Returned], None]
 OnConfirm = Callable[[Confirm], None]
 
@@ -90,7 +93,7 @@ class Stream(AbstractStreamProtocol):
         self.pika: Any = None
         self.transport: Any = None
         self.socket: socket.socket | None = None
-        """The socket if it is not encrypted: then `write` sends to it directly."""
+        """The socket if it is not encrypted: then `read` and `write` use it directly."""
         self._readers, self._confirmed, self._count_received = readers, confirmed, on_received
         self._contents = Contents()
         self._came = b""
@@ -99,9 +102,12 @@ class Stream(AbstractStreamProtocol):
 
     def abort(self, why: str) -> None:
         """Close the connection; pika sees a lost one."""
+        self._end(AMQPConnectionError(why))
+
+    def _end(self, error: Exception) -> None:
         self.socket = None
         if self.transport is not None:
-            self._why = AMQPConnectionError(why)
+            self._why = error
             self.transport.abort()
 
     def connection_made(self, transport: Any) -> None:
@@ -131,6 +137,23 @@ class Stream(AbstractStreamProtocol):
                 self.socket = (
                     None  # the connection is ending, and nothing may follow a part of a frame
                 )
+
+    def read(self, by_pika: Callable[[], object]) -> None:
+        """Receive what the socket has; `by_pika` does it for encrypted ones, and at their end.
+
+        pika reads until the socket is empty. A thread that was woken by a content would run during that
+        last call, and find the loop busy.
+        """
+        try:
+            if self.socket is not None and (data := self.socket.recv(_CHUNK)):
+                self.data_received(data)
+                return
+        except BlockingIOError:
+            return
+        except Exception as error:  # noqa: BLE001 - it ends the connection, as in pika
+            self._end(error)
+            return
+        by_pika()
 
     def eof_received(self) -> Any:
         """Let pika decide."""
@@ -196,6 +219,10 @@ class Services(SelectorIOServicesAdapter):
         super().__init__(io)
         self._made_with = readers, confirmed, on_received
         self.stream = Stream(*self._made_with)
+
+    def set_reader(self, fd: int, on_readable: Callable[[], object]) -> None:
+        """Let the stream receive from a socket when it is readable."""
+        super().set_reader(fd, partial(self.stream.read, on_readable))
 
     def create_streaming_connection(
         self,

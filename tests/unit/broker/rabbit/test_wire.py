@@ -183,6 +183,33 @@ def test_frames_are_sent_at_once_and_in_their_order() -> None:
         assert got + rest == long + b"last"
 
 
+def test_reading_leaves_only_the_end_of_a_socket_to_pika() -> None:
+    wire, got = stream()
+    wire.socket, other = socket.socketpair()
+    wire.socket.setblocking(False)
+    with wire.socket, other:
+        wire.read(lambda: got.append("nothing yet"))
+        other.sendall(deliver() + OK)
+        other.close()
+        for _ in range(2):
+            wire.read(lambda: got.append("end"))
+    assert got == [make_delivered(), OK, "end"]
+
+
+def test_a_failure_while_reading_ends_the_connection_with_its_cause() -> None:
+    wire, got = stream()
+    wire.transport = Transport()
+    wire.transport.abort = lambda: wire.connection_lost(None)
+    here, other = socket.socketpair()
+    with here, other:
+        wire.socket = here
+        wire.write(b"unread")
+        other.close()
+        wire.read(lambda: got.append("end"))
+    assert [type(error) for error in got] == [ConnectionResetError]
+    assert wire.socket is None
+
+
 def test_a_broken_socket_is_left_to_pika() -> None:
     wire, _ = stream()
     wire.transport = Transport()
