@@ -25,8 +25,8 @@ CALLS, GATHERS = "calls", "gathers"
 _LANES = 1 << 16
 MAX_GATHERED = 256
 """Values for gathers that a worker holds at once; one transaction stores them."""
-ACK_DELAY = 0.02
-"""Seconds for which `ack_later` collects acknowledgements."""
+ACK_DELAY, MAX_ACK_DELAY = 0.02, 0.25
+"""Seconds for which `ack_later` collects acknowledgements: after the last one, and after the first."""
 _DELAYED_SHARE = 4
 """Delayed acknowledgements use at most a quarter of the prefetch of a queue."""
 
@@ -65,6 +65,7 @@ class Consumer:
         self._clock = clock
         self._lock = threading.Lock()
         self._delayed: list[Tag] = []
+        self._latest_due = 0.0
         self.acks_due = inf
         """When `send_due_acks` must be called."""
 
@@ -122,9 +123,12 @@ class Consumer:
         A broker writes each acknowledgement to its disk, and the next message would wait behind it.
         """
         room = self._windows.get(CALLS, 0) // (_DELAYED_SHARE * max(1, len(self._queues[CALLS])))
+        now = self._clock.monotonic()
         with self._lock:
+            if not self._delayed:
+                self._latest_due = now + MAX_ACK_DELAY
             self._delayed.extend(tags)
-            self.acks_due = min(self.acks_due, self._clock.monotonic() + ACK_DELAY)
+            self.acks_due = min(self._latest_due, now + ACK_DELAY)
             is_full = len(self._delayed) > room
         if is_full:
             self._send_delayed()

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from msgspec import structs
 
-from agentd.worker.intake.consumer import ACK_DELAY, CALLS, GATHERS, Consumer
+from agentd.worker.intake.consumer import ACK_DELAY, CALLS, GATHERS, MAX_ACK_DELAY, Consumer
 from flowctl.broker.base import Broken, Delivery
 from tests.flows import delivery
 from tests.screen import StillClock
@@ -83,17 +83,32 @@ def start_consumer(prefetch: int, *queues: str) -> tuple[Consumer, Subscription,
     return consumer, broker.made[0], clock
 
 
-def test_delayed_acknowledgements_leave_together_when_the_first_is_due() -> None:
+def test_delayed_acknowledgements_leave_together_after_a_pause() -> None:
     consumer, subscription, clock = start_consumer(100, "calls")
     for number in (1, 2):
         consumer.send_due_acks()
         consumer.ack_later([(1, number)])
         assert subscription.acked == []
         clock.pass_by(0.6 * ACK_DELAY)
-    assert consumer.acks_due < clock.monotonic()
+    consumer.send_due_acks()
+    assert subscription.acked == []
+    clock.pass_by(0.6 * ACK_DELAY)
     consumer.send_due_acks()
     assert subscription.acked == [(1, 1), (1, 2)]
     assert consumer.acks_due == float("inf")
+
+
+def test_calls_without_a_pause_delay_acknowledgements_for_a_limited_time() -> None:
+    consumer, subscription, clock = start_consumer(1000, "calls")
+    for _ in range(2):
+        began, acked = clock.monotonic(), len(subscription.acked)
+        for number in range(100):
+            consumer.ack_later([(1, number)])
+            clock.pass_by(0.6 * ACK_DELAY)
+            consumer.send_due_acks()
+            if len(subscription.acked) > acked:
+                break
+        assert MAX_ACK_DELAY <= clock.monotonic() - began < MAX_ACK_DELAY + ACK_DELAY
 
 
 @pytest.mark.parametrize(("prefetch", "queues", "held"), [(2, "a", 0), (8, "a", 2), (8, "ab", 1)])
