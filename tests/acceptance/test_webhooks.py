@@ -193,7 +193,7 @@ def test_an_unsigned_address_is_shown_only_to_those_who_may_send(api: Api) -> No
         answer = api("GET", f"/v1/{path}", viewer)
         assert (answer.ok, plain in answer.text) == (True, False), path
     env = api.cluster.env | {"FLOWCTL_READONLY": "1"}
-    shown = api.cluster.invoke("show", "network", "shop", "-o", "json", env=env).stdout
+    shown = api.cluster.invoke("ls", "network", "shop", "-o", "json", env=env).stdout
     assert (plain in shown, push in shown) == (False, True)
 
 
