@@ -1,0 +1,28 @@
+"""The result backend `flowctl://` in the processes of an application; it reads the database of flowctl's settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from flowctl.celery.cluster import CLUSTER
+from flowctl.errors import Unavailable
+from flowctl.portable.celery.entries import Entry, TaskRecord
+from flowctl.portable.celery.states import RecordBackend
+from flowctl.services.calls import task_records
+
+
+class Backend(RecordBackend):
+    """The value of `result_backend`."""
+
+    def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
+        """Return the outcomes and entries with these IDs."""
+        return task_records.read(CLUSTER.session.control, CLUSTER.network(self.app), ids)
+
+    def write(self, entry: Entry) -> None:
+        """Store an entry."""
+        CLUSTER.session.control.store.traffic.entries.write(CLUSTER.network(self.app), [entry])
+
+    def exception_safe_to_retry(self, exc: Any) -> bool:
+        """Return whether `result_backend_always_retry` applies to an error."""
+        return isinstance(exc, Unavailable)

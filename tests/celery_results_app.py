@@ -1,0 +1,111 @@
+"""A Celery application for the tests of results and canvases."""
+
+import os
+import signal
+import time
+from pathlib import Path
+
+from celery import Celery, chain, group
+from celery.exceptions import Ignore
+
+app = Celery("canvases", set_as_current=False)
+app.conf.update(
+    broker_transport="flowctl.celery:Transport",
+    result_backend="flowctl://",
+    worker_concurrency=2,
+)
+
+
+class Refused(Exception):
+    """An exception of the application."""
+
+
+def wait_for(path):
+    while not Path(path).exists():
+        time.sleep(0.01)
+
+
+@app.task
+def add(x, y):
+    return x + y
+
+
+@app.task
+def total(numbers):
+    return sum(numbers)
+
+
+@app.task
+def echo(value):
+    return value
+
+
+@app.task
+def fail(*_):
+    raise Refused("no stock", 7)
+
+
+@app.task
+def note(value, path):
+    with Path(path).open("a") as file:
+        print(value, file=file)
+    return value
+
+
+@app.task
+def on_error(request, error, _traceback, path):
+    note(f"{request.task}: {type(error).__name__}", path)
+
+
+@app.task
+def die():
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+@app.task
+def kill_worker_once(value, path):
+    if not Path(path).exists():
+        Path(path).touch()
+        os.kill(os.getppid(), signal.SIGKILL)
+        signal.pause()
+    return value
+
+
+@app.task(bind=True, track_started=True)
+def progress(self, folder):
+    wait_for(f"{folder}/STARTED")
+    self.update_state(state="PROGRESS", meta={"done": 1})
+    wait_for(f"{folder}/PROGRESS")
+    return self.AsyncResult(self.request.id).info
+
+
+@app.task(bind=True)
+def own_state(self):
+    self.update_state(state="SKIPPED", meta="nothing to do")
+    raise Ignore
+
+
+@app.task(bind=True)
+def again(self):
+    raise self.retry(exc=Refused("later"), countdown=3600)
+
+
+@app.task(bind=True)
+def replaced(self, x):
+    raise self.replace(chain(add.s(x, 1), group(add.s(10), add.s(20)), total.s()))
+
+
+@app.task(bind=True)
+def grow(self):
+    self.add_to_chord(add.s(20, 20))
+    return 1
+
+
+@app.task
+def spawn():
+    add.delay(1, 2)
+
+
+@app.task
+def wait_for_child():
+    return group(add.s(1, 2), add.s(3, 4))().get(timeout=120, disable_sync_subtasks=False)
