@@ -15,7 +15,7 @@ from flowctl.portable.celery.names import OTHER_TASKS
 
 from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
-from . import transport
+from . import results, transport
 from .task_requests import as_arguments, request_of
 from .task_run import SOFT_LIMIT, TaskRun
 from .worker import Worker
@@ -47,7 +47,9 @@ class Application:
 
     def _prepare(self, app: Any) -> None:
         transport.install(app, self)
-        app.backend_cls = "celery.backends.base:DisabledBackend"  # RESULTS
+        self.has_backend = results.install(
+            app, lambda: self.running("use the result backend").stored
+        )
 
     def _build_tracer(self, name: str, task: Any) -> None:
         # Through the module, where Sentry replaces the function.

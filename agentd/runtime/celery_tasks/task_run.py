@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import faulthandler
-import json
 import os
 import signal
 import sys
@@ -17,17 +16,18 @@ from celery.app.task import Context
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 from flowctl.portable import attempts
 from flowctl.portable.celery.publishing import time_of
-from kombu.utils import json as tagged
 
 from ..call_threads import frame_of, raise_in
 from ..console import flush
 from ..failures import TRACEBACK, excerpt, explain, failure_of, stack_of
 from ..interrupts import GRACE, CallCancelled
 from ..outcome_frames import send_outcome
-from ..values import Outcome, encode, write_value
+from ..values import Outcome, encode
 from ..wire import INTERRUPTED
 from .alarms import alarms
+from .backend import StoredByTask
 from .outbox import Outbox
+from .results import outcome_of, stores_errors
 
 if TYPE_CHECKING:
     from .application import Application
@@ -44,6 +44,7 @@ class TaskRun:
     def __init__(self, owner: Application, call: dict[str, Any], request: dict[str, Any]) -> None:
         self._owner, self._call, self._request = owner, call, request
         self.outbox = Outbox(call, request, owner.prefix)
+        self.stored = StoredByTask(call, request["id"], lambda: None)
         self.error: BaseException | None = None
         """What the handler of `SOFT_LIMIT` raises."""
         self._thread = 0
@@ -82,8 +83,8 @@ class TaskRun:
     def _end(self, value: Any, state: str) -> Outcome:
         """Add the sends to the report of the call, and return its result."""
         self._call.setdefault("report", {}).update(self.outbox.close())
-        value = json.loads(tagged.dumps(value)) if state == states.SUCCESS else None  # RESULTS
-        return Outcome(*write_value(value, self._owner.frame_cap, self._call))
+        limit, has_backend = self._owner.frame_cap, self._owner.has_backend
+        return outcome_of(self.stored, value, state, limit, has_backend=has_backend)
 
     def _raise(self, error: BaseException, traceback: str) -> NoReturn:
         if traceback:  # Celery has cleared the frames, or replaced the exception
@@ -112,7 +113,7 @@ class TaskRun:
     def _expire(self, task: Any) -> NoReturn:
         context = Context(self._request)
         task.backend.mark_as_revoked(
-            context.id, "expired", request=context, store_result=_stores_errors(task, context)
+            context.id, "expired", request=context, store_result=stores_errors(task, context)
         )
         signals.task_revoked.send(
             task, request=context, terminated=False, signum=None, expired=True
@@ -166,7 +167,7 @@ class TaskRun:
             try:
                 context = Context(self._request)
                 task.backend.mark_as_failure(
-                    context.id, error, request=context, store_result=_stores_errors(task, context)
+                    context.id, error, request=context, store_result=stores_errors(task, context)
                 )
             finally:
                 self._end(error, states.FAILURE)
@@ -177,11 +178,6 @@ class TaskRun:
                 call["is_reported"] = True
                 wire.send(INTERRUPTED, encode({"has_stuck_thread": True}))
                 raise_in(self._thread, CallCancelled)
-
-
-def _stores_errors(task: Any, context: Any) -> bool:
-    is_ignored = context.ignore_result or task.ignore_result
-    return bool(task.store_errors_even_if_ignored or not is_ignored)
 
 
 def _from_task(traceback: str) -> str:

@@ -37,6 +37,7 @@ from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
 from flowctl.model.networks.naming import dead_queue, named_target, target_place
 from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
 from flowctl.model.states import CallStatus
+from flowctl.portable.celery.entries import Entry
 from flowctl.portable.references import full_size
 
 MAX_HOPS = 1000
@@ -75,6 +76,10 @@ class CallEnd(msgspec.Struct):
     """The next attempt, if the function has sent it, as those of Celery do."""
     is_requeued: bool = False
     """The function has returned its message to the queue."""
+    entries: Sequence[Entry] = ()
+    """What the result backend of Celery has stored for the outcome."""
+    reported_failure: Failure | None = None
+    """The failure that Celery has handled; if `failure` is another one, `entries` are void."""
     is_stream: bool = False
     """The outputs have left while the call ran."""
 

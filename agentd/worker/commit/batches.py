@@ -12,6 +12,7 @@ from msgspec import Struct
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import LINK_MARK, hide_links
 from agentd.worker.call.canvas_steps import finish_call, reject
+from agentd.worker.call.celery_outcomes import add_entries, must_run_again
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.routing import CallEnd, skip
 from agentd.worker.call.streams import Stream
@@ -33,6 +34,8 @@ class Commit(Struct):
 def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     """Return what to record and send for a call that has ended."""
     outcome.gathers, outcome.is_stream = item.gathers, item.stream is not None
+    if outcome.failure and must_run_again(item, outcome):
+        outcome.is_requeued = True
     jitter = random.random()  # jitter, not a secret
     finished = finish_call(item.route, item.message, outcome, item.received_at, jitter)
     finished.is_reported = item.is_recorded
@@ -40,6 +43,8 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     if finished.result is not None or finished.call.status is not CallStatus.FINISHED:
         finished.given = item.stored_input()
     finished.events = (*item.emitted.give(), *finished.events)
+    if outcome.entries or outcome.failure:
+        add_entries(item, finished, outcome)
     if LINK_MARK in item.input.body:
         hide_links(finished)
     return _commit(item, finished)
@@ -51,8 +56,14 @@ def unrun_commits(
     """Return what to record and send for deliveries that are skipped or refused."""
     return [
         *(_commit(item, skip(item.route, item.message, at)) for item in absent),
-        *(_commit(item, reject(item.route, item.message, why, at)) for item, why in refused),
+        *(_refusal(item, why, at) for item, why in refused),
     ]
+
+
+def _refusal(item: ActiveCall, failure: Failure, at: datetime) -> Commit:
+    finished = reject(item.route, item.message, failure, at)
+    add_entries(item, finished, None)
+    return _commit(item, finished)
 
 
 def _commit(item: ActiveCall, finished: Finished) -> Commit:

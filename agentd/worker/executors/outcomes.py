@@ -22,6 +22,7 @@ from flowctl.model.calls.calls import Event
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON, MAX_YIELDED, Value
 from flowctl.model.networks.flow import SourceKind
+from flowctl.portable.celery.entries import Entry
 
 log = logging.getLogger("call")
 
@@ -63,7 +64,7 @@ def from_done_frame(item: ActiveCall, frame: Frame, clock: Clock) -> CallEnd:
         outcome.printed = _flush_output(item, is_killed=False)
     if "content_type" in head:
         outcome.routes = head.get("routes")
-        if "sends" in head:
+        if "sends" in head or "entries" in head:
             _add_sends(outcome, head)
         if head.get("generator"):
             outcome.scatter, outcome.outputs = True, item.outputs or []
@@ -76,6 +77,9 @@ def _add_sends(outcome: CallEnd, head: dict[str, Any]) -> None:
         outcome.sends = decoding.convert(head.get("sends", ()), Sends)
         if "retry" in head:
             outcome.retry = decoding.convert(head["retry"], Send)
+        if "entries" in head:
+            outcome.entries = decoding.convert(head["entries"], list[Entry])
+            outcome.reported_failure = outcome.failure
     except msgspec.ValidationError as error:
         outcome.failure = Failure(type="send", message=f"the executor sent invalid calls: {error}")
 
