@@ -71,7 +71,9 @@ class ClusterClock(SystemClock):
     def now(self) -> datetime:
         """Return the current time, with time zone UTC."""
         offset = self.host_offset()
-        return datetime.fromtimestamp(time.time() - offset, UTC) if offset else super().now()
+        return (
+            datetime.fromtimestamp(time.time() - offset, UTC) if offset else SystemClock.now(self)
+        )
 
     def host_offset(self) -> float:
         """Return the seconds by which this host's clock is ahead; 0 if it is about right."""

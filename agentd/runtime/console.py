@@ -39,10 +39,9 @@ class Capture:
         self._tail: collections.deque[tuple[str, str]] = collections.deque()
         self._size = self._dropped = 0
 
-    @property
     def is_unused(self) -> bool:
-        """Whether all of the limit is left."""
-        return self._head == self._room
+        """Return whether nothing was written."""
+        return self._head == self._room and not (self._lines or self._tail)
 
     def write(self, stream: str, text: str) -> None:
         """Accept text; complete lines are sent at once within the limit."""
@@ -221,9 +220,10 @@ class Console:
         if sys.stdout is not self._stdout or sys.stderr is not self._stderr:
             flush(sys.stdout, sys.stderr)  # the module of the user replaced them when it was loaded
         capture, self.capture = self.capture, self._idle
-        capture.finish()
-        if capture.is_unused:
+        if capture.is_unused():
             self._unused = capture
+        else:
+            capture.finish()
 
     def _release(self) -> None:
         """In a forked child: close the socket, print to the pipes, let SIGTERM end it."""

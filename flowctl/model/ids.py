@@ -7,7 +7,7 @@ change a separate page of each index, and a large database would write six times
 
 from __future__ import annotations
 
-import uuid
+import os
 from collections.abc import Iterable
 from typing import NewType
 
@@ -25,7 +25,7 @@ RunId = NewType("RunId", str)
 
 def new_id() -> str:
     """Return a new ID: 32 lower-case hexadecimal digits, random except for the first five."""
-    return f"{clock.era() % 16**ERA:0{ERA}x}{uuid.uuid4().hex[ERA:]}"
+    return f"{clock.era() % 16**ERA:0{ERA}x}{os.urandom(16).hex()[ERA:]}"
 
 
 def alone(call_id: str) -> str:

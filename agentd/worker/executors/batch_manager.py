@@ -90,7 +90,7 @@ class BatchManager(ExecutorManager):
     def take(self, call: ActiveCall) -> bool:
         """Add a call to its batch, or give it to an executor after the batches that are due."""
         if not self._open:
-            return super().take(call)
+            return ExecutorManager.take(self, call)  # `super` takes as long as three calls
         is_free = self._start_due(call.route.rank)
         if (batch := self._open.get(call.route.socket.name)) is None:
             self._has_refused = not (is_free and super().take(call))

@@ -37,7 +37,7 @@ from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
-from flowctl.portable.references import MARK
+from flowctl.portable.references import MARK, SIGN
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2
@@ -176,7 +176,7 @@ def check_input(call: ActiveCall, admission: Admission) -> Decision | None:
         if not admission.executors.has_loaded():  # the parameters of the task are not known
             return Action.WAIT
         bind(call, admission.arguments(call))
-    if MARK in call.input.body:
+    if SIGN in call.input.body and MARK in call.input.body:
         if call.needs_values:
             return Action.FETCH
         if isinstance(call.fetched, Failure):

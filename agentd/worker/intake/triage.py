@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from datetime import timedelta
 from operator import attrgetter
 
 from msgspec import Struct
@@ -25,6 +26,7 @@ from flowctl.model.networks.flow import Plug, Socket
 from flowctl.model.networks.naming import priority_queue
 
 log = logging.getLogger(__name__)
+_MICROSECOND = timedelta(microseconds=1)
 
 Key = tuple[CallId, int]
 key_of: Callable[[Message], Key] = attrgetter("id", "attempt")
@@ -92,7 +94,7 @@ class Triage:
     ) -> TriagedBatch:
         """Sort a batch by what happens to each delivery; `delivered` is the monotonic time of arrival."""
         found = TriagedBatch()
-        placed = found.calls
+        placed, received_at = found.calls, self._clock.now()
         for delivery in batch:
             route = self.routes.get(delivery.queue)
             if isinstance(delivery, Broken):
@@ -110,8 +112,11 @@ class Triage:
             elif route is None:
                 found.unbound.append(delivery.tag)
             else:
-                placed[key] = item = active_call_of(delivery, route, self._clock.now())
+                placed[key] = item = active_call_of(delivery, route, received_at)
                 item.delivered = delivered
+                received_at += (
+                    _MICROSECOND  # listings keep their order; to read the clock takes longer
+                )
         return found
 
     def eager(self, step: Outgoing, flight: Mapping[Key, ActiveCall]) -> ActiveCall | None:

@@ -26,7 +26,7 @@ _EXACT = 2**32 * 1_000_000
 def micros(moment: datetime) -> int:
     """Return an aware time as microseconds since 1970."""
     quick = round(moment.timestamp() * 1e6)
-    return quick if -_EXACT < quick < _EXACT else (moment - EPOCH) // _MICROSECOND
+    return quick if 0 <= quick < _EXACT else (moment - EPOCH) // _MICROSECOND
 
 
 def moment(value: int) -> datetime:
