@@ -27,7 +27,7 @@ def send_outcome(
         return
     is_plain = outcome.content_type == JSON and outcome.routes is None and not outcome.generator
     if is_plain and "short" in call and not outcome.sends and not report:
-        wire.send(DONE, f'{{"duration":{int(duration * 1e6 + 0.5)}e-6}}', outcome.body)
+        wire.send(DONE, f'{{"duration":{round(duration * 1e6)}e-6}}', outcome.body)
         return
     generator = "true" if outcome.generator else "false"
     routes = "null" if outcome.routes is None else encode(outcome.routes)

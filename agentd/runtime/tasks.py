@@ -60,7 +60,7 @@ class Task:
             return self.function(**offered)
         if self._first:
             return self.function(**{self._first: value}, **offered)
-        return self.function(value, **offered)
+        return self.function(value, **offered) if offered else self.function(value)  # faster
 
     def _spread(self, value: Any, offered: dict[str, Any]) -> Any:
         if not isinstance(value, dict):

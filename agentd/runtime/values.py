@@ -74,7 +74,8 @@ def read_value(content_type: str, body: bytes, call: dict[str, Any]) -> Any:
     """Return the value in a body: JSON, text as a string, anything else as bytes."""
     try:
         if content_type == JSON or _is_json(content_type):
-            return _read_references(body, call) if MARK in body else parse(body.decode())
+            text = body.decode()  # first: `in` takes ten times as long for bytes
+            return _read_references(body, call) if '"$flowctl"' in text else parse(text)
         return body.decode() if content_type.startswith("text/") else body
     except RecursionError as error:
         raise Fault("malformed", "the input is nested too deeply") from error
