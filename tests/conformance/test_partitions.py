@@ -206,6 +206,17 @@ def test_a_changed_or_removed_limit_applies_to_held_calls(store: Store) -> None:
         assert (line.take(), line.take()) == (expected, "")
 
 
+def test_a_lowered_concurrency_applies_when_the_calls_with_places_have_ended(store: Store) -> None:
+    line = Line(store, limit=structs.replace(ONE, concurrency=3))
+    line.send("a1 a2 a3 a4 a5")
+    line.spec = SocketSpec(name="sync", limit=ONE)
+    assert line.take() == "a1 a2 a3"
+    line.end("a1")
+    assert line.take() == ""
+    line.end("a2 a3")
+    assert line.take() == "a4"
+
+
 def test_sockets_share_a_limit_even_if_one_is_stopped_after_its_outcome(store: Store) -> None:
     limit = structs.replace(ONE, name="crm")
     one, other = Line(store, limit=limit), Line(store, "shop.q.push", limit=limit)

@@ -47,6 +47,8 @@ class Place(Struct, frozen=True):
     socket: str
     seq: int
     lease: str
+    is_single: bool = False
+    """Its limit was one call at a time, without a rate."""
 
 
 class TakenCall(Struct, frozen=True):

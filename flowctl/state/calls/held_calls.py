@@ -8,15 +8,13 @@ the held calls of the network first.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
-from datetime import timedelta
 from typing import Any
 
 from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.calls.canvas import read_pointer
-from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason, Place
+from flowctl.model.calls.held_calls import HeldCall, HeldCount, HeldQuery, HoldReason
 from flowctl.model.calls.messages import Message, Outgoing, SendOptions, rank_of
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
@@ -26,7 +24,7 @@ from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import Row, chunks, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import encode, micros, moment
-from flowctl.state.db.rows import count, delete, select, server_time, update, within
+from flowctl.state.db.rows import count, delete, select, update, within
 from flowctl.state.db.tables import SocketRow, columns
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 
@@ -43,7 +41,7 @@ _DEPTH = (
     "SELECT {0}, COUNT(*), COUNT(CASE reason WHEN 'running' THEN 1 END) FROM held_call"
     " WHERE queue = {0} AND reason <> 'ended'"
 )
-_IS_LAST = (
+IS_LAST = (
     "(SELECT seq FROM held_call AS next WHERE next.reason = 'limit'"
     " AND next.limit_name = held_call.limit_name AND next.limit_partition = held_call.limit_partition"
     " ORDER BY next.socket, next.priority, next.seq LIMIT 1) IS NULL"
@@ -130,7 +128,7 @@ class HeldCalls(Repository):
         ids = select(database, [row.call_id], own, _IS_HELD, order=[row.seq], limit=_MOST_RELEASED)
         released = release_held(database, [id_ for (id_,) in ids])
         # The others pass their places to the calls of sockets that share the limit.
-        delete(database, row, own, row.reason == ENDED, SQL(_IS_LAST))
+        delete(database, row, own, row.reason == ENDED, SQL(IS_LAST))
         return len(released)
 
 
@@ -234,47 +232,6 @@ def _withdraw_approvals(database: Database, calls: Sequence[HeldCall]) -> None:
 def is_waiting() -> Any:
     """Return the condition that a call waits, in a form that does not use the index of all waiting calls."""
     return CallRow.status.concat("") == CallStatus.WAITING.value
-
-
-def commit_places(database: Database, outcomes: Sequence[Finished], won: Collection[str]) -> None:
-    """Free the places of calls in the transaction of their outcomes, except those that a retry keeps."""
-    places = [outcome.place for outcome in outcomes if outcome.place]
-    lock_held(database, {place.socket for place in places})
-    for outcome in outcomes:
-        if outcome.place and outcome.retry and outcome.call.id in won:
-            _keep_for_retry(database, outcome.place, outcome.retry)
-    end_places(database, places)
-
-
-def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
-    row, message = HeldCallRow, retry.message
-    own = [row.seq == place.seq, row.lease == place.lease, row.reason == RUNNING]
-    is_held = count(
-        database, row, row.call_id == message.id, row.attempt == message.attempt, IS_OPEN
-    )
-    if is_held or not (found := select(database, [row.next_start], *own)):
-        put(database, [(message.id, retry.as_repeat())])  # another worker has taken the place
-        return
-    due_at = max(micros(server_time(database) + timedelta(seconds=retry.delay)), found[0][0])
-    update(
-        database, row, own, reason=HoldReason.RETRY, partition=row.limit_partition, due_at=due_at,
-        attempt=message.attempt, message=message, lease="", starts=0,
-    )  # fmt: skip
-
-
-def end_places(database: Database, places: Sequence[Place]) -> None:
-    """End the rows of running calls, unless their leases have passed to other workers.
-
-    A row remains as `ENDED` if a call waits for its place, or if it has the next start of its partition.
-    """
-    for lease in {place.lease for place in places}:
-        own = seq_in(database, (place.seq for place in places if place.lease == lease))
-        where = f"WHERE {own} AND reason = 'running' AND lease = {database.driver.parameter}"
-        database.execute(
-            f"DELETE FROM held_call {where} AND next_start = 0 AND {_IS_LAST}", [lease]
-        )
-        ended = "reason = 'ended', due_at = 0, message = NULL"
-        database.execute(f"UPDATE held_call SET {ended} {where}", [lease])
 
 
 def seq_in(database: Database, values: Iterable[int]) -> str:

@@ -32,13 +32,13 @@ from flowctl.state.calls.commit import known_calls
 from flowctl.state.calls.held_calls import (
     ENDED,
     RUNNING,
-    end_places,
     insert_held,
     lock_held,
     seq_in,
 )
 from flowctl.state.calls.places import (
     Partition,
+    end_places,
     fill_places,
     next_turns,
     overtake,
@@ -194,7 +194,8 @@ class Partitions(Repository):
         expired = _continue_due(database, sockets, due, passed, at)
         chosen = [row for room in rooms for row in _choose(database, *room, rank)]
         _use_rates(database, sockets, chosen, at)
-        return Taken(_give(database, lease, [row[2] for row in chosen], expired), superseded)
+        calls = _give(database, sockets, lease, [row[2] for row in chosen], expired)
+        return Taken(calls, superseded)
 
     @idempotent_writing
     def give_back(self, sockets: Collection[str], lease: str, kept: Collection[int]) -> None:
@@ -377,7 +378,9 @@ def _use_rates(database: Database, sockets: Sockets, chosen: Sequence[Row], now:
     set_numbers(database, "next_start = new.column2, due_at = new.column2", list(last.values()))
 
 
-def _give(database: Database, lease: str, chosen: list[int], expired: list[int]) -> list[TakenCall]:
+def _give(
+    database: Database, sockets: Sockets, lease: str, chosen: list[int], expired: list[int]
+) -> list[TakenCall]:
     """Mark calls as running under a lease, and return them in this order."""
     if not (order := [*expired, *chosen]):
         return []
@@ -389,9 +392,13 @@ def _give(database: Database, lease: str, chosen: list[int], expired: list[int])
     else:  # SQLite before 3.35 has no RETURNING
         database.execute(update, [lease])
         rows = database.execute(f"SELECT {read} FROM held_call WHERE {named}").fetchall()
+    limits = {socket: spec.limit for socket, spec in sockets.items() if spec.limit}
+    single = {name for name, limit in limits.items() if limit.concurrency == 1 and not limit.rate}
     decode, late = HeldCallRow.message.python_value, set(expired)
     calls = {
-        seq: TakenCall(Place(socket, seq, lease), queue, decode(message), starts, seq in late)
+        seq: TakenCall(
+            Place(socket, seq, lease, socket in single), queue, decode(message), starts, seq in late
+        )
         for seq, socket, queue, starts, message in rows
     }
     return [calls[seq] for seq in order]

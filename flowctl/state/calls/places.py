@@ -9,17 +9,25 @@ partition is due at the time 0, so their worker continues the partition when it 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from datetime import timedelta
 from operator import itemgetter
 
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.held_calls import HoldReason, Place
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.networks.limits import PartitionLimit
 from flowctl.model.states import Desired, ProcessorStatus
 from flowctl.planning.partitions import TURN, Places, entry_turn, free_places, latest_start
-from flowctl.state.calls.held_calls import seq_in
+from flowctl.state.calls.held_calls import IS_LAST, IS_OPEN, RUNNING, lock_held, seq_in
+from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import Row, chunks, look_up
 from flowctl.state.db.database import Database
-from flowctl.state.db.rows import select
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import count, select, server_time, update
 from flowctl.state.db.tables import ProcessorRow, SocketRow
+from flowctl.state.db.traffic_tables import HeldCallRow
 
 Partition = tuple[str, str]
 """The columns `limit_name` and `limit_partition`."""
@@ -154,7 +162,12 @@ def fill_places(database: Database, limits: Limits, active: Collection[str], now
     """Give the free places of these partitions to their first waiting calls; `active` are the worker's sockets."""
     places = read_places(database, limits, now)
     free = {key: free_places(limit, places[key], now) for key, limit in limits.items()}
-    rows = _next_calls(database, free, active)
+    _give_places(database, _next_calls(database, free, active), places)
+
+
+def _give_places(
+    database: Database, rows: Sequence[Row], places: Mapping[Partition, Places]
+) -> None:
     turns = next_turns(database, [row[3:] for row in rows])
     # The time of the next start must outlast the call that ended.
     values = [
@@ -191,3 +204,61 @@ def set_numbers(database: Database, assignments: str, rows: Sequence[tuple[int, 
             f"UPDATE held_call SET {assignments} FROM (VALUES {values}) AS new"
             f" WHERE seq = new.column1 AND {seq_in(database, (row[0] for row in some))}"
         )
+
+
+def commit_places(database: Database, outcomes: Sequence[Finished], won: Collection[str]) -> None:
+    """Free the places of calls in the transaction of their outcomes, except those that a retry keeps."""
+    places = [outcome.place for outcome in outcomes if outcome.place]
+    lock_held(database, {place.socket for place in places})
+    for outcome in outcomes:
+        if outcome.place and outcome.retry and outcome.call.id in won:
+            _keep_for_retry(database, outcome.place, outcome.retry)
+    end_places(database, places)
+
+
+def _keep_for_retry(database: Database, place: Place, retry: Outgoing) -> None:
+    row, message = HeldCallRow, retry.message
+    own = [row.seq == place.seq, row.lease == place.lease, row.reason == RUNNING]
+    is_held = count(
+        database, row, row.call_id == message.id, row.attempt == message.attempt, IS_OPEN
+    )
+    if is_held or not (found := select(database, [row.next_start], *own)):
+        put(database, [(message.id, retry.as_repeat())])  # another worker has taken the place
+        return
+    due_at = max(micros(server_time(database) + timedelta(seconds=retry.delay)), found[0][0])
+    update(
+        database, row, own, reason=HoldReason.RETRY, partition=row.limit_partition, due_at=due_at,
+        attempt=message.attempt, message=message, lease="", starts=0,
+    )  # fmt: skip
+
+
+def _pass_on(database: Database, where: str, lease: str) -> None:
+    """Delete running rows, and give each partition that has no other call a successor."""
+    read = f"SELECT socket, limit_name, limit_partition FROM held_call {where}"
+    if not (rows := database.execute(read, [lease]).fetchall()):
+        return
+    ending = Counter(row[1:] for row in rows)
+    places = read_places(database, dict.fromkeys(ending), 0)
+    free = {key: 1 for key, number in ending.items() if places[key].taken == number}
+    # First: the rows have the last turns of their partitions.
+    _give_places(database, _next_calls(database, free, {row[0] for row in rows}), places)
+    database.execute(f"DELETE FROM held_call {where}", [lease])
+
+
+def end_places(database: Database, places: Sequence[Place]) -> None:
+    """End the rows of running calls, unless their leases have passed to other workers.
+
+    A row remains as `ENDED` if a call waits for its place, or if it has the next start of its partition: the next
+    `take` knows the present limit. A single place is passed on at once, since no limit allows fewer calls.
+    """
+    groups: dict[tuple[str, bool], list[int]] = {}
+    for place in places:
+        groups.setdefault((place.lease, place.is_single), []).append(place.seq)
+    for (lease, is_single), rows in groups.items():
+        own = seq_in(database, rows)
+        where = f"WHERE {own} AND reason = 'running' AND lease = {database.driver.parameter}"
+        database.execute(f"DELETE FROM held_call {where} AND next_start = 0 AND {IS_LAST}", [lease])
+        if is_single:
+            _pass_on(database, f"{where} AND next_start = 0", lease)
+        ended = "reason = 'ended', due_at = 0, message = NULL"
+        database.execute(f"UPDATE held_call SET {ended} {where}", [lease])
