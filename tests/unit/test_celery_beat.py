@@ -1,0 +1,243 @@
+"""The entries of `beat_schedule` run at the times, and with the arguments, that Celery gives them."""
+
+from __future__ import annotations
+
+import random
+from collections import defaultdict
+from datetime import UTC, datetime, timedelta
+from itertools import islice
+from typing import Any
+from zoneinfo import ZoneInfo
+
+import pytest
+from celery import Celery, Task
+from celery.beat import BeatLazyFunc, Scheduler, Service
+from celery.schedules import BaseSchedule, crontab, schedstate, schedule
+from celery.signals import beat_init
+
+from flowctl.celery.running_beat import skip_scheduled_entries
+from flowctl.model.networks.schedule import Schedule
+from flowctl.planning.schedule import latest, times_between
+from flowctl.portable.celery import beat
+from flowctl.portable.celery.messages import unpack_arguments
+from flowctl.portable.celery.schedules import add_schedules, times_of
+from flowctl.recipe.load.schedules import cron_problem
+
+NOON = datetime(2030, 1, 1, 12, tzinfo=UTC)
+ZONES = ("UTC", "Europe/Berlin", "America/New_York", "Asia/Kolkata", "Australia/Sydney")
+
+
+def add(x: int = 0, y: int = 0) -> int:
+    return x + y
+
+
+def application(**settings: Any) -> Celery:
+    app = Celery("shop", set_as_current=False, broker="memory://", backend="cache+memory://")
+    app.conf.update(result_expires=None, **settings)
+    app.task(name="shop.add", shared=False)(add)
+    return app
+
+
+def socket_of(entry: Any) -> tuple[str, dict[str, Any]]:
+    return entry.options.get("queue", "celery"), {"task": entry.task}
+
+
+def sockets(app: Celery) -> tuple[dict[str, Any], list[str]]:
+    processors = defaultdict(dict, celery={"shop-add": {"task": "shop.add"}})
+    remarks = add_schedules(app, processors.__getitem__, socket_of)
+    return {f"{p}.{s}": keys for p in processors for s, keys in processors[p].items()}, remarks
+
+
+def our_times(times: crontab, start: datetime, count: int) -> list[datetime]:
+    ours = Schedule(**times_of(times))
+    assert cron_problem(ours.cron) == ""
+    end = start + timedelta(days=20_000)
+    return list(islice(times_between(ours, start, start, end), count))
+
+
+def celery_time_after(times: crontab, last: datetime) -> datetime:
+    local = last.astimezone(times.tz)
+    times.app.now = lambda: local
+    return last + times.remaining_estimate(local)
+
+
+def some(rng: random.Random, least: int, most: int) -> Any:
+    low, high = sorted(rng.sample(range(least, most + 1), 2))
+    step = rng.randint(2, most)
+    return rng.choice(
+        ["*", "*", low, f"{low},{high}", f"{low}-{high}", f"*/{step}", f"{high}-{low}"]
+    )
+
+
+@pytest.mark.parametrize("zone", ZONES)
+def test_crontabs_are_due_when_celery_finds_them_due(zone: str) -> None:
+    app, rng, compared = application(timezone=zone), random.Random(zone), 0
+    for _ in range(80):
+        ranges = ((0, 59), (0, 23), (0, 6), (1, 28), (1, 12))
+        times = crontab(*(some(rng, *both) for both in ranges), app=app)
+        last = NOON + timedelta(seconds=rng.randrange(365 * 86400), microseconds=1)
+        for due in our_times(times, last, 5):
+            around = (due + timedelta(hours=hours) for hours in (-2, 2))
+            if len({moment.astimezone(times.tz).utcoffset() for moment in around}) == 1:
+                assert celery_time_after(times, last) == due, (times, last)
+                assert latest(Schedule(**times_of(times)), last, due) == due
+                compared += 1
+            last = due
+    assert compared > 380
+
+
+@pytest.mark.parametrize("day", ["2030-03-30", "2030-10-26"])
+@pytest.mark.parametrize(("minute", "hour"), [(30, 2), (0, "*/2"), (0, 9), ("*/30", "4-6")])
+def test_each_day_has_as_many_runs_as_in_celery_when_the_clock_changes(day, minute, hour) -> None:
+    times = crontab(minute, hour, app=application(timezone="Europe/Berlin"))
+    last = datetime.fromisoformat(f"{day}T12:01:00Z")
+    for due in our_times(times, last, 14):
+        last = celery_time_after(times, last)
+        is_in_gap = (minute, due) == (30, datetime(2030, 3, 31, 1, tzinfo=UTC))
+        assert last - due == timedelta(minutes=30 * is_in_gap)
+
+
+def test_first_monday_and_sunday_keep_their_meaning() -> None:
+    app = application(timezone="Europe/Berlin")
+    monday = crontab(0, 6, day_of_week="mon", day_of_month="1-7", app=app)
+    assert times_of(monday) == {"cron": "0 6 1-7 * +1", "timezone": "Europe/Berlin"}
+    assert [due.day for due in our_times(monday, NOON, 3)] == [7, 4, 4]
+    (sunday,) = our_times(crontab(0, 0, day_of_week=0, app=app), NOON, 1)
+    assert f"{sunday.astimezone(ZoneInfo('Europe/Berlin')):%a %H}" == "Sun 00"
+
+
+def test_entries_become_sockets_with_their_arguments_and_options() -> None:
+    entry = {"task": "shop.add", "schedule": timedelta(minutes=2)}
+    app = application(
+        beat_schedule={
+            "first": {**entry, "args": (1,), "kwargs": {"y": 2}, "options": {"expires": 30}},
+            "every 5": {**entry, "schedule": 5},
+            "urgent": {**entry, "options": {"queue": "fast", "priority": 9}},
+        }
+    )
+    app.add_periodic_task(crontab(0, 4), app.signature("shop.add", (7,)), name="nightly")
+    found, remarks = sockets(app)
+    payloads = {name: unpack_arguments(keys.pop("payload")) for name, keys in found.items()}
+    assert payloads["celery.shop-add"] == ([1], {"y": 2}, {"task": "shop.add", "expires": 30})
+    assert payloads["celery.nightly"][0] == [7]
+    assert found == {
+        "celery.shop-add": {"task": "shop.add", "every": 120},
+        "celery.every-5": {"task": "shop.add", "every": 5},
+        "celery.nightly": {"task": "shop.add", "cron": "0 4 * * *", "timezone": "UTC"},
+        "fast.urgent": {"task": "shop.add", "every": 120, "priority": "high"},
+    }
+    assert remarks == []
+
+
+class WhenDirty(BaseSchedule):
+    """Due a minute after its last run at the earliest, as long as something is dirty."""
+
+    is_dirty, checks = True, 0
+
+    def is_due(self, last_run_at: datetime) -> schedstate:
+        self.checks += 1
+        return schedstate(self.is_dirty and self.now() - last_run_at >= timedelta(minutes=1), 60)
+
+
+class Once(Task):
+    def apply_async(self, *args: Any, **options: Any) -> None: ...
+
+
+@pytest.mark.parametrize(
+    ("entry", "reason"),
+    [
+        ({"schedule": WhenDirty()}, "schedule class WhenDirty"),
+        ({"schedule": schedule(60, relative=True)}, "schedule class schedule"),
+        ({"args": [BeatLazyFunc(int)]}, "values that are not plain JSON"),
+        ({"options": {"countdown": 5}}, "option countdown"),
+        ({"task": "other.app"}, "a task of another application"),
+        ({"task": "shop.once"}, "a task that overrides apply_async"),
+    ],
+)
+def test_entries_that_need_code_are_checked_by_a_task_and_reported(entry, reason) -> None:
+    app = application(beat_schedule={"odd": {"task": "shop.add", "schedule": 60, **entry}})
+    app.task(name="shop.once", base=Once, shared=False)(add)
+    found, (remark,) = sockets(app)
+    assert remark.startswith(f"beat_schedule odd ({reason}): ")
+    assert found["celery.shop-add"] == {"task": "shop.add"}
+    check = found["celery-beat.check"]
+    assert (check["payload"]["names"], check["every"], check["overlap"]) == (["odd"], 10, "skip")
+
+
+def sent_ids(app: Celery) -> list[str]:
+    found: list[str] = []
+    app.send_task = lambda *_, task_id, **__: found.append(task_id)
+    return found
+
+
+def test_custom_schedule_decides_and_a_repeated_check_sends_the_same_id() -> None:
+    times, broken = WhenDirty(), BaseSchedule()
+    entries = {
+        name: {"task": "shop.add", "schedule": s} for name, s in (("a", times), ("b", broken))
+    }
+    app = application(beat_schedule=entries)
+    app.main = "custom"  # the backend is shared by the tests
+    beat.register(app, lambda: None)
+    sent = sent_ids(app)
+
+    def check(seconds: int, *names: str) -> list[str]:
+        app.now = lambda: NOON + timedelta(seconds=seconds)
+        return app.tasks[beat.TASK].run(["a", *names])
+
+    assert (check(0), check(10), times.checks) == ([], [], 1)
+    before = app.backend.get_task_meta("flowctl.beat.custom")["result"]
+    assert (check(60), check(70)) == (["a"], [])
+    app.backend.store_result("flowctl.beat.custom", before, "SCHEDULED")  # as after a crash
+    assert check(80) == ["a"]
+    assert sent[0] == sent[1]
+    times.is_dirty = False
+    assert check(140) == []
+    times.is_dirty = True
+    with pytest.raises(NotImplementedError):
+        check(200, "b")
+    assert len(set(sent)) == 2
+
+
+class StoredScheduler(Scheduler):
+    """A scheduler with entries of its own, which are due."""
+
+    def setup_schedule(self) -> None:
+        for name in ("stored", "configured"):
+            self.add(name=name, task="shop.add", schedule=60, options={"task_id": name})
+            self.schedule[name].last_run_at -= timedelta(hours=1)
+
+
+STORED = f"{__name__}:StoredScheduler"
+CONFIGURED = {"configured": {"task": "shop.add", "schedule": 60}}
+
+
+def test_scheduler_of_the_application_runs_in_place_of_all_schedules() -> None:
+    app = application(beat_scheduler=STORED, beat_schedule=CONFIGURED)
+    found, (remark,) = sockets(app)
+    assert [name for name, keys in found.items() if "every" in keys] == ["celery-beat.check"]
+    assert remark.startswith("beat_scheduler: ")
+    beat.register(app, lambda: None)
+    sent = sent_ids(app)
+    for _ in range(2):
+        app.tasks[beat.TASK].run(None)
+    assert sorted(sent) == ["configured", "stored"]
+
+
+@pytest.mark.parametrize(
+    ("settings", "expected"),
+    [
+        ({}, ["stored"]),
+        ({"beat_scheduler": STORED}, []),
+        ({"broker_transport": "memory"}, ["configured", "stored"]),
+    ],
+)
+def test_celery_beat_skips_what_flowctl_sends(settings, expected) -> None:
+    app = application(**{"broker_transport": "flowctl.celery:Transport", **settings})
+    app.conf.beat_schedule = CONFIGURED
+    service, sent = Service(app, scheduler_cls=STORED), sent_ids(app)
+    service.scheduler.producer = None
+    assert skip_scheduled_entries in beat_init._live_receivers(service)
+    beat_init.send(sender=service)
+    for _ in range(3):
+        service.scheduler.tick()
+    assert sorted(sent) == expected
