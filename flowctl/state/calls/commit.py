@@ -31,8 +31,8 @@ from flowctl.state.calls.call_rows import (
     write_calls,
 )
 from flowctl.state.calls.canvas import Canvases
-from flowctl.state.calls.held_calls import commit_places
 from flowctl.state.calls.outbox import forget, load_unsent, put
+from flowctl.state.calls.places import commit_places
 from flowctl.state.calls.sent_calls import record_sent_calls
 from flowctl.state.calls.task_entries import commit_entries
 from flowctl.state.db.bulk_sql import Row, chunks, delete_keys, insert_new, non_empty, upsert
