@@ -26,7 +26,7 @@ from tests.bench.tables import all_tables
 TITLES = {
     "goals": "Goals", "hops": "Beside others", "fairness": "Fairness, growth, canvases",
     "guarantees": "Guarantees", "alone": "flowctl alone", "api": "HTTP API", "idle": "Idle", "start": "Start",
-    "waiting": "Calls that wait",
+    "waiting": "Calls that wait", "celery": "A Celery application",
     "editing": "Graph editor", "cockpit": "Cockpit over SSH",
     "trip": "Steps of a round trip", "payloads": "Sizes of values",
     "typed": "Typed calls", "planner": "Planning", "containers": "Containers",

@@ -252,4 +252,8 @@ GOALS = (
     Goal("13e", "this rate, compared with a partitioned queue of DBOS", ratio(f"partitions/{OURS}/calls a second, 1,000 held", "partitions/DBOS, Postgres/calls a second, 1,000 held"), 1, False, unit="x"),
     Goal("13f", "this rate with 1,000,000 held calls, compared with 1,000", ratio(f"partitions/{OURS}/calls a second, 1,000,000 held", f"partitions/{OURS}/calls a second, 1,000 held"), 0.9, False, unit="x"),
     Goal("13g", "the same with SQLite", ratio(f"partitions/{EMBEDDED}/calls a second, 1,000,000 held", f"partitions/{EMBEDDED}/calls a second, 1,000 held"), 0.9, False, unit="x"),
+    Goal("14a", "calls per second of a Celery application, compared with Celery's workers and results in Postgres", ratio(f"celery/{OURS}/calls a second", f"celery/{CELERY}/calls a second"), 10, False, unit="x"),
+    Goal("14b", "the same, compared with results in Redis", ratio(f"celery/{OURS}/calls a second", f"celery/{CELERY_REDIS}/calls a second"), 3, False, unit="x"),
+    Goal("14c", "its tasks that are lost when workers are killed", of(f"celery/{OURS}/lost tasks"), 0),
+    Goal("14d", "its chords that do not fire exactly once when workers are killed", of(f"celery/{OURS}/chords that did not fire once"), 0),
 )  # fmt: skip

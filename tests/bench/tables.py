@@ -97,6 +97,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
+        "celery": celery(figures),
         "partitions": partitions(figures),
         "batches": batches(figures),
         "values": large_values(figures),
@@ -375,6 +376,16 @@ def by_pair(figures: Figures, part: str, title: str, label: Callable[[str], str]
         for what in measures
     ]
     return _table(rows, [title, "SQLite", "RabbitMQ + Postgres"])
+
+
+def celery(figures: Figures) -> str:
+    """The same Celery application on flowctl and on Celery's workers."""
+    measures = dict.fromkeys(("calls a second", *figures.below(f"celery/{OURS}/")))
+    rows = [
+        [name, *(_cell(figures, f"celery/{name}/{what}") for what in measures)]
+        for name in (OURS, CELERY, CELERY_REDIS)
+    ]
+    return _table(rows, ["two processes", *measures])
 
 
 def workers(figures: Figures) -> str:

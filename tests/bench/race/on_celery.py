@@ -8,6 +8,7 @@ import json
 import os
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import work
 from celery import Celery, chain, chord
@@ -32,7 +33,10 @@ app.conf.update(
     worker_hijack_root_logger=False,
     result_chord_join_timeout=120,
 )
+if os.environ["RACE_RESULTS"] == "flowctl://":
+    app.conf.broker_transport = "flowctl.celery:Transport"
 
+part, joined = (app.task(name=f"race.{item.__name__}")(item) for item in (work.part, work.joined))
 mark, first, second, through, nap, total, more = (
     app.task(name=f"race.{item.__name__}")(item)
     for item in (work.mark, work.first, work.second, work.through, work.nap, work.total, work.more)
@@ -42,6 +46,11 @@ mark, first, second, through, nap, total, more = (
 def send(count):
     for number in range(int(count)):
         mark.delay(number)
+
+
+def send_in_threads(count):
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(mark.delay, range(int(count))))
 
 
 def flows(count):
@@ -76,6 +85,13 @@ def wide(count):
     print(json.dumps(time.perf_counter() - began))
 
 
+def chords(count, parts):
+    size = int(parts) + 1
+    for start in range(0, int(count) * size, size):
+        numbers = list(range(start, start + size - 1))
+        chord([part.s(number) for number in numbers])(joined.s(numbers))
+
+
 def deep(count):
     ready()
     began = time.perf_counter()
@@ -85,5 +101,5 @@ def deep(count):
 
 
 if __name__ == "__main__":
-    VERBS = (send, flows, naps, trips, wide, deep)
+    VERBS = (send, send_in_threads, flows, naps, trips, wide, chords, deep)
     {verb.__name__: verb for verb in VERBS}[sys.argv[1]](*sys.argv[2:])

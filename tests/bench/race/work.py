@@ -31,6 +31,18 @@ def _stage(stage, number):
     return number
 
 
+def part(number):
+    """Take a moment, and note the process in which this part of a chord ran."""
+    time.sleep(0.01)
+    return _stage(os.getpid(), number)
+
+
+def joined(parts, expected):
+    """Note the process in which the callback of a chord ran, if it got the results of all parts."""
+    assert parts == expected
+    return _stage(os.getpid(), parts[-1] + 1)
+
+
 def through(value=None):
     """Return the value: one of many that meet."""
     return value
