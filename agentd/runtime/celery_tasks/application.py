@@ -10,6 +10,7 @@ from typing import Any
 
 from celery.app import trace
 from celery.exceptions import NotRegistered
+from flowctl.portable.celery import beat
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.names import OTHER_TASKS
 
@@ -50,6 +51,7 @@ class Application:
         self.has_backend = results.install(
             app, lambda: self.running("use the result backend").stored
         )
+        beat.register(app, lambda: self.running("send").stored.flush())
 
     def _build_tracer(self, name: str, task: Any) -> None:
         # Through the module, where Sentry replaces the function.
