@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import selectors
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
@@ -11,6 +12,7 @@ from msgspec import structs
 from agentd.execution.identity import Identity
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
+from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.executor import ExecutorCallbacks
 from agentd.worker.executors.executor_manager import ExecutorManager
 from agentd.worker.executors.executor_setup import make_executor, tasks_of
@@ -40,11 +42,13 @@ class ContainedCode:
         self._reason = ""
         """Why the code cannot be loaded."""
         self.tasks: tuple[Task, ...] = ()
+        self.serve: Callable[[CallRequest], None]
         callbacks = ExecutorCallbacks(
             ended=lambda ended: self._outcomes.extend(outcome for _, outcome in ended),
             returned=lambda _items: None,  # it gets one call at a time
             ready=self._on_ready,
             broken=self._on_broken,
+            requested=lambda request: self.serve(request),  # it is set later
         )
         make = partial(make_executor, _for_local_run(assignment), identity, callbacks, clock)
         self._manager = ExecutorManager(self._selector, make, callbacks, clock)

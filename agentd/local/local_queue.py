@@ -89,6 +89,7 @@ class LocalQueue:
         self._end = self._control.clock.monotonic() + seconds if seconds else inf
         for runner in runners:
             runner.end, queues = self._end, runner.triage.queues()
+            runner.publish = self._add_committed
             self._runners |= dict.fromkeys(queues, runner)
             self._admissions |= dict.fromkeys(queues, self._make_admission(runner))
             self._dead |= {dead_queue(socket.queue) for socket in runner.assignment.sockets}

@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 import types
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -36,6 +36,7 @@ from agentd.runtime.programs import Command
 from agentd.runtime.wire import Wire
 from agentd.worker.call.active_call import ActiveCall, CallState
 from agentd.worker.call.routing import CallEnd
+from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.executors.executor import call_head
 from agentd.worker.executors.executor_setup import scratch_of, setup_of, tasks_of, value_folder
 from agentd.worker.executors.interruption import Interruption
@@ -43,6 +44,7 @@ from agentd.worker.executors.outcomes import from_timeout, handle_frame, take_ou
 from agentd.worker.executors.value_folder import ValueFolder
 from agentd.worker.intake.triage import Triage
 from flowctl.errors import Refused
+from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.local_run import LocalRunOrder
@@ -61,8 +63,17 @@ _INTERRUPTS = frozenset({"KeyboardInterrupt", "BdbQuit"})
 class RecordingWire(Wire):
     """Collects the frames that the executor's code sends."""
 
-    def __init__(self) -> None:
+    def __init__(self, item: ActiveCall, serve: Callable[[CallRequest], None]) -> None:
         self.frames: list[Frame] = []
+        self._item, self._serve = item, serve
+
+    def request(self, _call_id: str, kind: str, head: Any, *, waits: bool = True) -> Any:
+        """Answer a request at once."""
+        response: dict[str, object] = {}
+        self._serve(CallRequest(self._item, kind, json.loads(json.dumps(head)), response.update))
+        if "error" in response:
+            raise RuntimeError(response["error"])
+        return response["answer"]
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
         """Store a frame."""
@@ -120,6 +131,8 @@ class ProcessorRunner:
     screen: PassthroughConsole = field(default_factory=PassthroughConsole)
     end: float = inf
     """When the run must end, in monotonic seconds."""
+    publish: Callable[[list[Outgoing]], None] = field(init=False)
+    """Queues what a running call has sent."""
 
     def run(self, item: ActiveCall) -> CallEnd:
         """Run an admitted call and return its outcome.
@@ -129,17 +142,21 @@ class ProcessorRunner:
         """
         self.switcher.show(self.context)
         if isinstance(self.source, ContainedCode):
+            self.source.serve = self._serve
             return self.source.run(item, self._time_left(item))
         item.start(self.control.clock.monotonic(), self.control.clock.now())
         outcome = self._execute(item)
         item.move(CallState.ENDED)
         return outcome
 
+    def _serve(self, request: CallRequest) -> None:
+        serve(Serving(self.control, self.publish), [request])
+
     def _execute(self, item: ActiveCall) -> CallEnd:
         if isinstance(self.source, Python):
             self.source.reset()  # another processor may have run in between
         sends = self.source.sends if isinstance(self.source, Python) else sending.Refusing()
-        ear, limit = RecordingWire(), self._time_left(item)
+        ear, limit = RecordingWire(item, self._serve), self._time_left(item)
         source: Any = self.source
         if self.post_mortem:
             source = DebuggedSource(source)

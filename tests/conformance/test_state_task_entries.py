@@ -19,7 +19,7 @@ def part(name: str) -> Finished:
     finished = finished_commit(name)
     finished.entries = [Entry(f"{CHORD}/part/{name}", number=-1), Entry(f"{CHORD}/body")]
     joining = call(f"join-{name}", status=CallStatus.QUEUED), outgoing(f"join-{name}")
-    finished.chords = {CHORD: joining}
+    finished.chord_call = {CHORD: joining}.__getitem__
     return finished
 
 

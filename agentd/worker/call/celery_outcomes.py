@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
@@ -30,47 +32,42 @@ def must_run_again(item: ActiveCall, outcome: CallEnd) -> bool:
 
 def add_entries(item: ActiveCall, finished: Finished, outcome: CallEnd | None) -> None:
     """Add what Celery has stored; if the call has failed without Celery, add the call that lets it react."""
-    if not item.route.processor.spec.source.celery:
+    route, call = item.route, finished.call
+    if not route.processor.spec.source.celery:
         return
-    has_ended = finished.call.status in TERMINAL
-    if outcome is None or outcome.failure is not outcome.reported_failure:
-        if has_ended:
-            _add_failure_call(item, finished)
-    elif has_ended or outcome.retry:  # else the recipe retries what Celery regards as the end
-        finished.entries = outcome.entries
-        chords = {entry.chord for entry in outcome.entries if entry.number < 0}
-        finished.chords = {
-            chord: sent
-            for chord in chords
-            if (sent := _own_call(item, finished, CHORD_TASK, chord=chord))
-        }
+    socket, has_ended = f"{route.processor.name}.{OTHER_TASKS}", call.status in TERMINAL
+    send = partial(_own_call, item, call, socket) if socket in route.queues else None
+    if outcome and outcome.failure is outcome.reported_failure:
+        if has_ended or outcome.retry:  # else the recipe retries what Celery regards as the end
+            finished.entries = outcome.entries
+            finished.chord_call = send and (lambda chord: send(CHORD_TASK, {"chord": chord}))
+    elif has_ended and send and (arguments := _failure_arguments(item, call)):
+        record, outgoing = send(FAILURE_TASK, arguments)
+        finished.sent += (record,)
+        finished.outgoing += (outgoing,)
+        finished.call = msgspec.structs.replace(call, outputs=call.outputs + 1)
 
 
-def _add_failure_call(item: ActiveCall, finished: Finished) -> None:
-    failure, message = finished.call.failure, item.message
-    is_task = f'"{CELERY}"'.encode() in message.body and not message.body.startswith(_OWN_TASKS)
+def _failure_arguments(item: ActiveCall, call: Call) -> dict[str, object] | None:
+    """Return those of `FAILURE_TASK`; None unless Celery has sent the call."""
+    failure, body = call.failure, item.message.body
+    is_task = f'"{CELERY}"'.encode() in body and not body.startswith(_OWN_TASKS)
     if not (failure and is_task) or failure.type == "malformed":
-        return
-    route, has_started = item.route, bool(item.started)
-    call = {"id": message.id, "task": route.socket.spec.task, "has_started": has_started}
-    if sent := _own_call(
-        item, finished, FAILURE_TASK, kind=failure.type, message=failure.message,
-        call={**call, "context": {"socket": route.socket.name}}, arguments=msgspec.Raw(message.body),
-    ):  # fmt: skip
-        finished.sent += (sent[0],)
-        finished.outgoing += (sent[1],)
-        finished.call = msgspec.structs.replace(finished.call, outputs=finished.call.outputs + 1)
+        return None
+    head = {"id": call.id, "task": item.route.socket.spec.task, "context": {"socket": call.socket}}
+    return {
+        "kind": failure.type,
+        "message": failure.message,
+        "call": {**head, "has_started": bool(item.started)},
+        "arguments": msgspec.Raw(body),
+    }
 
 
 def _own_call(
-    item: ActiveCall, finished: Finished, task: str, **arguments: object
-) -> tuple[Call, Outgoing] | None:
+    item: ActiveCall, sender: Call, socket: str, task: str, arguments: dict[str, object]
+) -> tuple[Call, Outgoing]:
     """Return a call of one of the tasks that each executor adds to its application."""
-    route, at = item.route, finished.call.finished_at
-    socket = f"{route.processor.name}.{OTHER_TASKS}"
-    if socket not in route.queues or at is None:
-        return None
+    route, at = item.route, sender.finished_at or item.received_at
     body = msgspec.json.encode({CELERY: {"task": task}, **arguments}).decode(errors="replace")
-    task_id = f"{finished.call.id}/{at}/{arguments.get('chord')}"
-    send = Send(socket, "", 0.0, body, task_id=task_id)
+    send = Send(socket, "", 0.0, body, task_id=f"{sender.id}/{at}/{arguments.get('chord')}")
     return sent_calls(item.message, (send,), route.network, route.queues, at)[0]

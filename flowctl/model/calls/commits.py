@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime
-from types import MappingProxyType
 
 from msgspec import Struct
 
@@ -50,8 +49,8 @@ class Finished(Struct, kw_only=True):
     """The next attempt, if it keeps that place instead of being sent."""
     entries: Sequence[Entry] = ()
     """What the result backend of a Celery task stores with this outcome."""
-    chords: Mapping[str, tuple[Call, Outgoing]] = MappingProxyType({})
-    """For each chord of which `entries` has a part, the call to send if that completes it."""
+    chord_call: Callable[[str], tuple[Call, Outgoing]] | None = None
+    """Returns the call to send for a chord that `entries` complete."""
 
 
 class Yielded(Struct):

@@ -56,21 +56,21 @@ class _Pace:
     def __init__(self, timeout: float | None, interval: float) -> None:
         self.now = self.changed = time.monotonic()
         self._end = self.now + timeout if timeout else float("inf")
-        self._interval, self._due = interval, self.now + interval
+        self._interval, self._due = interval, self.now + max(interval, _LONGEST_PAUSE)
 
     def begin_round(self) -> bool:
         """Return whether the interval or the timeout has passed."""
         self.now = time.monotonic()
-        if is_due := self.now >= min(self._due, self._end):
-            self._due = self.now + self._interval
-        return is_due
+        return self.now >= min(self._due, self._end)
 
     def pause(self, *, is_group: bool) -> None:
         """Wait for the next round; reading a group takes at most a third of the time."""
         if self.now >= self._end:
             raise exceptions.TimeoutError("The operation timed out.")
-        took = time.monotonic() - self.now if is_group else 0.0
-        pause = max(_SHORTEST_PAUSE, (self.now - self.changed) / 5, 2 * took)
+        took = time.monotonic() - self.now
+        if self.now >= self._due:  # `on_interval` reads all parents, such as the header of a chord
+            self._due = self.now + max(self._interval, 20 * took)
+        pause = max(_SHORTEST_PAUSE, (self.now - self.changed) / 5, 2 * took if is_group else 0.0)
         time.sleep(min(pause, _LONGEST_PAUSE, self._interval, self._end - self.now))
 
 

@@ -101,10 +101,11 @@ def commit_entries(database: Database, outcomes: Sequence[Finished], committed: 
     """Write the entries of newly recorded outcomes, and send the call for each chord that they complete."""
     for network in sorted({outcome.call.network for outcome in outcomes}):
         own = [outcome for outcome in outcomes if outcome.call.network == network]
-        senders = {chord: outcome for outcome in own for chord in outcome.chords}
         for chord in _write(database, network, [entry for item in own for entry in item.entries]):
-            sender = senders[chord].call.id
-            call, outgoing = senders[chord].chords[chord]
+            last = [item for item in own if any(e.chord == chord for e in item.entries)][-1]
+            if last.chord_call is None:
+                continue
+            sender, (call, outgoing) = last.call.id, last.chord_call(chord)
             write_calls(database, [call], FIRST)
             put(database, [(sender, outgoing)])
             committed.next_steps[sender] = (*committed.next_steps.get(sender, ()), outgoing)
