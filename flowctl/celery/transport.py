@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 from typing import Any
 
 from celery import _state
 
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.groups import GroupSender
+from flowctl.errors import Refused
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Payload, SendOptions
 from flowctl.model.ids import CallId, new_id
@@ -63,9 +65,17 @@ class Channel(channel.Channel):
 
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
         """Answer a command of `app.control` from the state of the cluster."""
-        from flowctl.celery.remote_control import answer
+        from flowctl.services.calls import cancellations, celery_control  # few senders need them
 
-        return answer(command, self.application(""))
+        control = CLUSTER.session.control
+
+        def revoke(call_id: CallId, interrupts: bool) -> None:
+            control.refuse_readonly()
+            with suppress(Refused):  # it has ended
+                cancellations.request(control, call_id, interrupts=interrupts)
+
+        network = CLUSTER.network(self.application(""))
+        return celery_control.answer(control, network, command, revoke)
 
 
 def _call_id(message: TaskMessage) -> CallId:

@@ -37,6 +37,16 @@ def alone(call_id: str) -> str:
     return f"call/{call_id}"
 
 
+def spared(call_id: str) -> str:
+    """Return a key for a cancelled call whose running attempt may finish, as after Celery's `revoke`."""
+    return f"spared/{call_id}"
+
+
+def not_spared(call_id: str) -> str:
+    """Return a key that overrules `spared`; accounts cannot delete keys."""
+    return f"not-spared/{call_id}"
+
+
 def in_network(network: str, key: str) -> str:
     """Return a key for a cancelled call or run that applies only to the messages of one network.
 

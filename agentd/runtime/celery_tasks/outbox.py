@@ -1,44 +1,94 @@
-"""The tasks that a running task sends; they are committed with its outcome."""
+"""The tasks that a running task sends. They are committed with its outcome, unless it waits or runs long."""
 
 from __future__ import annotations
 
+import threading
+from contextlib import suppress
 from typing import Any
 
 from flowctl.portable.celery.messages import CELERY
 from flowctl.portable.celery.publishing import TaskMessage
 
-from ..values import write_json
+from ..sends import LARGEST, MOST_BYTES, MOST_SENDS
+from ..values import LARGE, encode, write_json
+from .alarms import alarms
+
+HELD_FOR = 1.0
+"""Seconds for which a send waits for the outcome of its call."""
 
 
 class Outbox:
     """The sends of one call; any thread may add to them."""
 
+    retry: TaskMessage | None = None
+    """The next attempt of the call."""
+    _alarm: object = None
+    _size = 0
+
     def __init__(self, call: dict[str, Any], request: dict[str, Any], prefix: str) -> None:
         self._call, self._request, self._prefix = call, request, prefix
-        self._waiting: list[tuple[TaskMessage, str]] = []
-        self.retry: tuple[TaskMessage, str] | None = None
-        """The next attempt of the call."""
+        self._waiting: list[tuple[TaskMessage, bytes]] = []
+        self._lock = threading.RLock()
 
     def add(self, message: TaskMessage) -> None:
         """Collect a task, and raise what its sender should see."""
         message.delay()
-        item, request = (message, write_json(message.value, self._call).decode()), self._request
+        body, request = encode(message.value).encode(), self._request
         is_later = message.value[CELERY].get("retries", 0) > request["retries"]
-        if is_later and message.task_id == request["id"] and self.retry is None:
-            self.retry = item
-        else:
-            self._waiting.append(item)
+        with self._lock:
+            if is_later and message.task_id == request["id"] and self.retry is None:
+                self.retry = message
+                return
+            self._waiting.append((message, body))
+            self._size += len(body)
+            if len(self._waiting) >= MOST_SENDS or self._size >= MOST_BYTES:
+                self.flush()
+            elif self._alarm is None:
+                self._alarm = alarms.set(HELD_FOR, self._flush_late)
+
+    def flush(self) -> None:
+        """Commit the sends now; one that no message can carry waits for the outcome, which stores large values.
+
+        Raises:
+            RuntimeError: the worker refused them; they stay here, and fail the call.
+        """
+        with self._lock:
+            ready = [item for item in self._waiting if len(item[1]) <= LARGEST]
+            self._waiting = [item for item in self._waiting if len(item[1]) > LARGEST]
+            self._size = 0
+            self._cancel_alarm()
+            try:
+                if ready:
+                    sends = [self._send(*item) for item in ready]
+                    self._call["wire"].request(self._call["id"], "send", sends)
+            except RuntimeError:
+                self._waiting += ready
+                raise
+
+    def _flush_late(self) -> None:
+        with suppress(RuntimeError):
+            self.flush()
+
+    def _cancel_alarm(self) -> None:
+        alarms.cancel(self._alarm)
+        self._alarm = None
 
     def close(self) -> dict[str, Any]:
         """Return what the frame of the outcome reports."""
         report: dict[str, Any] = {}
-        if self._waiting:
-            report["sends"] = [self._send(*item) for item in self._waiting]
-        if self.retry:
-            report["retry"] = self._send(*self.retry)
+        with self._lock:
+            if self._waiting:
+                self._cancel_alarm()
+                waiting, self._waiting = self._waiting, []
+                report["sends"] = [
+                    self._send(sent, write_json(sent.value, self._call) if len(body) > LARGE else body)
+                    for sent, body in waiting
+                ]
+            if self.retry:
+                report["retry"] = self._send(self.retry, write_json(self.retry.value, self._call))
         return report
 
-    def _send(self, message: TaskMessage, body: str) -> tuple[Any, ...]:
+    def _send(self, message: TaskMessage, body: bytes) -> tuple[Any, ...]:
         """Return the fields of the worker's `Send`."""
         socket = self._prefix + message.socket
-        return socket, "", message.delay(), body, message.priority, 0.0, message.task_id
+        return socket, "", message.delay(), body.decode(), message.priority, 0.0, message.task_id

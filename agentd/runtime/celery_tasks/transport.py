@@ -21,10 +21,9 @@ class Channel(channel.Channel):
         self.connection.application.running(f"send {message.task}").outbox.add(message)
 
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
-        """Refuse a command."""
-        raise NotImplementedError(
-            f"a task cannot use app.control ({command['method']}): it has no access to the cluster"
-        )
+        """Pass a command to the worker."""
+        call = self.connection.application.running("use app.control").call
+        return call["wire"].request(call["id"], "control", command)  # type: ignore[no-any-return]
 
 
 def install(app: Any, application: Any) -> None:

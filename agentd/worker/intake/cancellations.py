@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.model.calls.canvas import read_pointer
 from flowctl.model.calls.messages import Failure, Message
-from flowctl.model.ids import CallId, alone
+from flowctl.model.ids import CallId, alone, not_spared, spared
 
 CANCELLED = Failure(type="cancelled", message="cancelled by a user")
 Held = Mapping[tuple[CallId, int], ActiveCall]
@@ -19,6 +19,7 @@ class Cancellations:
 
     def __init__(self) -> None:
         self.ids: set[str] = set()
+        self._held: Held = {}
         self._left: Held = {}
         self.unconfirmed = 0
         """The position in the order of cancellations that is not confirmed yet; 0 if there is none."""
@@ -29,10 +30,17 @@ class Cancellations:
 
     def covers(self, message: Message) -> bool:
         """Return whether a message is, or belongs to, one of them."""
-        if message.run_id in self.ids or alone(message.id) in self.ids:
+        if message.run_id in self.ids:
+            return True
+        if alone(message.id) in self.ids and not self._may_finish(message):
             return True
         pointer = read_pointer(message.canvas) if message.canvas else None
         return pointer is not None and pointer.canvas in self.ids
+
+    def _may_finish(self, message: Message) -> bool:
+        call = self._held.get((message.id, message.attempt))
+        is_spared = spared(message.id) in self.ids and not_spared(message.id) not in self.ids
+        return is_spared and call is not None and bool(call.started)
 
     def start(self, ids: Iterable[str], position: int, held: Held, *, is_all: bool = False) -> None:
         """Add ids, and wait until the worker has released the cancelled calls that it holds now.
@@ -42,12 +50,17 @@ class Cancellations:
         if is_all:
             self.ids.clear()
         self.take(ids)
+        self._held = held
         self._left = {key: item for key, item in held.items() if self.covers(item.message)}
         self.unconfirmed = position
 
     def position_to_confirm(self, held: Held) -> int:
         """Return the position to confirm once the worker has released all of these calls, else 0."""
-        self._left = {key: item for key, item in self._left.items() if held.get(key) is item}
+        self._left = {
+            key: item
+            for key, item in self._left.items()
+            if held.get(key) is item and not self._may_finish(item.message)
+        }
         if self._left:
             return 0
         position, self.unconfirmed = self.unconfirmed, 0

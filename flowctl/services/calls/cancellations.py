@@ -57,10 +57,10 @@ def cancel_run(control: Control, name: str) -> Cancelled:
     return run_outcome(gone, await_workers(control, [gone]))
 
 
-def request(control: Control, name: str) -> CallId:
+def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
     """Request the cancellation of a call or canvas, and return its ID.
 
-    Of a queued call there may be no record yet.
+    Of a queued call there may be no record yet. Unless it `interrupts`, an attempt that runs may finish.
 
     Raises:
         NotFound: it is not even an ID.
@@ -75,7 +75,7 @@ def request(control: Control, name: str) -> CallId:
 
     def act() -> None:
         if not is_canvas or not traffic.cancels.cancel_canvas(call_id):
-            traffic.cancels.cancel(call_id)
+            traffic.cancels.cancel(call_id, interrupts=interrupts)
 
     _cancel_and_record(
         control, f"call/{call_id}", [found] if found else _find_queued(control, name), act

@@ -17,8 +17,8 @@ from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.calls import Event
 from flowctl.model.calls.joining import FIELD_KEY
-from flowctl.model.ids import CallId, RunId, alone, in_network
-from flowctl.model.states import ACTIVE, CallStatus
+from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared
+from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.canvas import close_patterns, forget_canvases, patterns_of
 from flowctl.state.calls.join_values import take
@@ -47,8 +47,10 @@ class Cancels(Repository):
     """Requests to cancel calls, canvases and runs."""
 
     @writing
-    def cancel(self, call_id: CallId) -> None:
+    def cancel(self, call_id: CallId, *, interrupts: bool = True) -> None:
         """Cancel a call that runs, is queued or held and perhaps not recorded yet, or waits in a join by a field.
+
+        Unless it `interrupts`, an attempt that runs may finish.
 
         Raises:
             Refused: it has ended, or does not wait for a worker.
@@ -66,7 +68,23 @@ class Cancels(Repository):
                 f"call {call_id} is {status}: there is nothing to cancel",
                 remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",
             )
-        self._drop([alone(call_id)], now)
+        self._drop(self._keys(call_id, interrupts), now)
+
+    @writing
+    def revoke(self, call_id: CallId, interrupts: bool, network: str) -> None:
+        """Cancel a call for a task of a network, unless it has ended; the calls of other networks continue."""
+        bump_revision(self.database)
+        has_ended = CallRow.id == call_id, CallRow.status.in_(sorted(TERMINAL))
+        if not select(self.database, [CallRow.id], *has_ended):
+            keys = [in_network(network, key) for key in self._keys(call_id, interrupts)]
+            self._drop(keys, self.database.clock.now())
+
+    def _keys(self, call_id: CallId, interrupts: bool) -> list[str]:
+        """Return the keys that cancel a call; one that interrupts it prevails."""
+        present = self.are_dropped([alone(call_id), spared(call_id)])
+        if interrupts:
+            return [alone(call_id), *([not_spared(call_id)] if spared(call_id) in present else [])]
+        return [alone(call_id)] if present else [spared(call_id), alone(call_id)]
 
     def _end_wait(self, call_id: CallId, now: datetime) -> bool:
         """Let a call no longer wait for a decision or for an answer; return whether it did."""

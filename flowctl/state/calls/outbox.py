@@ -8,12 +8,13 @@ from datetime import datetime, timedelta
 from msgspec import structs
 
 from flowctl.model.calls.canvas import read_pointer
-from flowctl.model.calls.commits import Claim
+from flowctl.model.calls.commits import Claim, Finished
 from flowctl.model.calls.messages import Outgoing, Timer
 from flowctl.model.ids import CallId
 from flowctl.model.networks.naming import is_trash
 from flowctl.state.calls.call_owners import end_claims, leased_ids
-from flowctl.state.db.bulk_sql import delete_rows, insert_new
+from flowctl.state.calls.sent_calls import record_sent_calls
+from flowctl.state.db.bulk_sql import delete_rows, insert_new, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.drivers import Rows
 from flowctl.state.db.fields import encode, micros
@@ -22,6 +23,7 @@ from flowctl.state.db.traffic_tables import CallOwnerRow, OutboxRow
 
 _COLUMNS = ("message_id", "attempt", "owner", "queue", "created_at", "outgoing")
 _MESSAGE = (OutboxRow.queue, OutboxRow.outgoing)
+_PARENT = "SELECT id, parent FROM call WHERE id = {0}"
 KEY = ("message_id", "attempt", "queue")
 """The key of a message, in the outbox and among the timers."""
 _TIMER_COLUMNS = (*KEY, "due_at", "place", "in_trash", "run_id", "canvas", "message")
@@ -61,6 +63,20 @@ class Outbox(Repository):
         order = (OutboxRow.created_at,)
         rows = select(self.database, _MESSAGE, *where, order=order, limit=limit)
         return [_message(queue, outgoing) for queue, outgoing in rows]
+
+    @idempotent_writing
+    def add_sent(self, sender: Finished) -> list[Outgoing]:
+        """Record what a running call has sent, and return the messages; not those that it had sent before."""
+        parents = look_up(self.database, _PARENT, [(call.id,) for call in sender.sent])
+        known = {id_ for id_, parent in parents if parent == sender.call.id}
+        new = structs.replace(
+            sender,
+            sent=tuple(call for call in sender.sent if call.id not in known),
+            outgoing=tuple(sent for sent in sender.outgoing if sent.message.id not in known),
+        )
+        record_sent_calls(self.database, [new])
+        put(self.database, [(sender.call.id, outgoing) for outgoing in new.outgoing])
+        return list(new.outgoing)
 
     @idempotent_writing
     def mark_sent(self, messages: Sequence[Outgoing]) -> None:

@@ -48,7 +48,7 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
 
 def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> None:
     """Give new IDs to the sent calls whose own are on record."""
-    source = sender.call.id, str(sender.call.finished_at)
+    source = sender.call.id, str(sender.call.started_at), str(sender.call.attempt)
     ids = {old: CallId(descendant_id(old, "again", old, *source)) for old in repeats}
     sender.sent = tuple(structs.replace(call, id=ids.get(call.id, call.id)) for call in sender.sent)
     sender.outgoing = tuple(
