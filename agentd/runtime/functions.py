@@ -200,6 +200,8 @@ class Python:
 
     def _find(self, name: str) -> Task:
         if self._celery:
+            if name in self._overrides:
+                raise Fault("override", f'"{name}" is a task of Celery, so it cannot be overridden')
             return self._tasks.setdefault(name, self._celery.task(name))
         module, owner, word = self._place(name)
         function = self._override(name) if name in self._overrides else getattr(owner, word, None)

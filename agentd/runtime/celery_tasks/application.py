@@ -8,6 +8,7 @@ import threading
 from contextvars import ContextVar
 from typing import Any
 
+from celery import signals
 from celery.app import trace
 from celery.exceptions import NotRegistered
 from flowctl.portable.celery.loading import load
@@ -18,6 +19,7 @@ from ..values import Fault, Outcome, read_input
 from . import transport
 from .task_requests import as_arguments, request_of
 from .task_run import SOFT_LIMIT, TaskRun
+from .received import announce, report_unknown
 from .worker import Worker
 
 _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)
@@ -81,7 +83,11 @@ class Application:
 
     def run(self, value: Any, call: dict[str, Any], body: bytes) -> Outcome:
         """Run the task in an object of arguments."""
-        request = request_of(value, call, body, self.app)
+        try:
+            request = request_of(value, call, body, self.app)
+        except Fault as fault:
+            signals.task_rejected.send(sender=self._worker, message=body, exc=fault.__cause__)
+            raise
         request["hostname"] = self._worker.hostname
         run = TaskRun(self, call, request)
         token = _current.set(run)
@@ -90,7 +96,10 @@ class Application:
         try:
             task = self.app.tasks.get(request["task"])
             if task is None:
-                run.refuse(NotRegistered(request["task"]))
+                report_unknown(self._worker, request, error := NotRegistered(request["task"]))
+                run.refuse(error)
+            if signals.task_received.receivers:
+                announce(self._worker, task, request)
             if task.__trace__ is None:  # it was registered later
                 self._build_tracer(task.name, task)
             return run.run(task)

@@ -26,7 +26,7 @@ class Outbox:
     _size = 0
 
     def __init__(self, call: dict[str, Any], request: dict[str, Any], prefix: str) -> None:
-        self._call, self._request, self._prefix = call, request, prefix
+        self.call, self._request, self._prefix = call, request, prefix
         self._waiting: list[tuple[TaskMessage, bytes]] = []
         self._lock = threading.RLock()
 
@@ -60,7 +60,7 @@ class Outbox:
             try:
                 if ready:
                     sends = [self._send(*item) for item in ready]
-                    self._call["wire"].request(self._call["id"], "send", sends)
+                    self.call["wire"].request(self.call["id"], "send", sends)
             except RuntimeError:
                 self._waiting += ready
                 raise
@@ -81,11 +81,13 @@ class Outbox:
                 self._cancel_alarm()
                 waiting, self._waiting = self._waiting, []
                 report["sends"] = [
-                    self._send(sent, write_json(sent.value, self._call) if len(body) > LARGE else body)
+                    self._send(
+                        sent, write_json(sent.value, self.call) if len(body) > LARGE else body
+                    )
                     for sent, body in waiting
                 ]
             if self.retry:
-                report["retry"] = self._send(self.retry, write_json(self.retry.value, self._call))
+                report["retry"] = self._send(self.retry, write_json(self.retry.value, self.call))
         return report
 
     def _send(self, message: TaskMessage, body: bytes) -> tuple[Any, ...]:

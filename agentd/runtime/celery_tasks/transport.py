@@ -22,7 +22,7 @@ class Channel(channel.Channel):
 
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
         """Pass a command to the worker."""
-        call = self.connection.application.running("use app.control").call
+        call = self.connection.application.running("use app.control").outbox.call
         return call["wire"].request(call["id"], "control", command)  # type: ignore[no-any-return]
 
 

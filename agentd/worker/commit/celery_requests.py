@@ -19,7 +19,9 @@ from flowctl.services.control import Control
 def commit_sends(control: Control, call: ActiveCall, head: Any) -> list[Outgoing]:
     """Record the tasks that a call has sent so far, and return their messages from the outbox."""
     route, now = call.route, control.clock.now()
-    found = sent_calls(call.message, decoding.convert(head, Sends), route.network, route.queues, now)
+    found = sent_calls(
+        call.message, decoding.convert(head, Sends), route.network, route.queues, now
+    )
     for _, outgoing in found:
         check_size(outgoing.message)
     sender = Finished(

@@ -1,0 +1,322 @@
+"""The senders and the tasks of a real Celery application, on real daemons."""
+
+from __future__ import annotations
+
+import datetime
+import importlib
+import multiprocessing
+import os
+import shutil
+import signal
+import time
+import uuid
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import pytest
+from celery import Celery, exceptions, group
+
+from flowctl.celery.cluster import CLUSTER
+from flowctl.errors import NotFound, PublishFailed, Refused
+from flowctl.model.calls.calls import Call
+from flowctl.model.states import TERMINAL
+from flowctl.portable.celery.names import call_id_of
+from tests.cluster import TIMEOUT, Cluster, until
+
+pytestmark = pytest.mark.process
+MODULE = "celery_tasks_app"
+RECIPE = f"""
+network: renamed
+source: {{path: ., celery: "{MODULE}:app"}}
+processors:
+  celery:
+    sockets:
+      add: {{limit: {{by: x, concurrency: 5}}}}
+  threads: {{concurrency: 2, calls_per_executor: 2}}
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    project = tmp_path_factory.mktemp("project")
+    shutil.copy(Path(__file__).parent.parent / f"{MODULE}.py", project)
+    (project / "flow.yaml").write_text(RECIPE)
+    started = Cluster(tmp_path_factory.mktemp("home")).start()
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.syspath_prepend(project)
+            patch.setenv("FLOWCTL_HOME", str(started.home))
+            with pytest.raises(NotFound, match="no Celery application is applied"):
+                importlib.import_module(MODULE).add.delay(1)
+            started.flowctl("apply", str(project / "flow.yaml"), "--wait")
+            yield started
+    finally:
+        CLUSTER.close()
+        started.stop()
+
+
+@pytest.fixture
+def tasks(cluster: Cluster) -> Any:
+    return importlib.import_module(MODULE)
+
+
+def lines(path: Path) -> list[str]:
+    return path.read_text().splitlines() if path.exists() else []
+
+
+def ended(task_id: str) -> Call:
+    """Return the call of a task when it has ended."""
+    calls, call_id = CLUSTER.session.control.store.traffic.calls, call_id_of(task_id)
+    until(lambda: any(c.status in TERMINAL for c in calls.ended_calls([call_id])), "the call ends")
+    return calls.get(call_id)
+
+
+def held(tasks: Any, path: Path, **options: Any) -> Any:
+    """Start a task that runs until `release`."""
+    result = tasks.hold.apply_async((str(path),), **options)
+    until(lambda: lines(path), "the task runs")
+    return result
+
+
+def release(path: Path) -> None:
+    Path(f"{path}.go").touch()
+
+
+def test_a_task_is_a_call_with_named_arguments(tasks: Any, cluster: Cluster) -> None:
+    result = tasks.add.delay(1, y=2)
+    assert result.get(TIMEOUT) == 3
+    assert ended(result.id).socket == "celery.add"
+    shown = cluster.flowctl("show", "call", call_id_of(result.id), "-o", "json")
+    assert '"x":1,"y":2' in "".join(shown.replace("\\", "").split())
+    assert cluster.flowctl("call", "celery.add", '{"x": 2, "y": 3}').strip() == "5"
+    assert cluster.flowctl("call", "celery.add", "7").strip() == "7"
+
+
+def test_replay_runs_the_task_again(tasks: Any, cluster: Cluster, tmp_path: Path) -> None:
+    result = tasks.write.delay(1, path=str(tmp_path / "notes"))
+    cluster.flowctl("replay", ended(result.id).id)
+    until(lambda: lines(tmp_path / "notes") == ["(1,)"] * 2, "it has run twice")
+
+
+@pytest.mark.parametrize(
+    ("value", "options"),
+    [
+        ([Decimal("1.5"), datetime.date(2026, 1, 2), uuid.UUID(int=1), b"\xff"], {}),
+        ([float("inf"), "\ud800"], {}),
+        ({"$flowctl": "", "type": "bytes", "size": 0, "data": ""}, {}),
+        ("é" * (1 << 20), {}),
+        ({1, 2}, {"serializer": "pickle"}),
+        ("compressed", {"compression": "gzip"}),
+    ],
+    ids=["tagged", "no JSON", "like a reference", "large", "pickle", "gzip"],
+)
+def test_arguments_arrive_unchanged(tasks: Any, value: object, options: dict[str, str]) -> None:
+    result = tasks.describe.apply_async((value,), {"key": value}, **options)
+    assert result.get(TIMEOUT) == ascii(((value,), {"key": value}))
+
+
+def test_a_serializer_that_is_not_accepted_is_not_decoded(tasks: Any) -> None:
+    failure = ended(tasks.describe.apply_async((1,), serializer="unlisted").id).failure
+    assert failure and "ContentDisallowed" in failure.message
+
+
+@pytest.mark.parametrize("protocol", [1, 2])
+def test_a_program_without_the_task_sends_by_name(tasks: Any, protocol: int) -> None:
+    other = Celery(set_as_current=False)
+    other.conf.update(broker_transport="flowctl.celery:Transport", task_protocol=protocol)
+    assert tasks.app.AsyncResult(other.send_task("add", (1, 2)).id).get(TIMEOUT) == 3
+    with pytest.raises(exceptions.NotRegistered):
+        tasks.app.AsyncResult(other.send_task("missing").id).get(TIMEOUT)
+
+
+def test_the_request_has_the_options_of_the_sender(tasks: Any) -> None:
+    names = ("id", "root_id", "tenant", "headers", "delivery_info", "is_eager", "retries")
+    result = tasks.routed.apply_async(names, task_id="own-1", headers={"tenant": 7}, priority=9)
+    delivery = {"exchange": "media", "routing_key": "image.#", "priority": 9, "redelivered": False}
+    expected = ("own-1", "own-1", 7, {"tenant": 7}, delivery, False, 0)
+    assert result.get(TIMEOUT) == dict(zip(names, expected, strict=True))
+    assert (ended("own-1").socket, ended("own-1").priority) == ("threads.routed", "high")
+
+
+def test_a_task_id_that_was_used_runs_again(tasks: Any, tmp_path: Path) -> None:
+    for count in (1, 2):
+        tasks.write.apply_async(kwargs={"path": str(tmp_path / "notes")}, task_id="own-2")
+        until(lambda n=count: len(lines(tmp_path / "notes")) == n, "it has run")
+        ended("own-2")
+
+
+def test_queues_and_exchanges_choose_the_processor(tasks: Any) -> None:
+    for route in ({"queue": "threads"}, {"exchange": "media", "routing_key": "image.small"}):
+        assert ended(tasks.add.apply_async((1,), **route).id).socket == "threads.other-tasks"
+    with pytest.raises(NotFound, match='the queue "unknown" is not applied'):
+        tasks.add.apply_async((1,), queue="unknown")
+    del tasks.app.amqp.queues["unknown"]
+    with pytest.raises(ValueError, match="no queue is bound"):
+        tasks.add.apply_async((1,), exchange="media", routing_key="video")
+
+
+def test_delays_and_rates(tasks: Any) -> None:
+    eta = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=0.5)
+    results = [tasks.limited.apply_async(eta=eta), tasks.limited.apply_async(countdown=0.5)]
+    results += [tasks.limited.apply_async(eta=eta) for _ in range(3)]
+    times = sorted(result.get(TIMEOUT) for result in results)
+    assert times[0] >= eta.timestamp()
+    assert times[-1] >= eta.timestamp() + 0.55
+
+
+def test_an_expired_task_is_revoked(tasks: Any, tmp_path: Path) -> None:
+    headers = {"signals": str(tmp_path / "signals")}
+    result = tasks.describe.apply_async(countdown=0.2, expires=0.1, headers=headers)
+    with pytest.raises(exceptions.TaskRevokedError):
+        result.get(TIMEOUT)
+    assert ended(result.id).status == "cancelled"
+    assert lines(tmp_path / "signals") == ["task_received", "task_revoked"]
+
+
+def test_retries_are_attempts_of_one_call(tasks: Any) -> None:
+    result = tasks.countdown.delay(2)
+    assert result.get(TIMEOUT) == [result.id, 2]
+    assert ended(result.id).attempt == 3
+
+
+def test_a_failure_keeps_its_sends_and_can_be_retried(
+    tasks: Any, cluster: Cluster, tmp_path: Path
+) -> None:
+    sent, errors, signals = (tmp_path / name for name in ("sent", "errors", "signals"))
+    result = tasks.broken.apply_async(
+        (str(sent),), link_error=tasks.write.si(path=str(errors)), headers={"signals": str(signals)}
+    )
+    call = ended(result.id)
+    assert call.failure and (call.attempt, call.failure.type) == (2, "OSError")
+    assert "in broken" in call.failure.traceback
+    assert "trace.py" not in call.failure.traceback
+    until(lambda: (len(lines(sent)), len(lines(errors))) == (2, 1), "its sends have run")
+    attempts = [("received", "prerun", end, "postrun") for end in ("retry", "failure")]
+    assert lines(signals) == [f"task_{name}" for attempt in attempts for name in attempt]
+    cluster.flowctl("errors", "retry", "celery.broken")
+    until(lambda: len(lines(sent)) == 3, "it has run again")
+
+
+def test_links_and_sends_of_threads_are_children(tasks: Any, tmp_path: Path) -> None:
+    result = tasks.send_in_thread.apply_async(
+        ("celery",), link=tasks.write.s(path=str(tmp_path / "notes"))
+    )
+    (child,) = result.get(TIMEOUT)
+    assert ended(child).parent == ended(child).run_id == call_id_of(result.id)
+    until(lambda: lines(tmp_path / "notes") == [f"({[child]},)"], "the link has run")
+    failure = ended(tasks.send_in_thread.delay("unknown").id).failure
+    assert failure and 'the queue "unknown": it is not applied' in failure.message
+
+
+def test_a_task_that_waits_or_runs_long_does_not_hold_its_sends(tasks: Any, tmp_path: Path) -> None:
+    result = tasks.hold.delay(str(tmp_path / "held"), str(tmp_path / "child"))
+    assert tasks.wait_for_child.delay().get(TIMEOUT) == 3
+    until(lambda: lines(tmp_path / "child"), "the child has run")
+    release(tmp_path / "held")
+    assert result.get(TIMEOUT) == "released"
+    assert lines(tmp_path / "child") == ["('early',)"]
+
+
+def test_reject_and_ignore(tasks: Any, tmp_path: Path) -> None:
+    ignored, rejected = tasks.refuse.delay("ignore"), tasks.refuse.delay("reject")
+    assert tasks.refuse.delay("reject", str(tmp_path / "seen")).get(TIMEOUT) == "second delivery"
+    assert (ended(ignored.id).status, ignored.state) == ("finished", "PENDING")
+    assert (failure := ended(rejected.id).failure) and failure.type == "Reject"
+
+
+@pytest.mark.parametrize("queue", ["celery", "threads"])
+def test_time_limits(tasks: Any, tmp_path: Path, queue: str) -> None:
+    arguments, errback = (str(tmp_path / "held"),), tasks.write.si(path=str(tmp_path / "errors"))
+    soft = tasks.hold.apply_async(arguments, queue=queue, soft_time_limit=0.5, time_limit=TIMEOUT)
+    hard = tasks.hold.apply_async(arguments, queue=queue, time_limit=0.5, link_error=errback)
+    assert soft.get(TIMEOUT) == "cleaned up"
+    with pytest.raises(exceptions.TimeLimitExceeded):
+        hard.get(TIMEOUT)
+    call = ended(hard.id)
+    assert call.failure and "in wait_for" in call.failure.traceback
+    assert call.attempt == 1
+    until(lambda: lines(tmp_path / "errors") == ["()"], "the errback has run")
+
+
+def test_revoke_drops_a_delayed_task(tasks: Any, tmp_path: Path) -> None:
+    headers = {"signals": str(tmp_path / "signals")}
+    first = tasks.describe.apply_async(countdown=3600, headers=headers)
+    second = tasks.describe.apply_async(countdown=3600)
+    first.revoke()
+    assert tasks.revoke.delay(second.id).get(TIMEOUT)
+    for result in (first, second):
+        with pytest.raises(exceptions.TaskRevokedError):
+            result.get(TIMEOUT)
+    until(lambda: lines(tmp_path / "signals") == ["task_revoked"], "the signal is sent")
+    first.revoke()  # as in Celery, it is no error after the end
+
+
+def test_revoke_ends_a_running_task_only_with_terminate(tasks: Any, tmp_path: Path) -> None:
+    spared, terminated = (held(tasks, tmp_path / name) for name in ("spared", "terminated"))
+    tasks.app.control.revoke([spared.id, terminated.id])
+    terminated.revoke(terminate=True)
+    with pytest.raises(exceptions.TaskRevokedError):
+        terminated.get(TIMEOUT)
+    inspect = tasks.app.control.inspect()
+    until(
+        lambda: [r["id"] for found in inspect.active().values() for r in found] == [spared.id],
+        "it is listed as active",
+    )
+    release(tmp_path / "spared")
+    assert spared.get(TIMEOUT) == "released"
+
+
+def test_health_checks_get_answers_at_once(tasks: Any) -> None:
+    control, name = tasks.app.control, f"celery@{os.uname().nodename}"
+    began = time.monotonic()
+    assert {name: {"ok": "pong"}} in control.ping(timeout=2 * TIMEOUT)
+    assert time.monotonic() - began < TIMEOUT
+    assert control.ping(["celery@elsewhere"]) == []
+    assert "add" in control.inspect([name]).registered()[name]
+    assert "celery" in [queue["name"] for queue in control.inspect().active_queues()[name]]
+    with pytest.raises(Refused, match="flowctl scale"):
+        control.pool_grow()
+    with pytest.raises(NotImplementedError, match="flowctl purge"):
+        control.purge()
+
+
+def test_worker_signals_and_logging(tasks: Any) -> None:
+    result = tasks.started.delay()
+    names = ["celeryd_init", "worker_init", "worker_process_init", "worker_ready"]
+    assert result.get(TIMEOUT) == names
+    assert ended(result.id).output.endswith(f"INFO/MainProcess] started[{result.id}]: hello\n")
+
+
+@pytest.mark.filterwarnings("ignore:.*multi-threaded.*:DeprecationWarning")
+def test_groups_threads_and_forks_send(tasks: Any, tmp_path: Path) -> None:
+    def send(number: int) -> None:
+        tasks.write.delay(number, path=str(tmp_path / "notes"))
+
+    group(tasks.write.s(number, path=str(tmp_path / "notes")) for number in range(200)).delay()
+    with ThreadPoolExecutor(4) as threads:
+        list(threads.map(send, range(200, 220)))
+    child = multiprocessing.get_context("fork").Process(target=send, args=(220,))
+    child.start()
+    child.join()
+    expected = sorted(f"({number},)" for number in range(221))
+    until(lambda: sorted(lines(tmp_path / "notes")) == expected, "each has run once")
+
+
+def test_a_group_that_is_refused_raises(tasks: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: Any, **__: Any) -> None:
+        raise PublishFailed({"a": "full"})
+
+    monkeypatch.setattr("flowctl.celery.groups.publish", refuse)
+    for _ in range(tasks.app.conf.broker_pool_limit + 1):  # no connection is lost to the pool
+        with pytest.raises(PublishFailed):
+            group([tasks.describe.s()]).delay()
+
+
+def test_no_task_is_lost_with_its_worker(tasks: Any, tmp_path: Path) -> None:
+    result = held(tasks, tmp_path / "held")
+    os.kill(int(lines(tmp_path / "held")[0]), signal.SIGKILL)
+    release(tmp_path / "held")
+    assert result.get(TIMEOUT) == "released"

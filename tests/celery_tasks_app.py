@@ -1,0 +1,135 @@
+"""A Celery application whose tasks use the features of senders and of workers."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from pathlib import Path
+from typing import Any
+
+from celery import Celery, signals
+from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded
+from celery.utils.log import get_task_logger
+from kombu import Exchange, Queue, serialization
+
+app = Celery("features", broker="redis://127.0.0.1:1/0", set_as_current=False)
+app.conf.update(
+    broker_transport="flowctl.celery:Transport",
+    result_backend="flowctl://",
+    accept_content=["json", "pickle"],
+    task_queues=[Queue("celery"), Queue("threads", Exchange("media", "topic"), "image.#")],
+    task_routes={"routed": {"queue": "threads"}},
+    worker_concurrency=2,
+)
+serialization.register("unlisted", repr, eval, "application/x-unlisted")
+STARTED: list[str] = []
+for _name in ("celeryd_init", "worker_init", "worker_process_init", "worker_ready"):
+    getattr(signals, _name).connect(lambda name=_name, **_: STARTED.append(name), weak=False)
+
+
+def note(path: str, line: object) -> None:
+    with open(path, "a") as file:
+        file.write(f"{line}\n")
+
+
+def wait_for(path: str) -> None:
+    while not os.path.exists(path):
+        time.sleep(0.01)
+
+
+def _note_signal(signal: Any, sender: Any, request: Any = None, **_: Any) -> None:
+    request = getattr(request, "request_dict", None) or vars(request or sender.request)
+    if path := (request.get("headers") or {}).get("signals"):
+        note(path, signal.name)
+
+
+for _name in ("received", "prerun", "retry", "success", "failure", "postrun", "revoked"):
+    getattr(signals, f"task_{_name}").connect(_note_signal)
+
+
+@app.task(name="add")
+def add(x: Any, y: Any = 0) -> Any:
+    return x + y
+
+
+@app.task(name="describe")
+def describe(*args: Any, **kwargs: Any) -> str:
+    return ascii((args, kwargs))
+
+
+@app.task(name="routed", bind=True)
+def routed(self: Any, *names: str) -> Any:
+    return {name: getattr(self.request, name) for name in names}
+
+
+@app.task(name="started")
+def started() -> list[str]:
+    get_task_logger(__name__).info("hello")
+    return STARTED
+
+
+@app.task(name="write")
+def write(*values: Any, path: str) -> None:
+    note(path, values)
+
+
+@app.task(name="limited", rate_limit="5/s")
+def limited() -> float:
+    return time.time()
+
+
+@app.task(name="countdown", bind=True)
+def countdown(self: Any, left: int) -> list[Any]:
+    if left:
+        raise self.retry((left - 1,), exc=KeyError("not yet"), countdown=0.01)
+    return [self.request.id, self.request.retries]
+
+
+@app.task(name="broken", autoretry_for=(OSError,), max_retries=1, default_retry_delay=0)
+def broken(path: str) -> None:
+    write.delay("sent", path=path)
+    raise OSError("no disk")
+
+
+@app.task(name="refuse")
+def refuse(how: str, path: str = "") -> str:
+    if how == "ignore":
+        raise Ignore
+    if path and os.path.exists(path):
+        return "second delivery"
+    if path:
+        Path(path).touch()
+    raise Reject("not for me", requeue=bool(path))
+
+
+@app.task(name="hold")
+def hold(path: str, child: str = "") -> str:
+    if child:
+        write.delay("early", path=child)
+    note(path, os.getppid())
+    try:
+        wait_for(f"{path}.go")
+    except SoftTimeLimitExceeded:
+        return "cleaned up"
+    return "released"
+
+
+@app.task(name="send_in_thread")
+def send_in_thread(queue: str) -> list[str]:
+    sent: list[str] = []
+    thread = threading.Thread(target=lambda: sent.append(add.apply_async((1,), queue=queue).id))
+    thread.start()
+    thread.join()
+    return sent
+
+
+@app.task(name="wait_for_child")
+def wait_for_child() -> Any:
+    return add.apply_async((1, 2), queue="threads").get(disable_sync_subtasks=False)
+
+
+@app.task(name="revoke")
+def revoke(task_id: str) -> Any:
+    app.control.revoke(task_id)
+    return app.control.ping()
