@@ -16,6 +16,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
+import celery
 import pytest
 from celery import Celery, exceptions, group
 
@@ -30,9 +31,10 @@ pytestmark = pytest.mark.process
 MODULE = "celery_tasks_app"
 RECIPE = f"""
 network: renamed
-source: {{path: ., celery: "{MODULE}:app"}}
 processors:
   celery:
+    source: {{path: ., celery: "{MODULE}:app"}}
+    env: {{PYTHONPATH: "{Path(celery.__file__).parent.parent}"}}
     sockets:
       add: {{limit: {{by: x, concurrency: 5}}}}
   threads: {{concurrency: 2, calls_per_executor: 2}}
@@ -279,7 +281,7 @@ def test_health_checks_get_answers_at_once(tasks: Any) -> None:
     assert "celery" in [queue["name"] for queue in control.inspect().active_queues()[name]]
     with pytest.raises(Refused, match="flowctl scale"):
         control.pool_grow()
-    with pytest.raises(NotImplementedError, match="flowctl purge"):
+    with pytest.raises(NotImplementedError, match="flowctl queue purge"):
         control.purge()
 
 

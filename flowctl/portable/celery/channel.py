@@ -145,7 +145,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
     _queue_bind = _delete
 
     def _purge(self, queue: str) -> int:
-        raise NotImplementedError(f'cannot purge "{queue}" through Celery; use `flowctl purge`')
+        raise NotImplementedError(f'cannot purge "{queue}" through Celery; use `flowctl queue purge`')
 
 
 def matches(kind: str, binding: str, routing_key: str) -> bool:
