@@ -140,7 +140,14 @@ def test_the_request_has_the_options_of_the_sender(tasks: Any) -> None:
     delivery = {"exchange": "media", "routing_key": "image.#", "priority": 9, "redelivered": False}
     expected = ("own-1", "own-1", 7, {"tenant": 7}, delivery, False, 0)
     assert result.get(TIMEOUT) == dict(zip(names, expected, strict=True))
-    assert (ended("own-1").socket, ended("own-1").priority) == ("threads.routed", "high")
+    assert ended("own-1").socket == "threads.routed"
+
+
+def test_numbers_become_priorities(tasks: Any) -> None:
+    timers = CLUSTER.session.control.store.timers
+    for number, priority in ((None, ""), (3, ""), (9, "high")):
+        result = tasks.describe.apply_async(priority=number, countdown=3600)
+        assert (timer := timers.find(call_id_of(result.id))) and timer.message.priority == priority
 
 
 def test_a_task_id_that_was_used_runs_again(tasks: Any, tmp_path: Path) -> None:
@@ -198,7 +205,7 @@ def test_a_failure_keeps_its_sends_and_can_be_retried(
     until(lambda: (len(lines(sent)), len(lines(errors))) == (2, 1), "its sends have run")
     attempts = [("received", "prerun", end, "postrun") for end in ("retry", "failure")]
     assert lines(signals) == [f"task_{name}" for attempt in attempts for name in attempt]
-    cluster.flowctl("errors", "retry", "celery.broken")
+    cluster.flowctl("errors", "retry", call.id)
     until(lambda: len(lines(sent)) == 3, "it has run again")
 
 

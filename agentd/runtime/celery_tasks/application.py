@@ -17,9 +17,9 @@ from flowctl.portable.celery.names import OTHER_TASKS
 from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
 from . import results, transport
+from .received import announce, report_unknown
 from .task_requests import as_arguments, request_of
 from .task_run import SOFT_LIMIT, TaskRun
-from .received import announce, report_unknown
 from .worker import Worker
 
 _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default=None)

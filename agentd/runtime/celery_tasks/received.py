@@ -6,7 +6,6 @@ from types import SimpleNamespace
 from typing import Any
 
 from celery import signals
-
 from flowctl.portable.celery.messages import CANVAS
 
 

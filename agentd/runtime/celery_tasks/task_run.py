@@ -44,7 +44,7 @@ class TaskRun:
     def __init__(self, owner: Application, call: dict[str, Any], request: dict[str, Any]) -> None:
         self._owner, self._call, self._request = owner, call, request
         self.outbox = Outbox(call, request, owner.prefix)
-        self.stored = StoredByTask(call, request["id"], lambda: None)
+        self.stored = StoredByTask(call, request["id"], self.outbox.flush)
         self.error: BaseException | None = None
         """What the handler of `SOFT_LIMIT` raises."""
         self._thread = 0

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import deque
 from collections.abc import Iterator
 from queue import Empty
 from typing import Any
@@ -19,6 +18,8 @@ from flowctl.portable.celery.publishing import (
 )
 
 _CONTROL, _REPLIES = ".pidbox", "reply."
+_replies: dict[str, list[Any]] = {}
+"""By the queue of the thread that has sent the command; it receives them over another connection."""
 
 
 class Channel(virtual.Channel):  # type: ignore[misc]
@@ -112,14 +113,15 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         command = serialization.loads(
             message["body"], message["content-type"], message["content-encoding"], force=True
         )
-        self.connection.replies.clear()
-        for worker, reply in self.control(command).items():
-            if command.get("ticket"):
-                content_type, encoding, body = serialization.dumps({worker: reply}, "json")
-                headers, properties = {"ticket": command["ticket"]}, {"delivery_tag": worker}
-                self.connection.replies.append(
-                    self.prepare_message(body, 0, content_type, encoding, headers, properties)
-                )
+        replies = self.control(command)
+        if ticket := command.get("ticket"):
+            queue = "{routing_key}.{exchange}".format(**command["reply_to"])
+            _replies[queue] = [self._reply(ticket, *item) for item in replies.items()]
+
+    def _reply(self, ticket: str, worker: str, reply: Any) -> Any:
+        content_type, encoding, body = serialization.dumps({worker: reply}, "json")
+        headers, properties = {"ticket": ticket}, {"delivery_tag": worker}
+        return self.prepare_message(body, 0, content_type, encoding, headers, properties)
 
     def basic_consume(self, queue: str, *others: Any, **named: Any) -> Any:
         """Receive the replies to a command.
@@ -135,17 +137,20 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         return super().basic_consume(queue, *others, **named)
 
     def _get(self, queue: str, timeout: float | None = None) -> Any:
-        if queue.endswith(_CONTROL) and self.connection.replies:
-            return self.connection.replies.popleft()
+        if replies := _replies.get(queue):
+            return replies.pop(0)
         raise Empty
 
-    def _delete(self, *_: Any, **__: Any) -> None:
-        """Do nothing: only the bindings of a queue exist here."""
+    def _delete(self, queue: str, *_: Any, **__: Any) -> None:
+        _replies.pop(queue, None)
 
-    _queue_bind = _delete
+    def _queue_bind(self, *_: Any) -> None:
+        """Do nothing: kombu keeps the bindings."""
 
     def _purge(self, queue: str) -> int:
-        raise NotImplementedError(f'cannot purge "{queue}" through Celery; use `flowctl queue purge`')
+        raise NotImplementedError(
+            f'cannot purge "{queue}" through Celery; use `flowctl queue purge`'
+        )
 
 
 def matches(kind: str, binding: str, routing_key: str) -> bool:
@@ -173,7 +178,6 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     def __init__(self, client: Any, **options: Any) -> None:
         super().__init__(client, **options)
         self.polling_interval = None
-        self.replies: deque[Any] = deque()
 
     def drain_events(self, connection: Any, timeout: float | None = None) -> None:
         """Deliver a reply; all were there when their command returned."""
