@@ -29,12 +29,12 @@ for _name in ("celeryd_init", "worker_init", "worker_process_init", "worker_read
 
 
 def note(path: str, line: object) -> None:
-    with open(path, "a") as file:
+    with Path(path).open("a") as file:
         file.write(f"{line}\n")
 
 
 def wait_for(path: str) -> None:
-    while not os.path.exists(path):
+    while not Path(path).exists():
         time.sleep(0.01)
 
 
@@ -96,7 +96,7 @@ def broken(path: str) -> None:
 def refuse(how: str, path: str = "") -> str:
     if how == "ignore":
         raise Ignore
-    if path and os.path.exists(path):
+    if path and Path(path).exists():
         return "second delivery"
     if path:
         Path(path).touch()

@@ -122,7 +122,8 @@ def test_arguments_arrive_unchanged(tasks: Any, value: object, options: dict[str
 
 def test_a_serializer_that_is_not_accepted_is_not_decoded(tasks: Any) -> None:
     failure = ended(tasks.describe.apply_async((1,), serializer="unlisted").id).failure
-    assert failure and "ContentDisallowed" in failure.message
+    assert failure
+    assert "ContentDisallowed" in failure.message
 
 
 @pytest.mark.parametrize("protocol", [1, 2])
@@ -147,7 +148,8 @@ def test_numbers_become_priorities(tasks: Any) -> None:
     timers = CLUSTER.session.control.store.timers
     for number, priority in ((None, ""), (3, ""), (9, "high")):
         result = tasks.describe.apply_async(priority=number, countdown=3600)
-        assert (timer := timers.find(call_id_of(result.id))) and timer.message.priority == priority
+        assert (timer := timers.find(call_id_of(result.id)))
+        assert timer.message.priority == priority
 
 
 def test_a_task_id_that_was_used_runs_again(tasks: Any, tmp_path: Path) -> None:
@@ -199,7 +201,8 @@ def test_a_failure_keeps_its_sends_and_can_be_retried(
         (str(sent),), link_error=tasks.write.si(path=str(errors)), headers={"signals": str(signals)}
     )
     call = ended(result.id)
-    assert call.failure and (call.attempt, call.failure.type) == (2, "OSError")
+    assert call.failure
+    assert (call.attempt, call.failure.type) == (2, "OSError")
     assert "in broken" in call.failure.traceback
     assert "trace.py" not in call.failure.traceback
     until(lambda: (len(lines(sent)), len(lines(errors))) == (2, 1), "its sends have run")
@@ -217,7 +220,8 @@ def test_links_and_sends_of_threads_are_children(tasks: Any, tmp_path: Path) -> 
     assert ended(child).parent == ended(child).run_id == call_id_of(result.id)
     until(lambda: lines(tmp_path / "notes") == [f"({[child]},)"], "the link has run")
     failure = ended(tasks.send_in_thread.delay("unknown").id).failure
-    assert failure and 'the queue "unknown": it is not applied' in failure.message
+    assert failure
+    assert 'the queue "unknown": it is not applied' in failure.message
 
 
 def test_a_task_that_waits_or_runs_long_does_not_hold_its_sends(tasks: Any, tmp_path: Path) -> None:
@@ -233,7 +237,8 @@ def test_reject_and_ignore(tasks: Any, tmp_path: Path) -> None:
     ignored, rejected = tasks.refuse.delay("ignore"), tasks.refuse.delay("reject")
     assert tasks.refuse.delay("reject", str(tmp_path / "seen")).get(TIMEOUT) == "second delivery"
     assert (ended(ignored.id).status, ignored.state) == ("finished", "PENDING")
-    assert (failure := ended(rejected.id).failure) and failure.type == "Reject"
+    assert (failure := ended(rejected.id).failure)
+    assert failure.type == "Reject"
 
 
 @pytest.mark.parametrize("queue", ["celery", "threads"])
@@ -245,7 +250,8 @@ def test_time_limits(tasks: Any, tmp_path: Path, queue: str) -> None:
     with pytest.raises(exceptions.TimeLimitExceeded):
         hard.get(TIMEOUT)
     call = ended(hard.id)
-    assert call.failure and "in wait_for" in call.failure.traceback
+    assert call.failure
+    assert "in wait_for" in call.failure.traceback
     assert call.attempt == 1
     until(lambda: lines(tmp_path / "errors") == ["()"], "the errback has run")
 
