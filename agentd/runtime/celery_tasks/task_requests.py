@@ -36,7 +36,7 @@ def request_of(value: Any, call: dict[str, Any], body: bytes, app: Any) -> dict[
     except Exception as error:
         message = f"the input is no valid task message: {type(error).__name__}: {error}"
         raise Fault("malformed", message) from error
-    request["correlation_id"], request["headers"] = task_id, custom or None
+    request["correlation_id"], request["headers"] = task_id, custom
     request["task"] = request["task"] or call["task"]
     request["root_id"] = request["root_id"] or task_id
     request["argsrepr"] = request["argsrepr"] or repr(tuple(args))[:1024]
