@@ -37,6 +37,16 @@ def alone(call_id: str) -> str:
     return f"call/{call_id}"
 
 
+def spared(call_id: str) -> str:
+    """Return a key for a cancelled call whose running attempt may finish, as after Celery's `revoke`."""
+    return f"spared/{call_id}"
+
+
+def not_spared(call_id: str) -> str:
+    """Return a key that overrules `spared`; accounts cannot delete keys."""
+    return f"not-spared/{call_id}"
+
+
 def in_network(network: str, key: str) -> str:
     """Return a key for a cancelled call or run that applies only to the messages of one network.
 
@@ -66,6 +76,6 @@ def call_ids(scope: str, key: str, positions: Iterable[int]) -> list[CallId]:
 
     `scope` is the namespace of the key: a queue, or the address of a function with several sockets.
     """
-    if not key:  # sorted, so that a commit of successive calls changes few pages of each index
-        return sorted([CallId(new_id()) for _ in positions])
+    if not key:
+        return [CallId(new_id()) for _ in positions]
     return [keyed_call_id(scope, f"{key}#{index}" if index else key) for index in positions]

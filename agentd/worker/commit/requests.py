@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.commit.celery_requests import commit_sends, remote_control
 from flowctl import decoding
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.calls.messages import Outgoing
@@ -70,8 +71,14 @@ def _members(serving: Serving, request: CallRequest) -> Sequence[object]:
     return entries.members(request.call.route.network, str(request.head))
 
 
+def _send(serving: Serving, request: CallRequest) -> None:
+    serving.publish(commit_sends(serving.control, request.call, request.head))
+
+
 _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
     "write": _write,
     "read": _read,
     "members": _members,
+    "send": _send,
+    "control": lambda serving, request: remote_control(serving.control, request.call, request.head),
 }

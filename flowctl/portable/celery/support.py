@@ -16,8 +16,8 @@ _ACKS = (
 )
 _FAILED = "no effect: a failed call is kept as a dead letter; repeat it with `flowctl errors retry`"
 _KILLED = (
-    "no effect: a call whose executor is killed fails with WorkerLostError; "
-    "set `retry` of its processor to repeat it"
+    "no effect: a call whose executor is killed has three attempts, and then fails with "
+    "WorkerLostError; make tasks safe to repeat"
 )
 _COMPRESSED = "no effect: values are stored as they are; remove it"
 _EVENTS = (
@@ -96,7 +96,7 @@ SETTINGS = {
     "worker_direct": "no effect: workers have no queues; route to a queue, and set `hosts` of its processor",
     "worker_state_db": "no effect: revocations are stored in flowctl's database; remove it",
     "worker_enable_remote_control control_*": (
-        "no effect: of the remote control, only revoke works; use `flowctl status`, `scale` and `pause`"
+        "no effect: revoke, ping and inspect are answered from flowctl's database; remove it"
     ),
     "worker_redirect_stdouts* worker_log_color": (
         "no effect: logs and prints are recorded with their call; read them with `flowctl logs`"
@@ -122,14 +122,13 @@ TASK_OPTIONS = {
 SIGNALS = {
     "before_task_publish after_task_publish task_sent task_prerun task_postrun task_success "
     "task_retry task_failure task_internal_error import_modules user_preload_options "
-    "setup_logging after_setup_logger after_setup_task_logger "
+    "task_revoked task_unknown setup_logging after_setup_logger after_setup_task_logger "
     "worker_process_init worker_process_shutdown": SAME,
     "celeryd_init celeryd_after_setup worker_init worker_ready worker_shutting_down worker_shutdown": (
-        "sent in each executor, not once for a worker; make the handler safe to repeat"
+        "sent in each executor, not once for a worker, and the handler cannot send tasks; make it safe to repeat"
     ),
-    "task_received task_revoked task_rejected task_unknown": (
-        "not sent for calls that reach no executor; follow those with `flowctl events`"
-    ),
+    "task_received": "sent right before a task starts, not when a delayed one is published; nothing to do",
+    "task_rejected": "`message` is the input of the call as bytes; read it as JSON",
     "heartbeat_sent": "never sent; use /health of agentd for probes",
     "worker_before_create_process eventlet_pool_*": "never sent; use worker_process_init",
     "beat_init beat_embedded_init": "never sent, except beat_init to another beat_scheduler",
@@ -139,7 +138,8 @@ FEATURES = {
     "bootsteps": f"{_NO_WORKER}; start and stop such code in worker_process_init and worker_process_shutdown",
     "remote control commands": "they cannot be called; make them tasks",
     "control and inspect": (
-        "only revoke works, and other commands get no replies; use `flowctl status`, `ls`, `scale` and `purge`"
+        "revoke, ping, active, active_queues, query_task, registered and stats work, and other commands "
+        "raise an error; use `flowctl status`, `ls`, `scale` and `queue purge`"
     ),
     "event receivers": _EVENTS,
     "broadcast queues": "sending to one raises ValueError, as a task runs once; send it to a queue for each host",
