@@ -76,6 +76,6 @@ def call_ids(scope: str, key: str, positions: Iterable[int]) -> list[CallId]:
 
     `scope` is the namespace of the key: a queue, or the address of a function with several sockets.
     """
-    if not key:
-        return [CallId(new_id()) for _ in positions]
+    if not key:  # sorted, so that a commit of successive calls changes few pages of each index
+        return sorted([CallId(new_id()) for _ in positions])
     return [keyed_call_id(scope, f"{key}#{index}" if index else key) for index in positions]
