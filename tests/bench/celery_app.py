@@ -27,12 +27,12 @@ from tests.servers.redis import RedisServer
 
 RATE, LOST, NOT_ONCE = "calls a second", "lost tasks", "chords that did not fire once"
 PROCESSES = 2
-CALLS = {OURS: 10_000, CELERY: 1200, CELERY_REDIS: 2400}
+CALLS = {OURS: 8000, CELERY: 1200, CELERY_REDIS: 2400}
 CHORDS, PARTS, KILLS = 60, 10, 4
 """A fifth exit of a worker would be a crash loop."""
 _COMMIT = 1e9
 """Nanoseconds before a kill in which a function may have run without its outcome being recorded."""
-_PROCESSOR = "race/race"
+_PROCESSOR, _CALLBACK = "race/race", "race.race-joined"
 
 
 def measure(home: Path, notes: Notes, _options: Options) -> None:
@@ -102,8 +102,8 @@ class OnFlowctl:
                 until(
                     lambda: not check_ledger(self.marks.stages(), killed)[LOST], "all", timeout=60
                 )
-            self.cluster.flowctl("wait", "processor", _PROCESSOR, "--for", "empty")
-            calls = control.store.traffic.calls.count(CallFilter(socket="race.race-joined"))
+            self.cluster.flowctl("wait", "queue", f"race.{_CALLBACK}", "--for", "empty")
+            calls = control.store.traffic.calls.count(CallFilter(socket=_CALLBACK))
         found = check_ledger(self.marks.stages(), killed)
         return found | {NOT_ONCE: max(found[NOT_ONCE], abs(calls - CHORDS))}
 

@@ -61,9 +61,10 @@ SETTINGS = {
         "numbers come first as in Redis; remove the other options"
     ),
     "broker_*": "no effect: senders and workers use flowctl's settings; keep it only for the way back",
-    "result_backend result_serializer result_extended result_cache_max": SAME,
+    "result_backend result_serializer result_extended result_cache_max "
+    "result_chord_join_timeout": SAME,
     "result_expires result_failure_expires result_chord_expires": _EXPIRES,
-    "result_backend_* result_exchange* result_persistent result_chord_* "
+    "result_backend_* result_exchange* result_persistent result_chord_retry_interval "
     "arangodb_* azureblockblob_* cache_* cassandra_* cosmosdbsql_* couchbase_* database_* "
     "elasticsearch_* gcs_* mongodb_* redis_* s3_*": _OTHER_STORE,
     "beat_cron_starting_deadline": (
