@@ -17,12 +17,11 @@ from agentd.worker.commit.duplicates import LEASE
 from agentd.worker.intake.partition_demand import Demand, intake_queues
 from flowctl.failpoints import reach
 from flowctl.model.calls.held_calls import HeldCall, Place, Room, TakenCall
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import LOW, Message, rank_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.services.control import Control
-from flowctl.state.calls.partitions import LOWEST_RANK
 
 BUSY_POLL, IDLE_POLL = 0.04, 0.25
 """Seconds between checks for calls that other workers have made ready: while any are held, and else."""
@@ -228,7 +227,7 @@ class _Unread:
     @property
     def rank(self) -> int:
         """That of the lowest calls that may be taken."""
-        return min((self._ranks[queue] for queue in self.queues), default=LOWEST_RANK)
+        return min((self._ranks[queue] for queue in self.queues), default=rank_of(LOW))
 
     def follow(self, demand: Demand) -> None:
         """Assume messages in all queues when the worker begins to accept them."""
