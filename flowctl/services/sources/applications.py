@@ -30,7 +30,6 @@ from flowctl.text.formatting import first_of, printable
 MOST_BY_CORES = 8
 """The default concurrency on large machines, where one per core would take all slots of an agent."""
 _DOTENV = re.compile(r"\.env(?:[._-].+)?|.+\.env")
-_COOLDOWN = "5m"
 
 
 class Discovery:
@@ -210,11 +209,9 @@ def _local_reason(root: Path, report: Report, uploaded: Collection[str]) -> str:
 def _processors(found: Description, by_cores: int) -> dict[str, dict[str, Any]]:
     """Return the processors with their concurrency; only the default queue has processes while it is idle."""
     most = found.concurrency or by_cores
-    on_demand = {"scale": {"min": 0, "max": most, "queue": 1, "cooldown": _COOLDOWN}}
+    on_demand = {"concurrency": 0, "scale": {"min": 0, "max": most, "queue": 1, "cooldown": "5m"}}
+    sizes = {found.default: {"concurrency": most}}
     return {
-        name: (
-            {"concurrency": most} if name == found.default or "concurrency" in keys else on_demand
-        )
-        | keys
+        name: keys if "concurrency" in keys else sizes.get(name, on_demand) | keys
         for name, keys in found.processors.items()
     }
