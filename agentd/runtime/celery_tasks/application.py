@@ -8,14 +8,17 @@ import threading
 from contextvars import ContextVar
 from typing import Any
 
+from celery import signals
 from celery.app import trace
 from celery.exceptions import NotRegistered
+from flowctl.portable.celery import beat
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.names import OTHER_TASKS
 
 from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
 from . import results, transport
+from .received import announce, report_unknown
 from .task_requests import as_arguments, request_of
 from .task_run import SOFT_LIMIT, TaskRun
 from .worker import Worker
@@ -50,6 +53,7 @@ class Application:
         self.has_backend = results.install(
             app, lambda: self.running("use the result backend").stored
         )
+        beat.register(app, lambda: self.running("send").stored.flush())
 
     def _build_tracer(self, name: str, task: Any) -> None:
         # Through the module, where Sentry replaces the function.
@@ -83,7 +87,11 @@ class Application:
 
     def run(self, value: Any, call: dict[str, Any], body: bytes) -> Outcome:
         """Run the task in an object of arguments."""
-        request = request_of(value, call, body, self.app)
+        try:
+            request = request_of(value, call, body, self.app)
+        except Fault as fault:
+            signals.task_rejected.send(sender=self._worker, message=body, exc=fault.__cause__)
+            raise
         request["hostname"] = self._worker.hostname
         run = TaskRun(self, call, request)
         token = _current.set(run)
@@ -92,7 +100,10 @@ class Application:
         try:
             task = self.app.tasks.get(request["task"])
             if task is None:
-                run.refuse(NotRegistered(request["task"]))
+                report_unknown(self._worker, request, error := NotRegistered(request["task"]))
+                run.refuse(error)
+            if signals.task_received.receivers:
+                announce(self._worker, task, request)
             if task.__trace__ is None:  # it was registered later
                 self._build_tracer(task.name, task)
             return run.run(task)
