@@ -30,6 +30,7 @@ from flowctl.services.networks import (
     renamed_queues,
 )
 from flowctl.services.networks.recipes import Plan, Recipe
+from flowctl.services.sources.env_files import SHELL
 from flowctl.services.sources.planned_code import Origin
 from flowctl.text.formatting import first_of, plural
 
@@ -189,10 +190,9 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
             yield f"secret {secret} has no value: flowctl secret set {secret}"
     yield from _webhook_addresses(control, planned.recipe.spec)
     for change in planned.changes.changes:
-        if change.edited and not (
-            isinstance(change.after, ProcessorSpec) and change.after.source.snapshot
-        ):
-            yield f"changed on disk since {change.name} loaded it: {first_of(change.edited)}"
+        files = [file for file in change.edited if file != SHELL]
+        if files and not (isinstance(change.after, ProcessorSpec) and change.after.source.snapshot):
+            yield f"changed on disk since {change.name} loaded it: {first_of(files)}"
 
 
 def _webhook_addresses(control: Control, network: NetworkSpec) -> Iterator[str]:

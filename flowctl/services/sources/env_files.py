@@ -21,7 +21,8 @@ from flowctl.services.control import Control
 from flowctl.text import texts
 from flowctl.text.formatting import first_of
 
-_SHELL = "variables of the shell"
+SHELL = "variables of the shell"
+"""What plans name instead of a file."""
 _NAME = re.compile(r"[^\s=\0]+")
 _REFERENCE = re.compile(r"\$\{(\w+)(?:(:?)([-?])([^}]*))?\}")
 _SINGLE_QUOTED = re.compile(r"[^=]*=[ \t]*'")
@@ -40,7 +41,7 @@ class EnvFiles:
         """Return the changed files by processor."""
         paths = {
             processor.name: tuple(
-                file.path or _SHELL for file in processor.env_file if file.secret in self.changed
+                file.path or SHELL for file in processor.env_file if file.secret in self.changed
             )
             for processor in self.spec.processors
         }

@@ -102,6 +102,7 @@ def test_queues_tasks_and_variables_are_found(
     assert {name: item.concurrency for name, item in found.items() if not item.scale} == {
         "celery": 3
     }
+    assert found["urgent"].concurrency == 0
     file, shell = found["urgent"].env_file
     assert file.path == str(project / ".env")
     assert {"shop_database", "SHOP_KEY", "UNRELATED_TOKEN"} - {*shell.shell} == {"UNRELATED_TOKEN"}
@@ -149,6 +150,15 @@ def test_the_environment_of_the_project_is_used(project: Path) -> None:
     (found,) = python_flows.read("--celery tasks", is_private=True)
     assert found.spec.name == "tasks"
     assert str(packages) in str(found.spec.processors[0].env["PYTHONPATH"])
+
+
+def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
+    project: Path,
+) -> None:
+    (write(project, {"tasks.py": SMALL}) / "requirements.txt").unlink()
+    ((processor,),) = (found.spec.processors for found in python_flows.read("--celery tasks"))
+    assert processor.source.kind == "path"
+    assert sysconfig.get_path("purelib") in str(processor.env["PYTHONPATH"])
 
 
 def test_a_form_may_name_an_application(project: Path, control: Control) -> None:
