@@ -6,7 +6,7 @@ import os
 import signal
 import threading
 from contextvars import ContextVar
-from typing import Any
+from typing import Any, ClassVar
 
 from celery import signals
 from celery.app import trace
@@ -29,6 +29,9 @@ _current: ContextVar[TaskRun | None] = ContextVar("flowctl_celery_task", default
 class Application:
     """The application of a processor; its worker has started when this is made."""
 
+    _only: ClassVar[TaskRun | None] = None
+    """The running task if there is one at a time, for its threads; the processors of a local run share an app."""
+
     def __init__(self, setup: dict[str, Any], *, is_shared: bool) -> None:
         place = setup["place"]
         self.prefix, self.frame_cap = place["prefix"], int(setup.get("frame_cap") or 0)
@@ -37,11 +40,9 @@ class Application:
         self.has_signal = not is_shared and threading.current_thread() is threading.main_thread()
         """Whether `SOFT_LIMIT` is handled."""
         self._pid, self._calls = os.getpid(), setup["calls"] if self.may_exit else 1
-        self._only: TaskRun | None = None
-        """The running task if there is one at a time, for the threads that it starts."""
         self.app = load(setup["celery"], self._prepare)
         self._worker = Worker(self.app, place["processor"], self._calls)
-        self._worker.start()
+        self._worker.start(is_shared=is_shared)
         for name, task in self.app.tasks.items():
             self._build_tracer(name, task)
         if self.has_signal:
@@ -96,7 +97,7 @@ class Application:
         run = TaskRun(self, call, request)
         token = _current.set(run)
         if self._calls == 1:
-            self._only = run
+            Application._only = run
         try:
             task = self.app.tasks.get(request["task"])
             if task is None:
@@ -108,7 +109,7 @@ class Application:
                 self._build_tracer(task.name, task)
             return run.run(task)
         finally:
-            run.has_ended, self._only = True, None
+            run.has_ended, Application._only = True, None
             _current.reset(token)
 
     def stop(self) -> None:

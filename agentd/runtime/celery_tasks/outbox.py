@@ -11,6 +11,7 @@ from flowctl.portable.celery.publishing import TaskMessage
 
 from ..sends import LARGEST, MOST_BYTES, MOST_SENDS
 from ..values import LARGE, encode, write_json
+from ..wire import Wire
 from .alarms import alarms
 
 HELD_FOR = 1.0
@@ -43,7 +44,7 @@ class Outbox:
             self._size += len(body)
             if len(self._waiting) >= MOST_SENDS or self._size >= MOST_BYTES:
                 self.flush()
-            elif self._alarm is None:
+            elif self._alarm is None and type(self.call["wire"]) is Wire:  # not in a local run
                 self._alarm = alarms.set(HELD_FOR, self._flush_late)
 
     def flush(self) -> None:

@@ -159,7 +159,7 @@ class TaskRun:
             self._interrupt(TimeLimitExceeded)
             return
         with self._lock:
-            if not self._thread:
+            if not self._thread or self.has_ended:
                 return
             call, wire, error = self._call, self._call["wire"], TimeLimitExceeded(limit)
             failure = {**failure_of(error), "traceback": stack_of(frame_of(self._thread))}

@@ -32,23 +32,27 @@ class Worker:
         if calls > 1:
             self.pool_cls, self.concurrency = "threads", calls
 
-    def start(self) -> None:
-        """Set up logging, and send the signals in the order of Celery's worker."""
+    def start(self, *, is_shared: bool) -> None:
+        """Send the signals in the order of Celery's worker; a process that `is_shared` with a test keeps its logging."""
         app, name = self.app, self.hostname
         trace.setup_worker_optimizations(app, name)
-        _state._set_task_join_will_block(True)  # noqa: SLF001
         signals.celeryd_init.send(sender=name, instance=self, conf=app.conf, options={})
         signals.worker_init.send(sender=self)
+        if not is_shared:
+            _state._set_task_join_will_block(True)  # noqa: SLF001
+            self._set_up_logging()
+        signals.celeryd_after_setup.send(sender=name, instance=self, conf=app.conf)
+        app.loader.init_worker_process()
+        signals.worker_process_init.send(sender=None)
+
+    def _set_up_logging(self) -> None:
         level = os.environ.get(_LEVEL, "").upper()
-        app.log.setup(level or logging.INFO, hostname=name, colorize=False)
+        self.app.log.setup(level or logging.INFO, hostname=self.hostname, colorize=False)
         for handler in (*logging.root.handlers, *logging.getLogger("celery.task").handlers):
             if type(handler) is logging.StreamHandler and handler.stream is sys.__stderr__:
                 handler.setStream(_Stderr())
         if not level:  # the record of a call replaces the line about its success
             trace.logger.setLevel(trace.logger.level or logging.WARNING)
-        signals.celeryd_after_setup.send(sender=name, instance=self, conf=app.conf)
-        app.loader.init_worker_process()
-        signals.worker_process_init.send(sender=None)
 
     def announce(self) -> None:
         """Report that tasks can run."""
