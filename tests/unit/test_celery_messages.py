@@ -21,5 +21,6 @@ def test_the_name_of_a_single_argument_is_optional_in_a_path(path: str) -> None:
 @pytest.mark.parametrize("key", ["batch: {size: 2}", "stream: true"])
 def test_a_task_takes_no_batches_and_does_not_stream(key: str) -> None:
     source = "{path: /shop, celery: 'shop:app'}"
-    with pytest.raises(RecipeError, match="a task of Celery or Django"):
+    with pytest.raises(RecipeError) as raised:
         parse(f"network: a\nprocessors: {{b: {{source: {source}, sockets: {{c: {{{key}}}}}}}}}")
+    assert "a task of Celery or Django" in raised.value.problems[0].message
