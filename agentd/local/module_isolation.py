@@ -49,8 +49,8 @@ class ModuleSwitcher:
         self._common = set(sys.modules)
         self._environment = dict(os.environ)
         self._context: ProcessorContext | None = None
-        self._of_django: dict[tuple[str, ...], dict[str, types.ModuleType]] = {}
-        """Modules by their sources; Django registers each model once in a process."""
+        self._shared: dict[tuple[str, ...], dict[str, types.ModuleType]] = {}
+        """Modules by their sources; Django registers each model once in a process, and Celery each handler."""
 
     def show(self, context: ProcessorContext | None) -> None:
         """Switch to `context`; None is what this process was started with."""
@@ -65,7 +65,7 @@ class ModuleSwitcher:
             os.environ.update(self._environment)
             return
         sys.path[:] = [*context.sources, *context.packages, *self._path]
-        sys.modules.update(self._of_django.get(context.sources, context.modules))
+        sys.modules.update(self._shared.get(context.sources, context.modules))
         sys.argv[:] = [context.program]
         os.environ.clear()
         os.environ.update(self._visible() | dict(context.environment))
@@ -74,8 +74,8 @@ class ModuleSwitcher:
     def _clear(self, context: ProcessorContext) -> None:
         new = {name: sys.modules[name] for name in set(sys.modules) - self._common}
         context.modules = {name: module for name, module in new.items() if context.owns(module)}
-        if context.sources and django.is_set_up():
-            self._of_django[context.sources] = context.modules
+        if context.sources and (django.is_set_up() or "celery" in sys.modules):
+            self._shared[context.sources] = context.modules
         for name in context.modules:
             del sys.modules[name]
 

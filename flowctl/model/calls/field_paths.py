@@ -75,6 +75,8 @@ def find(path: str, value: Value, argument: str = "", *, named: bool = False) ->
     try:
         if named or value.content_type == ARGUMENTS:
             arguments = _level(body)
+            if isinstance(arguments, dict) and len(arguments) == 2:  # `$celery` is no argument
+                arguments = {name: item for name, item in arguments.items() if name[:1] != "$"}
             if not isinstance(arguments, dict) or len(arguments) != 1:
                 return _scalar(body, steps)
             ((argument, body),) = arguments.items()
