@@ -21,11 +21,12 @@ from kombu.common import Broadcast
 from celery import Task, signals
 from flowctl.portable.celery import beat, support
 from flowctl.portable.celery.named_queues import python_files
+from flowctl.portable.celery.publishing import REDIS_OPTIONS
 from flowctl.portable.celery.support import FEATURES, SAME, effect_of
 
 _MOST_NAMES = 3
 _FAMILIES = ("beat_", "broker_", "result_", "task_", "worker_")
-_OPTIONS = ("network", "priority_steps", "queue_order_strategy")
+_OPTIONS = ("network", *REDIS_OPTIONS)
 """The transport options that have an effect."""
 _IN_CODE = {
     "control and inspect": re.compile(

@@ -15,7 +15,8 @@ from celery import Task
 from celery.schedules import crontab, schedule
 from flowctl.portable.celery import beat
 from flowctl.portable.celery.messages import pack_arguments
-from flowctl.portable.celery.names import name_of, priority_of
+from flowctl.portable.celery.names import name_of
+from flowctl.portable.celery.publishing import parameters_of, priority_in
 
 _OPTIONS = {"queue", "exchange", "routing_key", "expires", "priority", "headers"}
 """The options of an entry that a schedule can express."""
@@ -98,11 +99,13 @@ def _add_schedule(app: Any, entry: Any, sockets: dict[str, Any], keys: dict[str,
     keys = {
         **keys,
         **(times_of(entry.schedule) or {}),
-        "payload": json.loads(json.dumps(pack_arguments(args, entry.kwargs, (), details))),
+        "payload": json.loads(
+            json.dumps(pack_arguments(args, entry.kwargs, parameters_of(task), details))
+        ),
     }
     if "cron" in keys and app.conf.beat_cron_starting_deadline is not None:
         keys["catchup"] = "skip"
-    if priority := priority_of(options.get("priority"), app.conf.task_default_priority):
+    if priority := priority_in(app, options.get("priority")):
         keys["priority"] = priority
     name = name_of(task.name)
     # The priority of a socket would apply to the task's other calls, too.

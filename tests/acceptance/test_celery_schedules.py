@@ -1,0 +1,72 @@
+"""The schedules of a real Celery application run on real daemons, and its sends appear in the graph."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.cluster import Cluster, until
+
+APPLICATION = """
+from celery import Celery
+from celery.schedules import BaseSchedule, crontab, schedstate
+
+app = Celery("shop", backend="flowctl://")
+app.conf.update(
+    broker_transport="flowctl.celery:Transport", beat_max_loop_interval=0.5, task_acks_late=True,
+)
+
+@app.task
+def add(x, y):
+    note.delay(x + y)
+
+@app.task
+def note(value):
+    with open({notes!r}, "a") as file:
+        print(value, file=file)
+
+class Twice(BaseSchedule):
+    runs = set()
+
+    def is_due(self, last_run_at):
+        self.runs.add(last_run_at)
+        return schedstate(len(self.runs) <= 2, 0)
+
+app.conf.beat_schedule = {{"own": {{"task": "shop.note", "schedule": Twice(), "args": ["own"]}}}}
+
+@app.on_after_configure.connect
+def often(sender, **_):
+    sender.add_periodic_task(1, add.s(1, y=2), expires=600)
+
+@app.on_after_finalize.connect
+def monthly(sender, **_):
+    times = crontab(0, 6, day_of_week=1, day_of_month="1-7")
+    sender.add_periodic_task(times, add.s(3, 4), name="first-monday")
+"""
+
+
+def test_schedules_run_and_sends_are_drawn(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (project := tmp_path / "project").mkdir()
+    (notes := tmp_path / "notes").touch()
+    (project / "shop.py").write_text(APPLICATION.format(notes=str(notes)))
+    monkeypatch.chdir(project)
+    cluster = Cluster(tmp_path / "home").start()
+
+    def sends() -> set[str]:
+        return {edge["name"] for edge in cluster.json("graph", "--sockets")["edges"]}
+
+    try:
+        plan = cluster.flowctl("apply", "--celery", "shop:app", "--wait", "-o", "json")
+        subjects = [text.partition(": ")[0] for text in json.loads(plan)["warnings"]]
+        assert subjects[:2] == ["beat_schedule own (schedule class Twice)", "task_acks_late"]
+        cluster.flowctl("schedule", "fire", "celery.first-monday")
+        expected = {
+            f"celery.{name} sends celery.shop-note" for name in ("shop-add", "first-monday")
+        }
+        until(lambda: sends() == {*expected, "celery-beat.check sends celery.shop-note"}, "sends")
+        until(lambda: notes.read_text().count("own") == 2, "both runs of the custom schedule")
+        assert set(notes.read_text().split()) == {"3", "7", "own"}
+    finally:
+        cluster.stop()
