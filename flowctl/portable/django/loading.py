@@ -25,6 +25,22 @@ def set_up() -> None:
         import_module("django").setup()
 
 
+def load(settings: str) -> None:
+    """Set a project with `django.tasks` up, with this settings module.
+
+    Raises:
+        LookupError: its Django has no tasks.
+    """
+    os.environ[SETTINGS] = settings
+    django = import_module("django")
+    if django.VERSION < (6,) and not _exists("django_tasks"):
+        raise LookupError(
+            f"Django {django.__version__} has no django.tasks: use Django 6, or the package django-tasks"
+        )
+    if not is_set_up():
+        django.setup()
+
+
 def _exists(package: str) -> bool:
     from importlib.util import find_spec
 

@@ -1,0 +1,47 @@
+"""Sends the tasks of `django.tasks` to the cluster of flowctl's settings, and reads their states."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from flowctl.client.applications import ApplicationCluster
+from flowctl.client.values import arguments
+from flowctl.clock import within
+from flowctl.errors import StateDenied, StateUnavailable
+from flowctl.model.calls.messages import SendOptions
+from flowctl.portable.django.messages import Enqueued, TaskState
+from flowctl.services.calls import calls, django_results
+from flowctl.services.calls.publishing import publish
+
+_ENTRY_TIMEOUT = 2.0
+
+
+class DjangoTasks(ApplicationCluster[str]):
+    """A project is named by the option `network` of its backend, which may be empty."""
+
+    framework = "django"
+    queue_setting = "QUEUES"
+    network_setting = '"OPTIONS": {"network": NAME} in TASKS'
+
+    def names(self, app: str) -> tuple[str, str]:
+        """Return the option, and no other name."""
+        return app, ""
+
+    def enqueue(self, task: Enqueued) -> str:
+        """Send a task, and return the ID of its call when it is durable."""
+        control, socket = self.session.control, self.socket(task.network, task.queue, task.task)
+        options = SendOptions(priority=task.priority, is_checked=True)
+        (message,) = calls.messages(control, socket, [arguments(task.value)], options)
+        publish(control, socket, [message], delay=task.delay())
+        # The task runs in any case; without the entry, `read` finds it when it is on record.
+        with suppress(StateDenied, StateUnavailable), within(_ENTRY_TIMEOUT):
+            entries = [django_results.input_entry(message)]
+            control.store.traffic.entries.write(socket.network, entries)
+        return message.id
+
+    def read(self, call_id: str, network: str) -> TaskState | None:
+        """Return the state of a task; None if there is no such call."""
+        return django_results.read(self.session.control, self.network(network), call_id)
+
+
+TASKS = DjangoTasks()

@@ -1,0 +1,5 @@
+"""The backend for `django.tasks`: `TASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend"}}`."""
+
+from flowctl.portable.django.backend import TaskBackend
+
+__all__ = ["TaskBackend"]

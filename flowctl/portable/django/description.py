@@ -1,0 +1,82 @@
+"""The processors and sockets of a project with `django.tasks`, as values of a recipe."""
+
+from __future__ import annotations
+
+import sys
+from collections import Counter
+from importlib import import_module
+from typing import Any
+
+from flowctl.portable.celery.names import OTHER_TASKS, name_of
+from flowctl.portable.django.loading import load
+
+_SETTING = 'TASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend"}}'
+
+
+def describe(target: str) -> dict[str, Any]:
+    """Load a project as an executor does, and return what `discovery` reports of it.
+
+    Raises:
+        LookupError: it does not use flowctl's backend.
+    """
+    load(target)
+    from flowctl.portable.django.api import backends
+    from flowctl.portable.django.backend import TaskBackend
+
+    own = {item.alias: item for item in backends.all() if isinstance(item, TaskBackend)}
+    if not own:
+        raise LookupError(f"{target} does not send its tasks to flowctl: set {_SETTING}")
+    warnings: list[str] = []
+    found = _find_tasks(warnings)
+    tasks = [task for task in found if task.backend in own]
+    if others := [task.module_path for task in found if task.backend not in own]:
+        warnings.append(f"these tasks have another backend, and no socket: {', '.join(others)}")
+    queues = {name for item in own.values() for name in item.queues or ["default"]}
+    queues |= {task.queue_name for task in tasks}
+    processors: dict[str, Any] = {
+        name_of(queue): {"sockets": {OTHER_TASKS: {"task": OTHER_TASKS}}}
+        for queue in sorted(queues)
+    }
+    names = Counter(name_of(task.module_path) for task in tasks)
+    for task in tasks:
+        if names[name := name_of(task.module_path)] == 1 and name != OTHER_TASKS:
+            processors[name_of(task.queue_name)]["sockets"][name] = {"task": task.module_path}
+    if any(not item.queues for item in own.values()):
+        warnings.append(
+            f"QUEUES allows any name, but only {', '.join(processors)} can receive tasks: "
+            "list all queues there"
+        )
+    if len({task.priority for task in tasks if task.priority > 0}) > 1 or (
+        len({task.priority for task in tasks if task.priority < 0}) > 1
+    ):
+        warnings.append("all positive priorities are high, and all negative ones are low")
+    named = (item.options.get("network") for item in own.values())
+    return {
+        "network": next(filter(None, named), name_of(target.partition(".")[0])),
+        "default": "default" if "default" in processors else min(processors),
+        "processors": processors,
+        "warnings": warnings,
+    }
+
+
+def _find_tasks(warnings: list[str]) -> list[Any]:
+    """Return the tasks in the modules `tasks` of the applications, and in all that these and the URLs import."""
+    from django.conf import settings
+    from django.utils.module_loading import autodiscover_modules
+
+    from flowctl.portable.django.results import UnknownTask, find_task, tasks_in
+
+    autodiscover_modules("tasks")
+    try:
+        if urls := getattr(settings, "ROOT_URLCONF", ""):
+            import_module(urls)
+    except Exception as error:
+        warnings.append(f"cannot import the URLs ({error!r}): tasks in views run in {OTHER_TASKS}")
+    paths = {task.module_path for module in [*sys.modules.values()] for task in tasks_in(module)}
+    tasks = []
+    for path in sorted(paths):
+        try:
+            tasks.append(find_task(path))
+        except UnknownTask:
+            warnings.append(f"{path} cannot be enqueued: make it a task in its own module")
+    return tasks
