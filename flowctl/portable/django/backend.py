@@ -47,7 +47,9 @@ class TaskBackend(BaseTaskBackend):  # type: ignore[misc]
         except UnknownTask as error:
             raise ValueError(f"executors could not import this task: {error}") from None
         priority = "" if task.priority == 0 else "high" if task.priority > 0 else "low"
-        message = Enqueued(task.queue_name, task.module_path, value, task.run_after, priority, self._network)
+        message = Enqueued(
+            task.queue_name, task.module_path, value, task.run_after, priority, self._network
+        )
         update(result, task=task, id=sending.dispatcher().django_tasks().enqueue(message))
         signals.task_enqueued.send(type(self), task_result=result)
         return result

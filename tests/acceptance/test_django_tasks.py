@@ -1,0 +1,79 @@
+"""The backend for `django.tasks`: Django 6 on the embedded pair, and the backport on the servers."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from agentd.provisioning.interpreters import find_interpreter
+from flowctl.errors import BuildFailed
+from tests.cluster import TIMEOUT, Cluster
+from tests.django_tasks_project import files
+from tests.environments import BUILD, environment
+from tests.needs import need
+from tests.projects import write
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+ROOT = BUILD.parent
+OWN_PACKAGES = (f"--requirements={ROOT}/pyproject.toml", "--extra=postgres")
+PACKAGES = {
+    "django.tasks": ("django==6.1.4",),
+    "django_tasks": ("django==5.2.20", "django-tasks==0.12.0"),
+}
+
+
+def programs_of(package: str) -> Path:
+    """Return the programs of an environment with Django and the dependencies of flowctl, but not flowctl."""
+    python = sys.executable
+    if package == "django.tasks":
+        try:
+            python = find_interpreter(">=3.12", "").path
+        except BuildFailed:
+            need(False, "Python 3.12 or newer")
+    return environment(package, *PACKAGES[package], *OWN_PACKAGES, interpreter=python)
+
+
+@pytest.fixture(params=PACKAGES)
+def cluster(
+    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Cluster]:
+    """A cluster whose commands run in the project, with its environment activated."""
+    urls: dict[str, Any] = {}
+    if request.param == "django_tasks":
+        urls["state"] = request.getfixturevalue("postgres_empty_url")
+        urls["broker"] = request.getfixturevalue("rabbit_server").url
+    path = f"{programs_of(request.param)}:{os.environ['PATH']}"
+    monkeypatch.chdir(write(tmp_path / "project", files(request.param)))
+    made = Cluster(tmp_path / "home", env={"PATH": path}, **urls).start()
+    yield made
+    made.stop()
+
+
+def test_tasks_are_calls_with_results(cluster: Cluster, tmp_path: Path) -> None:
+    cluster.flowctl("apply", "shop.yaml", "--wait")
+    done = subprocess.run(
+        ["python", "sender.py", ROOT, tmp_path],
+        env=cluster.env, text=True, capture_output=True, timeout=3 * TIMEOUT, check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stderr
+    added, mailed = done.stdout.split()
+    with cluster.control() as control:
+        calls = control.store.traffic.calls
+        value = json.loads(calls.input(added).body)
+        run = [(call.socket, call.parent) for call in calls.run(mailed)]
+    assert value == {"x": 1, "y": 2, "*args": [3], "$django": value["$django"]}
+    assert run == [("mail.orders-tasks-mail", ""), ("default.orders-tasks-add", mailed)]
+    assert cluster.flowctl("call", "default.orders-tasks-add", "5").strip() == "5"
+
+    settings = Path("shop/settings.py")
+    settings.write_text('INSTALLED_APPS = ["orders"]')
+    refused = cluster.invoke("plan", "--django", "shop.settings")
+    assert "does not send its tasks to flowctl: set TASKS" in refused.stderr
