@@ -10,7 +10,6 @@ from typing import Any
 
 from asgiref.sync import sync_to_async
 from django.utils import timezone
-
 from flowctl.portable.celery.names import OTHER_TASKS
 from flowctl.portable.django import results
 from flowctl.portable.django.api import base, normalize_json, signals
@@ -42,7 +41,7 @@ class Project:
 
     def enqueue(self, message: Enqueued) -> str:
         """Add a task to the sends of the running call, and return its ID."""
-        call, task_id = self._running(f"enqueue {message.task}"), uuid.uuid4()
+        call, task_id = self._running(f"enqueue {message.task}"), uuid.uuid4()  # noqa: TID251
         outbox = call.setdefault("outbox", Outbox(call, {"retries": 0}, self._place["prefix"]))
         outbox.add(message._replace(task_id=str(task_id)))
         return task_id.hex

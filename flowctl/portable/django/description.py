@@ -39,7 +39,8 @@ def describe(target: str) -> dict[str, Any]:
     }
     names = Counter(name_of(task.module_path) for task in tasks)
     for task in tasks:
-        if names[name := name_of(task.module_path)] == 1 and name != OTHER_TASKS:
+        name = name_of(task.module_path)
+        if names[name] == 1 and name != OTHER_TASKS:
             processors[name_of(task.queue_name)]["sockets"][name] = {"task": task.module_path}
     if any(not item.queues for item in own.values()):
         warnings.append(
