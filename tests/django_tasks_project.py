@@ -79,7 +79,7 @@ def late(x):
 """
 RECIPE = """
 network: shop
-source: {project: ., django: shop.settings}
+source: {path: ., django: shop.settings}
 processors:
   default:
     concurrency: 1
@@ -170,7 +170,7 @@ with Flow("shop") as flow:
     (folder / "go").touch()
     assert wait(high).started_at < wait(low).started_at
     assert wait(soon).started_at >= soon.task.run_after
-    plain = flow["default"]["orders-tasks-add"].send({"x": 3, "y": 4})
+    plain = flow["default.orders-tasks-add"].send({"x": 3, "y": 4})
     equal((plain.result(), add.get_result(plain.id).kwargs), (7, {"x": 3, "y": 4}))
 print(first.id, sent.id)
 """
