@@ -9,14 +9,14 @@ from pathlib import Path
 BUILD = Path(__file__).parents[1] / "build"
 
 
-def environment(name: str, *requirements: str) -> Path:
+def environment(name: str, *requirements: str, interpreter: str = sys.executable) -> Path:
     """Return the folder of the programs of an environment, made if it is missing or has other packages."""
     folder = BUILD / name
     made, packages = folder / ".made", "\n".join(requirements)
     if not made.exists() or made.read_text() != packages:
         uv, python = Path(sys.executable).with_name("uv"), folder / "bin" / "python"
         subprocess.run(
-            [uv, "venv", "-q", "--clear", "--python", sys.executable, folder], check=True
+            [uv, "venv", "-q", "--clear", "--python", interpreter, folder], check=True
         )
         subprocess.run(
             [uv, "pip", "install", "-q", "--compile-bytecode", "--python", python, *requirements],

@@ -6,6 +6,15 @@ import os
 
 import pytest
 
+WITH_DJANGO_TASKS = (
+    "flowctl.django",
+    "django.api",
+    "django.backend",
+    "django.results",
+    "django_runner",
+)
+"""The ends of the modules that cannot be imported here: they need Django 6, or the backport of its tasks."""
+
 
 def need(present: bool, what: str) -> None:
     """Skip where a program is missing; in CI that is a failure."""

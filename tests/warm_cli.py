@@ -265,8 +265,9 @@ def serve(name: str) -> None:
     """Import everything, then serve; return only in the processes that are to run a command."""
     import flowctl as package
 
+    unused = ("flowctl.tui", "flowctl.django", "flowctl.portable.django")
     for module in pkgutil.walk_packages(package.__path__, "flowctl."):
-        if not module.name.startswith("flowctl.tui") and not module.name.endswith("__main__"):
+        if not module.name.startswith(unused) and not module.name.endswith("__main__"):
             import_module(module.name)
     for lazy in ("tabulate", "typer._click.decorators"):  # most commands import them later
         import_module(lazy)

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, NoReturn
 
 _FLOWCTL = os.path.abspath(os.path.join(__file__, "..", "..", "..", "flowctl"))
 """The folder that contains `portable`; in a container, `runtime` and `portable` are in /run/flowctl."""
-_REPLACED = ("flowctl", "flowctl.authoring", "flowctl.client", "flowctl.errors")
+_REPLACED = ("flowctl", "flowctl.authoring", "flowctl.client", "flowctl.django", "flowctl.errors")
 _PORTABLE = {
     **dict.fromkeys(("App", "Context", "Task"), "flowctl.portable.app"),
     **dict.fromkeys(("Fail", "Retry"), "flowctl.portable.attempts"),
@@ -43,7 +43,9 @@ class _OwnPortable:
 
     @staticmethod
     def find_spec(name: str, *_: Any) -> Any:
-        """Return a spec for `flowctl.portable` only; Python uses this finder first."""
+        """Return a spec for `flowctl.portable` and `flowctl.django` only; Python uses this finder first."""
+        if name == "flowctl.django":
+            return Unmarked.find_spec(name)
         if name != "flowctl.portable":
             return None
         getattr(sys.modules["flowctl"], "_PLACES", {}).update(_PORTABLE)
@@ -91,6 +93,8 @@ class Unmarked(types.ModuleType):
             return getattr(importlib.import_module(_PORTABLE[name]), name)
         if name in _CLIENT + _CANVASES:
             return _Client
+        if (self.__name__, name) == ("flowctl.django", "TaskBackend"):
+            return importlib.import_module("flowctl.portable.django.backend").TaskBackend
         is_error = self.__name__ == "flowctl.errors" and name[0].isupper()
         if is_error or name in ("CallFailed", "FlowError", "TimedOut"):
             return _errors.setdefault(name, type(name, (FlowError,), {}))

@@ -70,6 +70,12 @@ class ClusterDispatcher(Dispatcher):
         """Return the handle of a call by its ID."""
         return Handle(self._session(task.app), recorded_call(call_id), None, *_converters(task))
 
+    def django_tasks(self) -> Any:
+        """Return the connection for `django.tasks`."""
+        from flowctl.client.django_tasks import TASKS
+
+        return TASKS
+
     def close(self, app: App) -> None:
         """Close the session of an app."""
         with self._lock:

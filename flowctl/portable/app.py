@@ -339,7 +339,7 @@ class App:
         self.plugs.append((source, target, dict(options)))
 
     def before_import(self, hook: Hook, /) -> Hook:
-        """Run a function before `apply` or an executor imports the other modules with tasks: `django.setup`."""
+        """Run a function before `apply` or an executor imports the other modules with tasks."""
         self.hooks.before_import.append(_checked_hook(hook))
         return hook
 

@@ -72,6 +72,13 @@ class Dispatcher(ABC):
         """Do the same as `call`, in an event loop."""
         return await (await self.asend(request)).aresult(request.timeout)
 
+    def django_tasks(self) -> Any:
+        """Return the object whose `enqueue` and `read` the backend for `django.tasks` uses."""
+        raise RuntimeError(
+            "django.tasks cannot reach flowctl while an executor imports a module, or in a test; "
+            "give tests the ImmediateBackend or the DummyBackend in TASKS"
+        )
+
     def close(self, app: Any) -> None:  # noqa: B027 - most have none
         """Close the connections of an app."""
 

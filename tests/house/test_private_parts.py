@@ -11,6 +11,8 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
+from tests.needs import WITH_DJANGO_TASKS
+
 ROOT = Path(__file__).parents[2]
 LIBRARIES = ("typer", "textual", "textual_serve", "rich")
 ALLOWED = {
@@ -50,7 +52,9 @@ def private_members(base: type) -> set[str]:
 def inherited_private_members(module: str, tree: ast.Module) -> Iterator[tuple[str, str]]:
     """Yield the library and the full name of each private member of a base class that a class names."""
     for node in tree.body:
-        if not (isinstance(node, ast.ClassDef) and node.bases):
+        if not (isinstance(node, ast.ClassDef) and node.bases) or module.endswith(
+            WITH_DJANGO_TASKS
+        ):
             continue
         names = {
             getattr(child, "attr", None)

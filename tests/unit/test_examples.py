@@ -18,6 +18,7 @@ import agentd
 import flowctl
 import schedulerd
 from flowctl import client
+from tests.needs import WITH_DJANGO_TASKS
 
 FINDER = doctest.DocTestFinder()
 GUIDES = Path(__file__).parents[2] / "docs" / "guides"
@@ -30,7 +31,7 @@ BLOCK = re.compile(r"^```pycon\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 def modules() -> Iterator[ModuleType]:
     for room in (flowctl, agentd, schedulerd):
         for walk_package in pkgutil.walk_packages(room.__path__, f"{room.__name__}."):
-            if not walk_package.name.endswith("__main__"):
+            if not walk_package.name.endswith(("__main__", *WITH_DJANGO_TASKS)):
                 yield importlib.import_module(walk_package.name)
 
 
