@@ -212,7 +212,7 @@ def _show_applied(session: Session, applied: applying.Applied) -> None:
         emit(f"network/{item.changes.network}\n")
     else:
         document = plan_document(item.changes, item.waiting, item.revision)
-        show_object("applied", document, session.flags)
+        show_object("applied", document | {"warnings": list(item.warnings)}, session.flags)
 
 
 @export_app.command(
@@ -294,7 +294,9 @@ def show_plans(session: Session, plans: Sequence[Plan]) -> None:
         emit("".join(map(_text, plans)))
         return
     documents = [
-        plan_document(item.changes, item.waiting, item.revision, item.affected) for item in plans
+        plan_document(item.changes, item.waiting, item.revision, item.affected)
+        | {"warnings": list(item.warnings)}
+        for item in plans
     ]
     names = (f"network/{item.changes.network}" for item in plans if item.changes.changes)
     show_object("plan", {"items": documents}, session.flags, names)
