@@ -23,6 +23,7 @@ from .wire import Wire
 
 if TYPE_CHECKING:
     from .celery_tasks.application import Application
+    from .django_runner import Project
     from .event_loop import EventLoop
 
 _SOURCE = 64 << 10
@@ -61,7 +62,7 @@ class Python:
         self._state: State | None = None
         self._started: list[Any] = []
         """The apps whose `on_start` hooks have run."""
-        self._celery: Application | None = None
+        self._application: Application | Project | None = None
         self._module = with_models(lambda: self._load(setup))
         self._owner = with_models(self._instantiate) if self._class else self._module
 
@@ -122,7 +123,7 @@ class Python:
         call["wire"], call["values"] = wire, self._values
         if "tests" in call:
             return self._test(call, body)
-        if "batch" in call or self._celery:
+        if "batch" in call or self._application:
             task: Any = self._tasks.get(call["task"]) or self._find(call["task"])
             return task.start(call, body, self._limit)  # type: ignore[no-any-return]
         result, offered = self._call(call["task"], call, body)
@@ -160,9 +161,9 @@ class Python:
         """Run the `on_stop` hooks, and cancel the background tasks of async functions."""
         while self._started:
             self._started.pop().hooks.stop(self._wait)
-        if celery := self._celery:
-            self._celery = None
-            celery.stop()
+        if application := self._application:
+            self._application = None
+            application.stop()
         if self._loop is not None:
             self._loop.stop()
         flush()
@@ -171,7 +172,19 @@ class Python:
         if setup.get("celery"):
             from .celery_tasks.application import Application
 
-            self._celery, self._name = Application(setup, is_shared=self.is_shared), setup["celery"]
+            self._application, self._name = (
+                Application(setup, is_shared=self.is_shared),
+                setup["celery"],
+            )
+            return types.ModuleType(self._name)
+        if setup.get("django"):
+            from flowctl.portable.django.loading import load
+
+            load(setup["django"])
+            from .django_runner import Project
+
+            self._application, self._name = Project(setup, self.sends), setup["django"]
+            self.sends.django = self._application
             return types.ModuleType(self._name)
         if setup["kind"] != "code":
             return importlib.import_module(self._name)
@@ -199,10 +212,13 @@ class Python:
         return maker()
 
     def _find(self, name: str) -> Task:
-        if self._celery:
+        if self._application:
             if name in self._overrides:
-                raise Fault("override", f'"{name}" is a task of Celery, so it cannot be overridden')
-            return self._tasks.setdefault(name, self._celery.task(name))
+                raise Fault(
+                    "override",
+                    f'"{name}" is a task of Celery or Django, so it cannot be overridden',
+                )
+            return self._tasks.setdefault(name, self._application.task(name))
         module, owner, word = self._place(name)
         function = self._override(name) if name in self._overrides else getattr(owner, word, None)
         if not callable(function):
@@ -221,7 +237,7 @@ class Python:
 
     def _place(self, name: str) -> tuple[types.ModuleType, Any, str]:
         """Return the module of `function` or `module:function`, the object that has it, and its name."""
-        other, _, word = ("", "", name) if self._celery else name.rpartition(":")
+        other, _, word = ("", "", name) if self._application else name.rpartition(":")
         module = importlib.import_module(other) if other else self._module
         return module, module if other else self._owner, word
 

@@ -54,16 +54,22 @@ class Sends(sending.Dispatcher):
         """The head of the running call; its entry `sends` gets the fields of the worker's `Send`."""
         self.tasks: list[Any] = []
         """The `Task` objects of this processor; their apps are this network, whatever its present name."""
+        self.django: Any = None
+        """The project, if the tasks are those of `django.tasks`."""
         self._place: dict[str, str] = setup.get("place") or {}
         self._pid, self._lock = os.getpid(), threading.Lock()
+
+    def own_call(self) -> dict[str, Any] | None:
+        """Return the head of the call that this code belongs to; None in a child process."""
+        call = own.head if (own := own_call()) else self.running
+        return call if os.getpid() == self._pid else None
 
     def send(self, request: sending.Request) -> SentCall:
         """Add a message to the outcome of the running call."""
         from flowctl.portable.derived_ids import sent_id  # their imports take time
         from flowctl.portable.durations import to_delay, to_lifetime
 
-        call = own.head if (own := own_call()) else self.running
-        if call is None or os.getpid() != self._pid:
+        if (call := self.own_call()) is None:
             sending.refuse_outside_call(request)
         if "batch" in call:
             call = _parent_in(call, request)
@@ -104,6 +110,12 @@ class Sends(sending.Dispatcher):
     def handle(self, _task: Any, call_id: str) -> SentCall:
         """Return a handle that has only the ID."""
         return SentCall(call_id)
+
+    def django_tasks(self) -> Any:
+        """Return the project of this processor."""
+        if self.django is None:
+            raise RuntimeError("in an executor, only the tasks of django.tasks can use its backend")
+        return self.django
 
     def _socket(self, task: Any) -> str:
         """Return the name of a task's socket in this network."""

@@ -1,141 +1,22 @@
-"""The connection of a process to its cluster, and the Celery applications that are applied there."""
+"""The connection of a process to its cluster, for Celery applications."""
 
 from __future__ import annotations
 
-import atexit
-from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any
 
-from flowctl.client.session import FRESH, ClientSession
-from flowctl.clock import within
-from flowctl.config.dev_instances import sender_settings
-from flowctl.errors import InvalidInput, NotFound, StateUnavailable
-from flowctl.forking import Lock
-from flowctl.model.networks.flow import Socket
-from flowctl.portable.celery.names import name_of, receiver_of, socket_of
-from flowctl.services.control import current_revision
-
-_REFRESH_TIMEOUT = 2.0
-Applications = dict[str, dict[str, Socket]]
-"""The sockets of Celery's processors, by network and name."""
+from flowctl.client.applications import ApplicationCluster
 
 
-class _Applied(NamedTuple):
-    until: float
-    """Monotonic seconds until which it is used without a check."""
-    revision: int
-    networks: Applications
+class Cluster(ApplicationCluster[Any]):
+    """Finds the networks of `Celery` objects."""
 
+    framework = "celery"
+    queue_setting = "task_queues or task_routes"
+    network_setting = 'broker_transport_options = {"network": NAME}'
 
-class Cluster:
-    """Shared by all threads; the connections are opened at the first use, and again after a fork."""
-
-    def __init__(self) -> None:
-        self._lock = Lock()
-        self._session: ClientSession | None = None
-        self._applied: _Applied | None = None
-
-    @property
-    def session(self) -> ClientSession:
-        """The session of this process, from flowctl's settings."""
-        if self._session is None:
-            with self._lock:
-                if self._session is None:
-                    session = ClientSession(sender_settings())
-                    session.open()
-                    atexit.register(self.close)
-                    self._session = session
-        return self._session
-
-    def close(self) -> None:
-        """Close the connections; the next use reads the settings again."""
-        with self._lock:
-            session, self._session, self._applied = self._session, None, None
-        if session:
-            atexit.unregister(self.close)
-            session.close()
-
-    def network(self, app: Any, task: str = "") -> str:
-        """Return the network of an application; among several, one that has `task` is preferred.
-
-        Raises:
-            NotFound: the application is not applied.
-            InvalidInput: several networks may be meant.
-        """
-        try:
-            return self._choose(self._networks(), app, task)
-        except NotFound:  # it may have been applied a moment ago
-            return self._choose(self._networks(is_urgent=True), app, task)
-
-    def sockets(self, app: Any, task: str = "") -> dict[str, Socket]:
-        """Return the sockets of an application by name; raises as `network` does."""
-        network = self.network(app, task)
-        return self._networks().get(network, {})
-
-    def socket(self, app: Any, queue: str, task: str) -> Socket:
-        """Return the socket that receives a task in a queue.
-
-        Raises:
-            NotFound: the application or the queue is not applied.
-        """
-        own, sockets = socket_of(queue, task), self.sockets(app, task)
-        if not receiver_of(own, sockets):
-            self._networks(is_urgent=True)
-            sockets = self.sockets(app, task)
-        if name := receiver_of(own, sockets):
-            return sockets[name]
-        message = f'cannot send {task}: the queue "{queue}" is not applied in network {self.network(app, task)}'
-        remedy = "name it in task_queues or task_routes, and run `flowctl apply --celery` again"
-        raise NotFound("processor", name_of(queue), message=f"{message}; {remedy}", remedy=remedy)
-
-    def _choose(self, networks: Applications, app: Any, task: str) -> str:
-        named = app.conf.broker_transport_options.get("network") or self.session.settings.network
-        if named in networks:
-            return str(named)
-        if named or not networks:
-            place = f'network "{named}"' if named else "this cluster"
-            remedy = "run `flowctl apply --celery MODULE:APP`, or check `flowctl config`"
-            message = f"no Celery application is applied in {place}; {remedy}"
-            raise NotFound("network", named, message=message, remedy=remedy)
-        found = list(networks)
-        if len(found) > 1:
-            found = [
-                name for name in found if any(s.spec.task == task for s in networks[name].values())
-            ] or found
-        if len(found) == 1:
-            return found[0]
-        if (own := name_of(app.main or "")) in found:
-            return own
-        raise InvalidInput(
-            f"several networks have a Celery application ({', '.join(sorted(found))}); choose one with "
-            'FLOWCTL_NETWORK, or with broker_transport_options = {"network": NAME}'
-        )
-
-    def _networks(self, *, is_urgent: bool = False) -> Applications:
-        """Return what is applied; it may be `FRESH` seconds old, or older while the database is unavailable."""
-        applied, clock = self._applied, self.session.control.clock
-        if applied is None or is_urgent:
-            applied = self._applied = self._read(applied)
-        elif clock.monotonic() >= applied.until:
-            with suppress(StateUnavailable), within(_REFRESH_TIMEOUT):
-                applied = self._read(applied)
-            waited = max(0.0, min(clock.monotonic() - applied.until, _REFRESH_TIMEOUT))
-            self._applied = applied._replace(until=clock.monotonic() + FRESH + 10 * waited)
-        return applied.networks
-
-    def _read(self, known: _Applied | None) -> _Applied:
-        control = self.session.control
-        # Read first, so that a change in between is noticed the next time.
-        revision, flows = current_revision(control), control.store.flows
-        until = control.clock.monotonic() + FRESH
-        if known and known.revision == revision:
-            return known._replace(until=until)
-        own = {(p.network, p.name) for p in flows.processors() if p.spec.source.celery}
-        networks = {
-            network: {s.name: s for s in flows.sockets(network) if (network, s.processor) in own}
-            for network in {network for network, _ in own}
-        }
-        return _Applied(until, revision, networks)
+    def names(self, app: Any) -> tuple[str, str]:
+        """Return the option `network` of the transport, and the name of the application."""
+        return app.conf.broker_transport_options.get("network") or "", app.main or ""
 
 
 CLUSTER = Cluster()

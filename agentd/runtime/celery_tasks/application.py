@@ -13,13 +13,14 @@ from celery.app import trace
 from celery.exceptions import NotRegistered
 from flowctl.portable.celery import beat
 from flowctl.portable.celery.loading import load
+from flowctl.portable.celery.messages import as_arguments
 from flowctl.portable.celery.names import OTHER_TASKS
 
 from ..tasks import Task, describe, parameters_of
 from ..values import Fault, Outcome, read_input
 from . import results, transport
 from .received import announce, report_unknown
-from .task_requests import as_arguments, request_of
+from .task_requests import request_of
 from .task_run import SOFT_LIMIT, TaskRun
 from .worker import Worker
 

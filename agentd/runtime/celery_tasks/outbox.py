@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import threading
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from flowctl.portable.celery.messages import CELERY
-from flowctl.portable.celery.publishing import TaskMessage
 
 from ..sends import LARGEST, MOST_BYTES, MOST_SENDS
 from ..values import LARGE, encode, write_json
 from ..wire import Wire
 from .alarms import alarms
+
+if TYPE_CHECKING:
+    from flowctl.portable.celery.publishing import TaskMessage
+    from flowctl.portable.django.messages import Enqueued
 
 HELD_FOR = 1.0
 """Seconds for which a send waits for the outcome of its call."""
@@ -21,21 +24,21 @@ HELD_FOR = 1.0
 class Outbox:
     """The sends of one call; any thread may add to them."""
 
-    retry: TaskMessage | None = None
+    retry: TaskMessage | Enqueued | None = None
     """The next attempt of the call."""
     _alarm: object = None
     _size = 0
 
     def __init__(self, call: dict[str, Any], request: dict[str, Any], prefix: str) -> None:
         self.call, self._request, self._prefix = call, request, prefix
-        self._waiting: list[tuple[TaskMessage, bytes]] = []
+        self._waiting: list[tuple[TaskMessage | Enqueued, bytes]] = []
         self._lock = threading.RLock()
 
-    def add(self, message: TaskMessage) -> None:
+    def add(self, message: TaskMessage | Enqueued) -> None:
         """Collect a task, and raise what its sender should see."""
         message.delay()
         body, request = encode(message.value).encode(), self._request
-        is_later = message.value[CELERY].get("retries", 0) > request["retries"]
+        is_later = message.value.get(CELERY, {}).get("retries", 0) > request["retries"]
         with self._lock:
             if is_later and message.task_id == request["id"] and self.retry is None:
                 self.retry = message
@@ -91,7 +94,7 @@ class Outbox:
                 report["retry"] = self._send(self.retry, write_json(self.retry.value, self.call))
         return report
 
-    def _send(self, message: TaskMessage, body: bytes) -> tuple[Any, ...]:
+    def _send(self, message: TaskMessage | Enqueued, body: bytes) -> tuple[Any, ...]:
         """Return the fields of the worker's `Send`."""
         socket = self._prefix + message.socket
         return socket, "", message.delay(), body.decode(), message.priority, 0.0, message.task_id

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from flowctl.portable.celery.messages import CANVAS, CELERY, HEADERS, REST, unpack_arguments
+from flowctl.portable.celery.messages import CANVAS, HEADERS, unpack_arguments
 from flowctl.portable.celery.names import task_id_of
 from flowctl.portable.celery.publishing import decode_body, untagged
 
@@ -42,17 +42,3 @@ def request_of(value: Any, call: dict[str, Any], body: bytes, app: Any) -> dict[
     request["argsrepr"] = request["argsrepr"] or repr(tuple(args))[:1024]
     request["kwargsrepr"] = request["kwargsrepr"] or repr(kwargs)[:1024]
     return request
-
-
-def as_arguments(value: Any, call: dict[str, Any], names: list[str]) -> Any:
-    """Return any input as an object of arguments; `names` are the parameters of the task.
-
-    An object is read as arguments if it has only their names; any other value is the first argument.
-    """
-    if call.get("named") or (type(value) is dict and (CELERY in value or REST in value)):
-        return value
-    if "args" in call:
-        return {REST: value}
-    if type(value) is dict and (not names or (value and value.keys() <= set(names))):
-        return value
-    return {} if value is None else {REST: [value]}

@@ -13,6 +13,7 @@ from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import LINK_MARK, hide_links
 from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.celery_outcomes import add_entries, must_run_again
+from agentd.worker.call.django_entries import django_entries
 from agentd.worker.call.partitions import add_place
 from agentd.worker.call.routing import CallEnd, skip
 from agentd.worker.call.streams import Stream
@@ -45,6 +46,8 @@ def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     finished.events = (*item.emitted.give(), *finished.events)
     if outcome.entries or outcome.failure:
         add_entries(item, finished, outcome)
+    if (outcome.sends or outcome.failure) and item.route.processor.spec.source.django:
+        finished.entries = django_entries(finished, outcome.classes)
     if item.input.body.find(LINK_MARK) >= 0:  # `in` takes four times as long
         hide_links(finished)
     return _commit(item, finished)

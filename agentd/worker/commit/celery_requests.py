@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.django_entries import django_entries
 from agentd.worker.call.routing import running_record
 from agentd.worker.call.sent_calls import Sends, sent_calls
 from flowctl import decoding
@@ -30,6 +31,8 @@ def commit_sends(control: Control, call: ActiveCall, head: Any) -> list[Outgoing
         outgoing=tuple(outgoing for _, outgoing in found),
         may_repeat=True,
     )
+    if route.processor.spec.source.django:
+        control.store.traffic.entries.write(route.network, django_entries(sender))
     return control.store.traffic.outbox.add_sent(sender)
 
 

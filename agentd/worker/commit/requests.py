@@ -13,7 +13,7 @@ from flowctl import decoding
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.calls.messages import Outgoing
 from flowctl.portable.celery.entries import Entry
-from flowctl.services.calls import task_records
+from flowctl.services.calls import django_results, task_records
 from flowctl.services.control import Control
 
 
@@ -66,6 +66,11 @@ def _read(serving: Serving, request: CallRequest) -> Sequence[object]:
     return task_records.read(serving.control, request.call.route.network, ids, is_confined=True)
 
 
+def _read_django(serving: Serving, request: CallRequest) -> object:
+    call_id = decoding.convert(request.head, str)
+    return django_results.read(serving.control, request.call.route.network, call_id)
+
+
 def _members(serving: Serving, request: CallRequest) -> Sequence[object]:
     entries = serving.control.store.traffic.entries
     return entries.members(request.call.route.network, str(request.head))
@@ -78,6 +83,7 @@ def _send(serving: Serving, request: CallRequest) -> None:
 _HANDLERS: dict[str, Callable[[Serving, CallRequest], object]] = {
     "write": _write,
     "read": _read,
+    "django": _read_django,
     "members": _members,
     "send": _send,
     "control": lambda serving, request: remote_control(serving.control, request.call, request.head),

@@ -46,6 +46,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "kind": str(source.kind),
         "module": source.module,
         "celery": source.celery,
+        "django": source.django,
         "code": source.code,
         "command": list(source.command),
         "python": python_command(spec, identity),
@@ -61,6 +62,7 @@ def setup_of(assignment: Assignment, identity: Identity) -> dict[str, Any]:
         "place": {
             "network": identity.network,
             "processor": spec.name,
+            "worker": identity.worker,
             # Where a network is used as a processor, its code runs in copies with longer names.
             "home": spec.original.network if spec.original else identity.network,
             "prefix": f"{spec.original.user}-" if spec.original else "",

@@ -49,7 +49,11 @@ def pack_headers(headers: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def pack_arguments(
-    args: Sequence[Any], kwargs: Mapping[str, Any], parameters: Sequence[str], entry: dict[str, Any]
+    args: Sequence[Any],
+    kwargs: Mapping[str, Any],
+    parameters: Sequence[str],
+    entry: dict[str, Any],
+    key: str = CELERY,
 ) -> dict[str, Any]:
     """Return the input of a call; `parameters` are the names of the task's positional ones, if known.
 
@@ -64,16 +68,32 @@ def pack_arguments(
         entry["args"] = names
     if len(args) > len(names):
         packed[REST] = list(args[len(names) :])
-    return {**packed, **kwargs, CELERY: entry}
+    return {**packed, **kwargs, key: entry}
 
 
-def unpack_arguments(packed: Mapping[str, Any]) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
+def unpack_arguments(
+    packed: Mapping[str, Any], key: str = CELERY
+) -> tuple[list[Any], dict[str, Any], dict[str, Any]]:
     """Return the positional and the keyword arguments in an input, and its entry `$celery`.
 
     >>> unpack_arguments({"x": 1, "*args": [2], "z": 3, "$celery": {"args": ["x"]}})
     ([1, 2], {'z': 3}, {})
     """
     kwargs = dict(packed)
-    entry = dict(kwargs.pop(CELERY, ()))
+    entry = dict(kwargs.pop(key, ()))
     args = [kwargs.pop(name) for name in entry.pop("args", ())]
     return [*args, *kwargs.pop(REST, ())], kwargs, entry
+
+
+def as_arguments(value: Any, call: dict[str, Any], names: list[str]) -> Any:
+    """Return any input as an object of arguments; `names` are the parameters of the task.
+
+    An object is read as arguments if it has only their names; any other value is the first argument.
+    """
+    if call.get("named") or (type(value) is dict and (CELERY in value or REST in value)):
+        return value
+    if "args" in call:
+        return {REST: value}
+    if type(value) is dict and (not names or (value and value.keys() <= set(names))):
+        return value
+    return {} if value is None else {REST: [value]}
