@@ -18,7 +18,7 @@ from flowctl.portable.durations import to_delay
 
 JSON = "application/json"
 _PROPERTIES = ("app_id", "message_id", "timestamp", "type", "user_id")
-_REDIS_OPTIONS = ("priority_steps", "queue_order_strategy")
+REDIS_OPTIONS = ("priority_steps", "queue_order_strategy")
 _SHORT = 4096
 """Characters of a body whose `argsrepr` is omitted if it follows from the arguments."""
 
@@ -59,6 +59,14 @@ def parameters_of(task: Any) -> tuple[str, ...]:
     return tuple(item.name for item in parameters if item.kind <= item.POSITIONAL_OR_KEYWORD)
 
 
+def priority_in(app: Any, number: Any) -> str:
+    """Return the priority that a number has by the settings of an application."""
+    if number is None:
+        return ""
+    is_redis = any(name in app.conf.broker_transport_options for name in REDIS_OPTIONS)
+    return priority_of(int(number), app.conf.task_default_priority, is_redis=is_redis)
+
+
 def time_of(text: str, app: Any) -> datetime:
     """Return the time in the header `eta` or `expires`."""
     return maybe_make_aware(maybe_iso8601(text), app.timezone)  # type: ignore[no-any-return]
@@ -95,10 +103,7 @@ def task_message(
         entry["properties"] = given
     for name in entry.keys() & {"headers", "stamps", "properties"}:
         entry[name] = json.loads(tagged.dumps(entry[name]))
-    priority = ""
-    if number is not None:
-        is_redis = any(name in app.conf.broker_transport_options for name in _REDIS_OPTIONS)
-        priority = priority_of(int(number), app.conf.task_default_priority, is_redis=is_redis)
+    priority = priority_in(app, number)
     eta = time_of(headers["eta"], app) if headers.get("eta") else None
     value = _input(message, entry, parameters)
     return TaskMessage(headers["task"], str(headers["id"]), queue, value, priority, eta)
