@@ -1,5 +1,6 @@
 """A Celery application for the tests of results and canvases."""
 
+import json
 import os
 import signal
 import time
@@ -14,6 +15,7 @@ app.conf.update(
     result_backend="flowctl://",
     worker_concurrency=2,
 )
+app.conf.update(json.loads(os.environ.get("SETTINGS", "{}")))
 
 
 class Refused(Exception):
@@ -38,6 +40,11 @@ def total(numbers):
 @app.task
 def echo(value):
     return value
+
+
+@app.task
+def unique(values):
+    return set(values)
 
 
 @app.task

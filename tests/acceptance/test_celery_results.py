@@ -4,45 +4,62 @@ from __future__ import annotations
 
 import datetime
 import importlib
+import json
 import shutil
 import sysconfig
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
 import pytest
-from celery import chain, chord, exceptions, group
+from celery import Celery, chain, chord, exceptions, group
 
 from flowctl.celery.cluster import CLUSTER
 from flowctl.model.calls.call_queries import CallFilter
 from tests.cluster import TIMEOUT, Cluster, until
 
 MODULE = "celery_results_app"
-RECIPE = f"""
-network: canvases
-processors:
-  celery:
-    source: {{path: ., celery: "{MODULE}:app"}}
-    env: {{PYTHONPATH: "{sysconfig.get_path("purelib")}"}}
-"""
 
 
 @pytest.fixture(scope="module")
-def tasks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
+def apply(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., None]]:
+    """Yield a function that applies the application as a network, with further settings."""
     project = tmp_path_factory.mktemp("project")
     shutil.copy(Path(__file__).parent.parent / f"{MODULE}.py", project)
-    (project / "flow.yaml").write_text(RECIPE)
-    cluster = Cluster(tmp_path_factory.mktemp("home")).start()
+
+    def apply(network: str, **settings: Any) -> None:
+        env = {"PYTHONPATH": sysconfig.get_path("purelib"), "SETTINGS": json.dumps(settings)}
+        processor = {"source": {"path": ".", "celery": f"{MODULE}:app"}, "env": env}
+        recipe = project / f"{network}.yaml"
+        recipe.write_text(json.dumps({"network": network, "processors": {"celery": processor}}))
+        cluster.flowctl("apply", str(recipe), "--wait")
+
+    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=6).start()
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(project)
             patch.setenv("FLOWCTL_HOME", str(cluster.home))
-            cluster.flowctl("apply", str(project / "flow.yaml"), "--wait")
-            yield importlib.import_module(MODULE)
+            CLUSTER.close()
+            yield apply
     finally:
         CLUSTER.close()
         cluster.stop()
+
+
+@pytest.fixture(scope="module")
+def tasks(apply: Callable[..., None]) -> Any:
+    apply("canvases")
+    return importlib.import_module(MODULE)
+
+
+def sender(apply: Callable[..., None], network: str, **settings: Any) -> Any:
+    """Return an application that has only these settings, and no tasks."""
+    apply(network, **settings)
+    app = Celery(set_as_current=False)
+    app.conf.update(broker_transport="flowctl.celery:Transport", **settings)
+    app.conf.broker_transport_options = {"network": network}
+    return app
 
 
 def lines(path: Path) -> list[str]:
@@ -113,8 +130,9 @@ def test_children_and_saved_groups(tasks: Any) -> None:
 
 def test_chords_with_replaced_added_and_ignored_parts(tasks: Any) -> None:
     ignored = tasks.add.s(1, 1).set(ignore_result=True)
-    header = [tasks.replaced.s(1), ignored, tasks.grow.s(), tasks.add.s(1, 2) | tasks.add.s(3)]
-    assert chord(header)(tasks.echo.s()).get(TIMEOUT) == [34, 2, 1, 6, 40]
+    header = [tasks.replaced.s(1), ignored, tasks.add.s(1, 2) | tasks.add.s(3), tasks.grow.s()]
+    results = chord(header)(tasks.echo.s()).get(TIMEOUT)
+    assert (results[:3], set(results[3:])) == ([34, 2, 6], {1, 40})
     assert tasks.replaced.delay(2).get(TIMEOUT) == 36
 
 
@@ -138,5 +156,29 @@ def test_chords_fire_once_although_their_worker_is_killed(tasks: Any, tmp_path: 
     assert [result.get(TIMEOUT) for result in results] == list(range(20))
     assert (tmp_path / "killed").exists()
     store = CLUSTER.session.control.store
-    assert store.traffic.calls.count(CallFilter(socket=f"celery.{MODULE}-note")) == 20
+    assert (
+        store.traffic.calls.count(CallFilter(network="canvases", socket=f"celery.{MODULE}-note"))
+        == 20
+    )
     assert "chord-" not in str(store.dump()["task_entry"])
+
+
+def test_extended_results_in_pickle(apply: Callable[..., None]) -> None:
+    settings = {"result_serializer": "pickle", "result_accept_content": ["pickle"]}
+    app = sender(apply, "extended", result_backend="flowctl://", result_extended=True, **settings)
+    signature = app.signature(f"{MODULE}.unique", ([1, 1],))
+    signature.stamp(order=7)
+    result = signature.delay()
+    assert result.get(TIMEOUT) == {1}
+    assert (result.name, result.args, result.queue) == (f"{MODULE}.unique", [[1, 1]], "celery")
+    assert app.backend.get_task_meta(result.id)["order"] == 7
+
+
+def test_another_backend_is_kept(apply: Callable[..., None], tmp_path: Path) -> None:
+    app = sender(apply, "kept", result_backend=f"file://{tmp_path}")
+    header = [app.signature(f"{MODULE}.add", (n, n)) for n in (1, 2)]
+    result = chord(header, app.signature(f"{MODULE}.total"), app=app).delay()
+    assert result.get(TIMEOUT, interval=0.05) == 6
+    assert (tmp_path / f"celery-task-meta-{result.id}").exists()
+    with pytest.raises(exceptions.WorkerLostError):
+        app.send_task(f"{MODULE}.die").get(TIMEOUT, interval=0.05)

@@ -75,10 +75,6 @@ class ExecutorBackend(RecordBackend):
         super().__init__(app)
         self._run, self._is_extended = run, app.conf.result_extended
 
-    def __reduce__(self) -> Any:
-        """A pickled `AsyncResult` gets the backend of the application that loads it."""
-        return type(None), ()
-
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
         """Return outcomes and entries, after sending the tasks that the caller may wait for."""
         run = self._run()

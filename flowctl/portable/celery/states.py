@@ -83,6 +83,10 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         super().__init__(app, **{"url": "flowctl://", **options})
         self.thread_safe = True
 
+    def __reduce__(self) -> Any:
+        """A pickled `AsyncResult` gets the backend of the application that loads it."""
+        return type(None), ()
+
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
         """Return the outcomes and entries with these IDs."""
         raise NotImplementedError
@@ -154,6 +158,8 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         self._ensure_not_eager()
         for _, meta in self.get_many([result.id], **options):
             result._maybe_set_cache(meta)  # noqa: SLF001 - the interface for backends
+            if meta["status"] in states.PROPAGATE_STATES and options.get("on_interval"):
+                options["on_interval"]()  # as with Redis, the error of a parent takes precedence
         return result.maybe_throw(propagate=propagate, callback=callback)
 
     def iter_native(self, result: Any, **options: Any) -> Iterator[tuple[str, Any]]:
