@@ -103,7 +103,7 @@ class TaskRun:
     def _has_expired(self) -> bool:
         expires, due = self._request["expires"], self._call["context"]["due"]
         if isinstance(expires, str):
-            return time_of(expires, self._owner.app) < self._owner.app.now()
+            return bool(time_of(expires, self._owner.app) < self._owner.app.now())
         if not due:  # seconds count from the due time of a schedule
             return False
         end = datetime.fromisoformat(due) + timedelta(seconds=expires)

@@ -157,8 +157,8 @@ def _route(
     if outcome.failure is None:
         return _route_success(route, message, outcome, received_at)
     if outcome.retry or outcome.is_requeued:
-        delay = outcome.retry.delay if outcome.retry else 0.0
-        return _route_retry(route, message, outcome, received_at, delay)
+        requested = outcome.retry.delay if outcome.retry else 0.0
+        return _route_retry(route, message, outcome, received_at, requested)
     if outcome.failure.type == "cancelled":
         return _route_cancellation(route, message, outcome, received_at)
     if outcome.failure.type == "rejected" and route.processor.spec.type is ProcessorType.APPROVAL:

@@ -140,6 +140,8 @@ def _check_batch(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Not
         notes.add(path, f"a processor of the type {owner.type} takes no batches", "remove it")
     elif owner.source.kind is SourceKind.COMMAND:
         notes.add(path, "a program takes no batches", "write the function in Python")
+    elif owner.source.application:
+        notes.add(path, "a task of Celery or Django takes no batches", "remove it")
     elif other := next((s for s in owner.sockets if s.task == socket.task and not s.batch), None):
         message = f"the socket {other.name} calls {socket.task} with single values"
         notes.add(path, message, "add `batch` there, or use another function")
@@ -154,6 +156,8 @@ def _check_stream(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
         notes.add(path, f"a processor of the type {owner.type} cannot stream", "remove it")
     elif owner.source.kind is SourceKind.COMMAND:
         notes.add(path, "a program has one answer per call", "write a generator in Python")
+    elif owner.source.application:
+        notes.add(path, "a task of Celery or Django has one result", "remove it")
     elif socket.batch:
         message = "a batch has one result for each value, so it cannot stream"
         notes.add(path, message, "put `batch` on the socket that receives the stream")
