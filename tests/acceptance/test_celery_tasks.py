@@ -294,7 +294,7 @@ def test_health_checks_get_answers_at_once(tasks: Any) -> None:
     assert "celery" in [queue["name"] for queue in control.inspect().active_queues()[name]]
     with pytest.raises(Refused, match="flowctl scale"):
         control.pool_grow()
-    with pytest.raises(NotImplementedError, match="flowctl queue purge"):
+    with pytest.raises(RuntimeError, match="flowctl queue purge"):
         control.purge()
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from queue import Empty
 from typing import Any
@@ -22,7 +23,7 @@ _replies: dict[str, list[Any]] = {}
 """By the queue of the thread that has sent the command; it receives them over another connection."""
 
 
-class Channel(virtual.Channel):  # type: ignore[misc]
+class Channel(virtual.Channel, ABC):  # type: ignore[misc]
     """Sends tasks, and answers commands of `app.control` itself; it delivers nothing else."""
 
     supports_fanout = True
@@ -32,17 +33,17 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         self._known: dict[str, tuple[Any, tuple[str, ...]]] = {}
         """The application and the parameters of each task that was sent."""
 
+    @abstractmethod
     def application(self, task: str) -> Any:
         """Return the application that sends a task, or a command if the name is empty."""
-        raise NotImplementedError
 
+    @abstractmethod
     def send(self, message: TaskMessage, app: Any) -> None:
         """Send a task."""
-        raise NotImplementedError
 
+    @abstractmethod
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
         """Carry out a command for workers, and return their replies by name."""
-        raise NotImplementedError
 
     def parameters(self, task: str, app: Any) -> tuple[str, ...]:
         """Return the positional parameters of a task that the application does not have."""
@@ -127,10 +128,10 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         """Receive the replies to a command.
 
         Raises:
-            NotImplementedError: it is any other queue.
+            RuntimeError: it is any other queue.
         """
         if not (queue.endswith(_CONTROL) and _REPLIES in queue):
-            raise NotImplementedError(
+            raise RuntimeError(
                 f'cannot consume "{queue}": flowctl\'s workers run the tasks; use `flowctl apply --celery` '
                 "instead of `celery worker`, and `flowctl ui` instead of Celery's events"
             )
@@ -148,9 +149,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         """Do nothing: kombu keeps the bindings."""
 
     def _purge(self, queue: str) -> int:
-        raise NotImplementedError(
-            f'cannot purge "{queue}" through Celery; use `flowctl queue purge`'
-        )
+        raise RuntimeError(f'cannot purge "{queue}" through Celery; use `flowctl queue purge`')
 
 
 def matches(kind: str, binding: str, routing_key: str) -> bool:
