@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime, timezone
 from itertools import islice
-from typing import Any
+from typing import Any, Dict
 
 from celery.backends.base import BaseBackend
 from celery.result import GroupResult, ResultSet, result_from_tuple
@@ -32,14 +32,15 @@ from flowctl.portable.celery.entries import (
 )
 from flowctl.portable.celery.names import call_id_of
 
-Meta = dict  # Celery's description of the state of a task
+Meta = Dict[str, Any]
+"""Celery's description of the state of a task."""
 _PORTION = 500
 """Tasks in one query."""
 _SHORTEST_PAUSE, _LONGEST_PAUSE = 0.0005, 0.2
 _REVOKED = ("cancelled", "expired", "purged", "removed", "superseded")
 
 
-def exception_of(kind: str, message: str) -> Exception:
+def exception_of(kind: str, message: str) -> Any:
     """Return Celery's exception for the failure of a call."""
     if kind in _REVOKED:
         return exceptions.TaskRevokedError("revoked" if kind == "cancelled" else kind)
@@ -165,7 +166,8 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
     def iter_native(self, result: Any, **options: Any) -> Iterator[tuple[str, Any]]:
         """Yield the members of a group as they end; nested groups come last."""
         self._ensure_not_eager()
-        members, waiting = {member.id for member in result.results}, {}
+        members = {member.id for member in result.results}
+        waiting: dict[str, list[Any]] = {}
         for task in _tasks_in(result):
             if not task._cache:  # noqa: SLF001
                 waiting.setdefault(task.id, []).append(task)
