@@ -11,9 +11,10 @@ import re
 import shutil
 import sys
 import typing
+from contextlib import contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
-from typing import IO, Any, Callable, Dict, NamedTuple, Union
+from typing import IO, Any, Callable, Dict, Iterator, NamedTuple, Union
 
 _Facts = Dict[str, Any]
 Source = Union[str, bytes]
@@ -97,10 +98,25 @@ def _write_open(value: Any, file: IO[bytes]) -> _Facts:
     if value.closed:
         raise ValueError("the file is closed; return it while it is open, or return its Path")
     is_text = isinstance(value.read(0), str)
-    while block := value.read(_BLOCK):
-        file.write(block.encode() if is_text else block)
+    with _kept_position(value):
+        while block := value.read(_BLOCK):
+            file.write(block.encode() if is_text else block)
     name = getattr(value, "name", None)
     return {"text": is_text, **({"name": os.path.basename(name)} if type(name) is str else {})}
+
+
+@contextmanager
+def _kept_position(file: IO[Any]) -> Iterator[None]:
+    """Return a file to its position, unless it is a pipe or the like: else it would be empty when sent again."""
+    position = None
+    with suppress(OSError):
+        position = file.tell()
+    try:
+        yield
+    finally:
+        if position is not None:
+            with suppress(OSError):
+                file.seek(position)
 
 
 def _read_open(source: Source, facts: _Facts, _: Any) -> Any:

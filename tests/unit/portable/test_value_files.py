@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import os
 import pickle
 from base64 import b64encode
 from datetime import UTC, date, datetime
@@ -200,6 +201,22 @@ def test_paths_and_open_files(folder: Folder, tmp_path: Path, size: int) -> None
     assert (rest.read(), text.read()) == (content[1:], "ü" * size)
     folder.reader.close()
     assert (copy.exists(), rest.closed) == (False, True)
+
+
+@pytest.mark.parametrize("content", [b"ab" * 40_000, "äb"], ids=["binary", "text"])
+def test_an_open_file_can_be_sent_again(folder: Folder, content: Any) -> None:
+    file = io.BytesIO(content) if isinstance(content, bytes) else io.StringIO(content)
+    file.read(1)
+    assert [folder.trip(file).read() for _ in range(2)] == [content[1:]] * 2
+    folder.reader.close()
+
+
+def test_a_pipe_is_sent(folder: Folder) -> None:
+    reading, writing = os.pipe()
+    os.write(writing, b"abc")
+    os.close(writing)
+    with os.fdopen(reading, "rb") as pipe:
+        assert folder.trip(pipe).read() == b"abc"
 
 
 def test_the_name_of_a_file_cannot_leave_its_folder(folder: Folder, tmp_path: Path) -> None:
