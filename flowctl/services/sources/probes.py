@@ -114,8 +114,8 @@ def _run(command: list[str], source: Source, environ: Mapping[str, str]) -> Repo
 
 def _error(target: str, folder: Path, report: Report, python: str) -> InvalidInput:
     if report.refusal:
-        message, *remedy = re.split("[:;] ", printable(report.refusal), maxsplit=1)
-        return InvalidInput(message, remedy="".join(remedy))
+        message, *rest = re.split("[:;] ", printable(report.refusal), maxsplit=1)
+        return InvalidInput(message, remedy="".join(rest))
     own = [
         f" ({os.path.relpath(file)}:{line})"
         for file, line in report.frames

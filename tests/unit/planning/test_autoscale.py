@@ -24,6 +24,10 @@ def test_required_concurrency(demand, concurrency):
     assert needed_concurrency(SCALE, demand) == concurrency
 
 
+def test_with_a_queue_of_one_no_message_waits_for_a_running_call():
+    assert needed_concurrency(Scale(max=8, queue=1), Demand(ready=1, unacked=3, busy=3)) == 4
+
+
 def test_the_lower_bound_holds():
     assert needed_concurrency(Scale(min=2, max=4), Demand()) == 2
 
