@@ -48,7 +48,7 @@ def _queues_in(module: ast.Module, names: dict[str, Any]) -> Iterator[object]:
     for call in ast.walk(module):
         if isinstance(call, ast.Call):
             function = getattr(call.func, "attr", None) or getattr(call.func, "id", "")
-            for keyword in call.keywords if _SENDING.fullmatch(function) else ():
+            for keyword in call.keywords if _SENDING.fullmatch(str(function)) else ():
                 if keyword.arg == "queue":
                     choices = keyword.value
                     both = [choices.body, choices.orelse] if isinstance(choices, ast.IfExp) else []

@@ -16,13 +16,12 @@ from typing import Any
 
 from msgspec import Struct
 
-import flowctl
 from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source
 from flowctl.text.formatting import printable
 
-_PROGRAM = Path(flowctl.__file__).parent.parent / "agentd" / "runtime" / "executor.py"
+_PROGRAM = Path(__file__).parents[3] / "agentd" / "runtime" / "executor.py"
 """It provides `flowctl.portable` as in an executor."""
 
 
