@@ -128,7 +128,7 @@ def diff(
 
 @apply_app.command(
     name="apply",
-    epilog="flowctl apply shop.tasks:app --wait\nflowctl apply recipe.yaml\nflowctl apply --celery proj.celery:app",
+    epilog="flowctl apply recipe.yaml --wait\nflowctl apply --celery proj.celery:app",
 )
 def apply(
     ctx: typer.Context,

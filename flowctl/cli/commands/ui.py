@@ -167,9 +167,7 @@ def demo(ctx: typer.Context, theme: Theme = "") -> None:
     print_message(session.flags, "next: flowctl init writes a project of your own")
 
 
-@dev_app.command(
-    name="dev", epilog="flowctl dev\nflowctl dev shop.tasks:app --log\nflowctl dev --celery proj"
-)
+@dev_app.command(name="dev", epilog="flowctl dev\nflowctl dev --celery proj --log")
 def dev(
     ctx: typer.Context,
     recipe: AppOrRecipe = "",

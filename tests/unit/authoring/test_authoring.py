@@ -247,7 +247,11 @@ def _keys(kind: RecordKind | Forms) -> set[str]:
         (options.ProcessorOptions, schema.PROCESSOR, {"sockets"}),
         (options.SocketOptions, schema.SOCKET, {"task"}),
         (options.PlugOptions, schema.PLUG, {"from", "to"}),
-        (options.NetworkOptions, schema.RECIPE, {"version", "network", "processors", "plugs"}),
+        (
+            options.NetworkOptions,
+            schema.RECIPE,
+            {"source", "version", "network", "processors", "plugs"},
+        ),
     ],
 )
 def test_decorators_know_every_key_of_a_recipe(
