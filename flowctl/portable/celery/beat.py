@@ -7,6 +7,7 @@ or gives a turn to the application's own scheduler, such as that of django-celer
 from __future__ import annotations
 
 import logging
+import time
 import uuid
 from collections.abc import Callable
 from datetime import datetime, timedelta
@@ -21,6 +22,8 @@ from celery.schedules import crontab
 from flowctl.portable.derived_ids import derived_id
 
 TASK, PROCESSOR, SOCKET = "flowctl.beat", "celery-beat", "check"
+CHECK_EVERY, SCHEDULER_EVERY = 10, 5
+"""Seconds between the calls that check entries, and between those for a scheduler of the application."""
 _CLEANUP = "celery.backend_cleanup"
 _LONGEST_REST = 300.0
 """Seconds after which an entry is checked again at the latest, as in `celery beat`."""
@@ -31,6 +34,11 @@ log = logging.getLogger("celery.beat")
 
 class ExecutorService(beat.Service):  # type: ignore[misc]
     """The sender of `beat_init` in an executor."""
+
+
+def interval(app: Any, seconds: float) -> float:
+    """Return one of these intervals, or a shorter one that the application has set."""
+    return float(min(seconds, app.conf.beat_max_loop_interval or seconds))
 
 
 def has_scheduler(app: Any) -> bool:
@@ -118,8 +126,12 @@ def _scheduler(app: Any) -> Any:
 
 def _tick(scheduler: Any, commit_sends: Callable[[], None]) -> None:
     """Let a scheduler send what is due; each tick sends at most one entry."""
+    # It waits for entries that are due before the next call, or intervals would grow to those of the calls.
+    end = time.monotonic() + 0.8 * interval(scheduler.app, SCHEDULER_EVERY)
     for _ in range(_MOST_TICKS):
-        if (scheduler.tick() or 0) > 0:
+        rest = max(scheduler.tick() or 0, 0)
+        if rest and time.monotonic() + rest > end:
             break
+        time.sleep(rest)
     commit_sends()
     scheduler.sync()

@@ -20,8 +20,6 @@ from flowctl.portable.celery.publishing import parameters_of, priority_in
 
 _OPTIONS = {"queue", "exchange", "routing_key", "expires", "priority", "headers"}
 """The options of an entry that a schedule can express."""
-_CHECK_EVERY, _SCHEDULER_EVERY = 10, 5
-"""Seconds between the checks of entries, and between the ticks of a scheduler of the application."""
 SocketsOf = Callable[[str], "dict[str, Any]"]
 SocketOf = Callable[[Any], "tuple[str, dict[str, Any]]"]
 
@@ -34,7 +32,7 @@ def add_schedules(app: Any, sockets_of: SocketsOf, socket_of: SocketOf) -> list[
     """
     place = f"{beat.PROCESSOR}.{beat.SOCKET}"
     if beat.has_scheduler(app):
-        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(app, _SCHEDULER_EVERY, None)
+        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(app, beat.SCHEDULER_EVERY, None)
         return [f"beat_scheduler: it runs in {place}, so its entries are not listed as schedules"]
     reasons: dict[str, list[str]] = {}
     for name, entry in beat.entries(app).items():
@@ -44,21 +42,17 @@ def add_schedules(app: Any, sockets_of: SocketsOf, socket_of: SocketOf) -> list[
             queue, keys = socket_of(entry)
             _add_schedule(app, entry, sockets_of(queue), keys)
     if names := sorted(name for some in reasons.values() for name in some):
-        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(app, _CHECK_EVERY, names)
+        sockets_of(beat.PROCESSOR)[beat.SOCKET] = _beat_socket(app, beat.CHECK_EVERY, names)
     return [
         f"beat_schedule {', '.join(some)} ({reason}): sent by the application's code in {place}, "
-        f"up to {_interval(app, _CHECK_EVERY):g} s late, and not listed as schedules"
+        f"up to {beat.interval(app, beat.CHECK_EVERY):g} s late, and not listed as schedules"
         for reason, some in reasons.items()
     ]
 
 
-def _interval(app: Any, seconds: float) -> float:
-    return float(min(seconds, app.conf.beat_max_loop_interval or seconds))
-
-
 def _beat_socket(app: Any, seconds: float, names: list[str] | None) -> dict[str, Any]:
     payload = pack_arguments([], {"names": names}, (), {"task": beat.TASK})
-    every = _interval(app, seconds)
+    every = beat.interval(app, seconds)
     return {"task": beat.TASK, "every": every, "overlap": "skip", "payload": payload}
 
 
