@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 from starlette.applications import Starlette
@@ -52,37 +52,20 @@ _PAGE_POLICY = (
     "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self';"
     " frame-ancestors 'none'; base-uri 'none'; form-action 'none'"
 )
-Handler = Callable[[Request], Awaitable[Response]]
 
 
 def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Streams]:
     """Return the application, and its streams, which must be ended before the server."""
     streams = Streams(session, limits)
     calls, reading = CallHandlers(session, limits, streams), ReadHandlers(session)
-
-    async def description(request: Request) -> Response:
-        def read() -> Schema:
-            token = token_of(session, request)
-            found = sockets.list_sockets(session.control)
-            return openapi.document(
-                socket
-                for socket in found
-                if token.may(Right.READ, socket.network)
-                or f"{socket.network}/{socket.name}" in token.sockets
-            )
-
-        return json_response(await asyncio.to_thread(read))
+    approvals = ApprovalHandlers(session)
 
     async def call(request: Request) -> Response:
         return await (calls.cancel if request.method == "DELETE" else reading.one)(request)
 
-    async def page(_request: Request) -> Response:
-        return FileResponse(_PAGE, headers={"Content-Security-Policy": _PAGE_POLICY})
-
-    approvals = ApprovalHandlers(session)
     # All other handlers begin with `token_of`. Describe these with `fixed_operations.without_token`.
     without_token = [
-        Route("/", page),
+        Route("/", _page),
         Route(_HEALTH, Health(session).answer),
         Route(LINK_PATH + "{token}", approvals.link, methods=["GET", "POST"]),
         Route(webhooks.PATH + "{id}", WebhookHandler(session, limits).answer, methods=["POST"]),
@@ -90,7 +73,7 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
     routes = [
         *without_token,
         Route("/metrics", MetricsHandler(session).answer),
-        Route("/openapi.json", description),
+        Route("/openapi.json", partial(_description, session)),
         Route("/v1/networks/{network}/sockets/{socket}", calls.call, methods=["POST"]),
         Route("/v1/calls/{name}/result", calls.result),
         Route("/v1/calls/{name}/values", calls.values),
@@ -103,16 +86,29 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
         Route("/v1/{kind}", reading.listing),
         Route("/v1/{kind}/{name}", reading.one),
     ]
-    app = Starlette(
-        routes=routes,
-        exception_handlers={
-            FlowError: _handle_flow_error,
-            HTTPException: _not_found,
-            Exception: _handle_internal_error,
-        },
-    )
+    app = Starlette(routes=routes)
+    app.add_exception_handler(FlowError, _handle_flow_error)
+    app.add_exception_handler(HTTPException, _not_found)
+    app.add_exception_handler(Exception, _handle_internal_error)
     app.add_middleware(_Guard, limits=limits)
     return app, streams
+
+
+async def _page(_request: Request) -> Response:
+    return FileResponse(_PAGE, headers={"Content-Security-Policy": _PAGE_POLICY})
+
+
+async def _description(session: ClientSession, request: Request) -> Response:
+    def read() -> Schema:
+        token = token_of(session, request)
+        return openapi.document(
+            socket
+            for socket in sockets.list_sockets(session.control)
+            if token.may(Right.READ, socket.network)
+            or f"{socket.network}/{socket.name}" in token.sockets
+        )
+
+    return json_response(await asyncio.to_thread(read))
 
 
 async def _handle_flow_error(_request: Request, error: Exception) -> Response:

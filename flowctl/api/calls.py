@@ -60,11 +60,9 @@ class CallHandlers:
         """Call a socket, and return its result, or the address of the result."""
         network = request.path_params["network"]
         preference = request.headers.get("prefer", "")
-        given = request.headers.get(_KEY, "")
-        if len(given) > MAX_KEY:
+        if len(request.headers.get(_KEY, "")) > MAX_KEY:
             raise InvalidInput(f"Idempotency-Key is longer than {MAX_KEY} characters")
         is_async = bool(_ASYNC.search(preference))
-        traceparent = request.headers.get("traceparent", "")[:_TRACEPARENT]
 
         def authorize() -> Token:
             token = token_of(self._session, request)
@@ -77,12 +75,7 @@ class CallHandlers:
 
         def begin() -> PendingCall | StreamReader:
             # All in one thread: each change of threads costs as much as a query.
-            token = authorize()
-            # With the token, as programs do not know the keys of others.
-            key = f"{token.name} {given}" if given else ""
-            options = SendOptions(key=key, traceparent=traceparent)
-            priority, expires = map(request.headers.get, ("flowctl-priority", "flowctl-expires"))
-            options = options.with_urgency(priority or "", expires)
+            options = _options(request, authorize())
             socket, payloads = self._checked_input(request, body, is_awaited=not is_async)
             if is_async:
                 return PendingCall(calls.send(self._session.control, socket, payloads, options))
@@ -225,6 +218,14 @@ class CallHandlers:
 
         gone = await asyncio.to_thread(act)
         return _accepted_response(call_id) if gone.unconfirmed else Response(status_code=204)
+
+
+def _options(request: Request, token: Token) -> SendOptions:
+    """Return the options in the headers; a key includes the token, as programs do not know the keys of others."""
+    headers = request.headers
+    key = f"{token.name} {given}" if (given := headers.get(_KEY)) else ""
+    options = SendOptions(key=key, traceparent=headers.get("traceparent", "")[:_TRACEPARENT])
+    return options.with_urgency(headers.get("flowctl-priority", ""), headers.get("flowctl-expires"))
 
 
 def _accepts_events(request: Request) -> bool:

@@ -129,11 +129,26 @@ def call(
     payloads = read_payloads(data, form=form_of(text, raw), arguments=arg or [])
     if canvas := canvases.parse_canvas(socket):
         _call_canvas(session, canvas, payloads, options, limit, is_async=is_async)
-        return
+    else:
+        _call_socket(
+            session, socket, payloads, options, limit, is_async=is_async, is_timed=is_timed
+        )
+
+
+def _call_socket(
+    session: Session,
+    name: str,
+    payloads: list[Payload],
+    options: SendOptions,
+    limit: float,
+    *,
+    is_async: bool,
+    is_timed: bool,
+) -> None:
     with session.control(timeout=limit) as control:
-        target = piping.target_of(control, socket)
+        target = piping.target_of(control, name)
         (chosen,) = balancing.balance(control, target.sockets, 1)
-        ids = target.ids(key, range(len(payloads)))
+        ids = target.ids(options.key, range(len(payloads)))
         if is_async:
             calls.send(control, chosen, payloads, options, ids=ids)
             _show_ids(session, [(call_id, chosen) for call_id in ids])
