@@ -11,11 +11,12 @@ from starlette.requests import Request
 from starlette.responses import HTMLResponse, Response
 
 from flowctl import decoding
-from flowctl.api.access import Limits, body_of, call_id_of, token_of
+from flowctl.api.access import Limits, body_of, call_id_of, check, token_of
 from flowctl.api.problems import status_of
 from flowctl.client.session import ClientSession
 from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
 from flowctl.model.calls.approvals import MAX_COMMENT, Approval, Verdict
+from flowctl.model.cluster.access import Right
 from flowctl.render.calls.approvals import approval_sheet
 from flowctl.services.calls import approvals
 
@@ -67,6 +68,8 @@ class ApprovalHandlers:
     async def decide(self, request: Request) -> Response:
         """Approve or reject a call, by the last part of the address."""
         token = await asyncio.to_thread(token_of, self._session, request)
+        # First: the refusals of `decide` name the socket, and who has decided with which comment.
+        check(token, Right.APPROVE, next(iter(token.networks), ""))
         call_id, verdict = call_id_of(request), _VERDICTS[request.url.path.rpartition("/")[2]]
         try:
             given = decoding.decode(await body_of(request, _FORM_LIMITS) or b"{}", _Body)
