@@ -56,7 +56,8 @@ def count_unused(control: Control) -> int:
 
 def _may_search(control: Control) -> bool:
     """Return whether all references can be read: a backup holds the messages that it reads."""
-    if not control.store.values.usage() or control.limits() or control.store.values.is_backed_up():
+    values = control.store.values
+    if not values.usage() or control.limits() or values.is_backup_running():
         return False
     account = control.store.accounts.cached
     if (
@@ -105,9 +106,13 @@ def contents_outside(control: Control) -> list[tuple[ValueStore, StoredValue]]:
 
 def delete_contents(contents: Sequence[tuple[ValueStore, StoredValue]]) -> None:
     """Delete values from their stores, as far as these can be reached."""
-    with suppress(OSError):
-        for store, value in contents:
-            store.delete(value)
+    unusable: set[str] = set()
+    for store, value in contents:
+        try:
+            if value.store not in unusable:
+                store.delete(value)
+        except OSError:
+            unusable.add(value.store)
 
 
 def _search(control: Control) -> list[StoredValue]:

@@ -178,7 +178,7 @@ class StoredValues(Repository):
         return self._load(StoredValueRow.unused_since == EPOCH)
 
     @reading
-    def is_backed_up(self) -> bool:
+    def is_backup_running(self) -> bool:
         """Return whether a backup is being made."""
         is_valid = LeaseRow.expires_at > server_time(self.database)
         return bool(count(self.database, LeaseRow, LeaseRow.name == "backup", is_valid))
