@@ -150,9 +150,8 @@ def _remove(path: Path) -> None:
 
 
 def ids_of(outcome: CallEnd) -> list[str]:
-    """Return the stored values that an outcome records or sends."""
-    if outcome.failure:
-        return []
-    bodies = [outcome.result.body, *(output.body for output in outcome.outputs or ())]
-    bodies += [send.arguments.encode() for send in outcome.sends]
+    """Return the stored values that an outcome records or sends; calls and a retry may also follow a failure."""
+    results = () if outcome.failure else (outcome.result, *(outcome.outputs or ()))
+    bodies = [result.body for result in results]
+    bodies += [send.arguments.encode() for send in (*outcome.sends, outcome.retry) if send]
     return list(dict.fromkeys(value_id for body in bodies for value_id in ids_in(body)))
