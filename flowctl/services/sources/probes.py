@@ -16,13 +16,12 @@ from typing import Any
 
 from msgspec import Struct
 
-import flowctl
 from flowctl import decoding
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import Source
 from flowctl.text.formatting import printable
 
-_PROGRAM = Path(flowctl.__file__).parent.parent / "agentd" / "runtime" / "executor.py"
+_PROGRAM = Path(__file__).parents[3] / "agentd" / "runtime" / "executor.py"
 """It provides `flowctl.portable` as in an executor."""
 
 
@@ -114,8 +113,8 @@ def _run(command: list[str], source: Source, environ: Mapping[str, str]) -> Repo
 
 def _error(target: str, folder: Path, report: Report, python: str) -> InvalidInput:
     if report.refusal:
-        message, *remedy = re.split("[:;] ", printable(report.refusal), maxsplit=1)
-        return InvalidInput(message, remedy="".join(remedy))
+        message, *rest = re.split("[:;] ", printable(report.refusal), maxsplit=1)
+        return InvalidInput(message, remedy="".join(rest))
     own = [
         f" ({os.path.relpath(file)}:{line})"
         for file, line in report.frames
