@@ -101,9 +101,8 @@ class ValueTransfers:
         """Call `then` with outcomes when their values are stored."""
         writers = []
         for call, outcome in ended:
-            if (SIGN in outcome.result.body or outcome.outputs or outcome.sends) and (
-                ids := ids_of(outcome)
-            ):
+            has_messages = outcome.outputs or outcome.sends or outcome.retry
+            if (has_messages or SIGN in outcome.result.body) and (ids := ids_of(outcome)):
                 self._use(call, ids)
                 self._after(self._storing.submit(self._store, outcome), None)
             if outcome.failure or (self.users and id(call) in self.users):

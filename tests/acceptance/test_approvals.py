@@ -143,7 +143,7 @@ def test_a_token_needs_the_right(office: Office) -> None:
     assert [api("POST", place, token).status_code for token in ("", viewer)] == [401, 403]
     assert api("POST", place, approver, json={"comment": 1}).status_code == 400
     assert api("POST", place, approver, json={"comment": "too far"}).status_code == 204
-    assert api("POST", place, approver).status_code == 409
+    assert [api("POST", place, token).status_code for token in (approver, viewer)] == [409, 403]
     assert office.wait_for("decline", "flight")["by"] == "approver (token)"
     pay = "/v1/networks/expenses/sockets/office.pay"
     assert api("POST", pay, approver, json=1).status_code == 403

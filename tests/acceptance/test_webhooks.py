@@ -108,7 +108,8 @@ def test_bad_requests_get_the_status_that_stops_a_sender(api: Api) -> None:
     place = address(api, "inbox.plain")
     assert api("POST", place, data=b'{"card": 1, "card": 2}').status_code == 400
     reference = {"$flowctl": "0" * 32, "type": "bytes", "size": 1}
-    assert "stored values" in api("POST", place, json={"a": reference}).json()["detail"]
+    for named in (reference, {"$flowctl": "0" * 32}):
+        assert "stored values" in api("POST", place, json={"a": named}).json()["detail"]
     assert api("POST", place, data=b"a" * 200_000).status_code == 413
     assert api("POST", place, json=4242).status_code == 422
     assert api("GET", place).status_code == 405

@@ -18,7 +18,7 @@ from flowctl.model.calls.webhook_signatures import Headers
 from flowctl.model.ids import CallId, call_ids, is_id
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.webhooks import REFUSED, Scheme, Webhook
-from flowctl.portable.references import references_in
+from flowctl.portable.references import ids_in, references_in
 from flowctl.services.access.secret_keys import PrivateKeys
 from flowctl.services.calls import calls, http_bodies
 from flowctl.services.control import Control
@@ -122,7 +122,8 @@ def read(socket: Socket, headers: Headers, body: bytes) -> Delivery | Verificati
     if not key and scheme is not Scheme.NONE:  # such as a command of Slack, which has a unique body
         key = hashlib.sha256(body).hexdigest()
     payload = _with_headers(webhook, raw if webhook.raw else value, headers)
-    if payload.content_type != BYTES and references_in(payload.body):
+    # Workers fetch every ID, also that of an incomplete reference.
+    if payload.content_type != BYTES and (ids_in(payload.body) or references_in(payload.body)):
         raise InvalidInput(
             "a delivery cannot refer to stored values", remedy="send the value itself"
         )
