@@ -193,6 +193,21 @@ def test_calls_wait_in_their_order_while_the_store_cannot_be_used(
     assert (large.result(60), small.result(60)) == (b"x" * SIZE, b"x")
 
 
+def test_cancelled_calls_do_not_wait_for_a_store_that_is_gone(
+    cluster: Cluster, flow: Flow, tmp_path: Path
+) -> None:
+    cluster.flowctl("store", "set", str(shared := tmp_path / "shared"))
+    cluster.flowctl("pause", "p", "--wait")
+    stranded = [flow.p.size.send(b"x" * SIZE).id for _ in range(3)]
+    cluster.flowctl("store", "set", "default")
+    shared.rename(tmp_path / "unmounted")
+    cluster.flowctl("resume", "p")
+    until(lambda: f"store {shared} is not available" in cluster.invoke("why", "p").stdout, "why")
+    cluster.flowctl("cancel", *stranded)
+    assert flow.p.size(b"y" * SIZE, timeout=30) == SIZE
+    until(lambda: "not available" not in cluster.invoke("why", "p").stdout, "nothing waits")
+
+
 @pytest.mark.parametrize("point", ["value.written", "value.stored"])
 def test_a_worker_that_is_killed_while_it_stores_loses_nothing(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, point: str
