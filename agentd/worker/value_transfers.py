@@ -57,6 +57,8 @@ class ValueTransfers:
         self._stopping = threading.Event()
         self._files: dict[str, Future[None]] = {}
         """The values that are fetched, or being fetched."""
+        self._stops: dict[str, threading.Event] = {}
+        """Ends the attempts to fetch a value; for each value in `users` that was requested."""
         self.users: dict[int, tuple[ActiveCall, set[str]]] = {}
         """The calls that have values, by their identity, with the IDs of these."""
         self._requested: set[int] = set()
@@ -80,10 +82,17 @@ class ValueTransfers:
             self._requested.add(id(call))
             ids = self._use(call, ids_in(call.input.body))
             for value_id in ids:
-                if value_id not in self._files or _has_failed(self._files[value_id]):
-                    work = partial(self._persist, ValueFolder.fetch, value_id)
-                    self._files[value_id] = self._fetching.submit(work)
+                self._start_fetching(value_id)
             self._fetching.submit(self._complete, call, [self._files[name] for name in ids])
+
+    def _start_fetching(self, value_id: str) -> None:
+        """Fetch a value, unless it is here or the attempts for it continue."""
+        file = self._files.get(value_id)
+        if file and (file.exception() is None if file.done() else value_id in self._stops):
+            return
+        stop = self._stops[value_id] = threading.Event()
+        work = partial(self._persist, ValueFolder.fetch, value_id, stop)
+        self._files[value_id] = self._fetching.submit(work)
 
     def _complete(self, call: ActiveCall, files: Sequence[Future[None]]) -> None:
         fetched: Sequence[bytes] | Failure
@@ -152,11 +161,16 @@ class ValueTransfers:
             if then := self._queue.popleft()[1]:
                 then()
 
-    def _persist(self, act: Callable[[ValueFolder, Any], Any], argument: Any) -> Any:
-        """Repeat a transfer until the store can be used."""
+    def _persist(
+        self,
+        act: Callable[[ValueFolder, Any], Any],
+        argument: Any,
+        stop: threading.Event | None = None,
+    ) -> Any:
+        """Repeat a transfer until the store can be used, or `stop` is set."""
         thread = threading.get_ident()
         try:
-            for _ in poll(_RETRIES, stop=self._stopping):
+            for _ in poll(_RETRIES, stop=stop or self._stopping):
                 try:
                     return act(self._folder(), argument)
                 except (NotFound, Malformed, TooLarge):
@@ -166,7 +180,7 @@ class ValueTransfers:
                     self._set_trouble(thread, f"calls with large values wait: {'; '.join(why)}")
         finally:
             self._set_trouble(thread, "")
-        raise InterruptedError("the worker has stopped")
+        raise InterruptedError("the transfer was given up")
 
     def _set_trouble(self, thread: int, why: str) -> None:
         if self._troubles.get(thread, "") != why:
@@ -178,13 +192,21 @@ class ValueTransfers:
         return ids
 
     def release(self, calls: Sequence[ActiveCall]) -> None:
-        """Delete the files that only these calls needed."""
-        large = set[str]()
+        """Delete the files that only these calls needed, and give up fetching them."""
+        large, waiting = set[str](), set[str]()
         for call in calls:
             if user := self.users.pop(id(call), None):
                 self._requested.discard(id(call))
                 self._recent |= user[1]
                 large |= user[1] if full_size(call.input.body) > _KEPT else set()
+                for name in user[1] & self._stops.keys():
+                    if self._files[name].done():
+                        del self._stops[name]
+                    else:
+                        waiting.add(name)
+        if waiting:  # else a store that is gone would occupy the threads forever
+            for name in waiting.difference(*(used for _, used in self.users.values())):
+                self._stops.pop(name, threading.Event()).set()
         if large:
             self._delete(large, ())
 
@@ -217,13 +239,10 @@ class ValueTransfers:
     def close(self) -> None:
         """Give up the transfers that wait; their messages are delivered again."""
         self._queue.clear()
-        self._stopping.set()
+        for stop in (self._stopping, *self._stops.values()):
+            stop.set()
         for pool in (self._fetching, self._storing, self._background):
             pool.shutdown(wait=False, cancel_futures=True)
-
-
-def _has_failed(transfer: Future[None]) -> bool:
-    return transfer.done() and transfer.exception() is not None
 
 
 def _failure(error: Exception) -> Failure:
