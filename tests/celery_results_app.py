@@ -65,6 +65,11 @@ def on_error(request, error, _traceback, path):
 
 
 @app.task
+def bad_errback(_request, error, _traceback):
+    raise error
+
+
+@app.task
 def die():
     os.kill(os.getpid(), signal.SIGKILL)
 

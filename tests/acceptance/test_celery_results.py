@@ -88,6 +88,13 @@ def test_failure_has_its_class_and_fails_the_rest_of_the_chain(tasks: Any, tmp_p
     assert lines(tmp_path / "errors") == [f"{MODULE}.fail: Refused"]
 
 
+def test_errback_that_fails_does_not_lose_the_failure(tasks: Any) -> None:
+    result = chord([tasks.fail.s().on_error(tasks.bad_errback.s())])(tasks.total.s())
+    with pytest.raises(exceptions.ChordError):
+        tasks.app.AsyncResult(result.id).get(TIMEOUT)
+    assert result.parent[0].state == "FAILURE"
+
+
 def test_states_of_a_running_task_reach_on_message(tasks: Any, tmp_path: Path) -> None:
     seen = []
 

@@ -6,6 +6,7 @@ The value of a task is the result of its call. Every other state is an entry; se
 from __future__ import annotations
 
 import time
+from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime, timezone
 from itertools import islice
@@ -88,13 +89,13 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         """A pickled `AsyncResult` gets the backend of the application that loads it."""
         return type(None), ()
 
+    @abstractmethod
     def read(self, ids: Sequence[str]) -> Iterable[TaskRecord]:
         """Return the outcomes and entries with these IDs."""
-        raise NotImplementedError
 
+    @abstractmethod
     def write(self, entry: Entry) -> None:
         """Store an entry."""
-        raise NotImplementedError
 
     def as_uri(self, include_password: bool = False) -> str:
         """Return the value of `result_backend`."""
