@@ -58,10 +58,14 @@ class TaskRun:
         hard, soft = request["timelimit"] or (None, None)
         hard, soft = hard or task.time_limit, soft or task.soft_time_limit
         arguments = request["id"], request["args"], request["kwargs"], request
-        if hard or soft:
-            result, info = self._within_limits(task, arguments, hard, soft)[:2]
-        else:
-            result, info = task.__trace__(*arguments)[:2]
+        try:
+            if hard or soft:
+                result, info = self._within_limits(task, arguments, hard, soft)[:2]
+            else:
+                result, info = task.__trace__(*arguments)[:2]
+        except Exception as error:  # of an errback or a handler; the failure is stored by now
+            self._end(error, states.FAILURE)
+            raise
         state, value = (info.state, info.retval) if info else (states.SUCCESS, result)
         outcome = self._end(value, state)
         if self.outbox.retry or state == states.RETRY:
