@@ -153,6 +153,15 @@ def test_failed_part_fails_the_body(tasks: Any, tmp_path: Path, task: str, error
     assert lines(tmp_path / "errors") == [f"{MODULE}.total: ChordError"]
 
 
+def test_failed_inner_chord_fails_the_outer_one(tasks: Any, tmp_path: Path) -> None:
+    inner = chord([tasks.fail.s(), tasks.add.s(1, 1)], tasks.echo.s())
+    body = tasks.total.s().on_error(tasks.on_error.s(str(tmp_path / "errors")))
+    result = chord([inner, tasks.add.s(2, 2)])(body)
+    with pytest.raises(exceptions.ChordError, match="Refused"):
+        tasks.app.AsyncResult(result.id).get(TIMEOUT)
+    assert lines(tmp_path / "errors") == [f"{MODULE}.total: ChordError"]
+
+
 def test_chords_fire_once_although_their_worker_is_killed(tasks: Any, tmp_path: Path) -> None:
     killer = tasks.kill_worker_once.s(0, str(tmp_path / "killed"))
     body = tasks.total.s() | tasks.note.s(str(tmp_path / "sums"))

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from celery import states
+from celery.app.task import Context
 from celery.canvas import maybe_signature
 from celery.exceptions import ChordError
 from celery.result import allow_join_result
@@ -160,6 +161,11 @@ class ExecutorBackend(RecordBackend):
                 error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
             )
             self.chord_error_from_stack(callback, failure)
+            if callback.options.get("chord") and not callback.subtask_type:
+                # The body is a part of an outer chord, which Celery would leave waiting.
+                part = Context(callback.options, id=callback.id, root_id=origin["root_id"])
+                part.group = callback.options.get("group_id")
+                self.on_chord_part_return(part, states.FAILURE, failure)
         finally:
             task.pop_request()
 

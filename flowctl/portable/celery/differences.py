@@ -80,6 +80,12 @@ def _settings(app: Any) -> Iterator[tuple[str, str]]:
 def _task_options(app: Any, tasks: Sequence[Any]) -> Iterator[tuple[str, str]]:
     """Yield the options that tasks set themselves; those that they inherit are reported as settings."""
     inherited = {option: app.conf.get(setting) for option, setting in Task.from_config}
+    for option in (
+        "acks_on_failure",
+        "acks_on_timeout",
+    ):  # Celery 5.7 derives them if they are unset
+        if option in inherited and inherited[option] is None:
+            inherited[option] = inherited["acks_on_failure_or_timeout"] is not False
     for options, effect in support.TASK_OPTIONS.items():
         for option in options.split():
             usual = inherited.get(option, getattr(Task, option, None))
