@@ -5,10 +5,14 @@ from __future__ import annotations
 SETTINGS = """
 INSTALLED_APPS = ["orders"]
 TASKS = {"default": {"BACKEND": "flowctl.django.TaskBackend", "QUEUES": ["default", "mail"]}}
+DATABASES = {"default": {
+    "ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "CONN_MAX_AGE": None, "OPTIONS": {"dsn": "DSN"},
+}}
 """
 TASKS = """
 import asyncio, os, signal, time
 from pathlib import Path
+from django.db import connection
 from PACKAGE import task
 from PACKAGE.signals import task_finished, task_started
 
@@ -65,6 +69,12 @@ def await_mail():
 @task
 def echo(value):
     return value
+
+@task
+def session():
+    with connection.cursor() as cursor:
+        cursor.execute("select pg_backend_pid()")
+        return cursor.fetchone()[0]
 
 @task
 def unsendable():
@@ -176,10 +186,10 @@ print(first.id, sent.id)
 """
 
 
-def files(package: str) -> dict[str, str]:
-    """Return the files of the project by their paths."""
+def files(package: str, database: str) -> dict[str, str]:
+    """Return the files of the project by their paths; `database` is a URL."""
     texts = {
-        "shop/settings.py": SETTINGS,
+        "shop/settings.py": SETTINGS.replace("DSN", database),
         "orders/__init__.py": "",
         "orders/tasks.py": TASKS,
         "orders/hidden.py": HIDDEN,

@@ -15,9 +15,7 @@ def environment(name: str, *requirements: str, interpreter: str = sys.executable
     made, packages = folder / ".made", "\n".join(requirements)
     if not made.exists() or made.read_text() != packages:
         uv, python = Path(sys.executable).with_name("uv"), folder / "bin" / "python"
-        subprocess.run(
-            [uv, "venv", "-q", "--clear", "--python", interpreter, folder], check=True
-        )
+        subprocess.run([uv, "venv", "-q", "--clear", "--python", interpreter, folder], check=True)
         subprocess.run(
             [uv, "pip", "install", "-q", "--compile-bytecode", "--python", python, *requirements],
             check=True,

@@ -71,14 +71,33 @@ plugs:
 """
 FUNCTIONS = """
 import warnings
-warnings.simplefilter("error")  # Django warns of a model that is loaded twice
+warnings.simplefilter("error", RuntimeWarning)  # Django warns of a model that is loaded twice
 from orders.models import Order
 from shop.flow import setups
 
 def session(_=None):
     return [len(setups), Order.session()]
 """
-PERSISTENT = ["shop/tasks.plain", "shop/many.plain"]
+CELERY = """
+import os
+from celery import Celery
+
+os.environ.setdefault("DJANGO_SETTINGS_MODULE", "shop.settings")
+app = Celery("old")
+
+@app.task(name="session")
+def session():
+    from orders.functions import session
+    return session()
+"""
+OF_CELERY = """
+network: old
+source: {path: ., celery: shop.celery}
+env: {KEEP: "1"}
+processors:
+  celery: {concurrency: 1}
+"""
+PERSISTENT = ["shop/tasks.plain", "shop/many.plain", "old/celery.session"]
 CLOSED = ["shop/tasks.waiting", "shop/many.waiting", "plain/second.session"]
 
 
@@ -94,7 +113,9 @@ def project(
         "orders/models.py": MODELS,
         "orders/tasks.py": TASKS,
         "orders/functions.py": FUNCTIONS,
+        "shop/celery.py": CELERY,
         "plain.yaml": RECIPE,
+        "old.yaml": OF_CELERY,
         ".env": f"PYTHONPATH={sysconfig.get_path('purelib')}",
     }
     monkeypatch.chdir(write(tmp_path / "project", files))
@@ -103,7 +124,7 @@ def project(
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    made = Cluster(tmp_path / "home", slots=8).start()
+    made = Cluster(tmp_path / "home", slots=9).start()
     yield made
     made.stop()
 
@@ -117,8 +138,8 @@ def test_first_call_after_a_restart_of_the_database_succeeds(
         assert setups == 1
         return int(pid)
 
-    cluster.flowctl("apply", "shop.flow:app", "--wait")
-    cluster.flowctl("apply", "plain.yaml", "--wait")
+    for place in ("shop.flow:app", "plain.yaml", "old.yaml"):
+        cluster.flowctl("apply", place)
     before = {socket: session(socket) for socket in PERSISTENT + CLOSED}
     assert session(PERSISTENT[0]) == before[PERSISTENT[0]]
     assert all(session(socket) != before[socket] for socket in CLOSED)

@@ -19,6 +19,7 @@ from tests.django_tasks_project import files
 from tests.environments import BUILD, environment
 from tests.needs import need
 from tests.projects import write
+from tests.servers.postgres import PostgresServer
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
@@ -43,7 +44,10 @@ def programs_of(package: str) -> Path:
 
 @pytest.fixture(params=PACKAGES)
 def cluster(
-    request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    request: pytest.FixtureRequest,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    postgres_server: PostgresServer,
 ) -> Iterator[Cluster]:
     """A cluster whose commands run in the project, with its environment activated."""
     urls: dict[str, Any] = {}
@@ -51,13 +55,15 @@ def cluster(
         urls["state"] = request.getfixturevalue("postgres_empty_url")
         urls["broker"] = request.getfixturevalue("rabbit_server").url
     path = f"{programs_of(request.param)}:{os.environ['PATH']}"
-    monkeypatch.chdir(write(tmp_path / "project", files(request.param)))
+    monkeypatch.chdir(write(tmp_path / "project", files(request.param, postgres_server.url)))
     made = Cluster(tmp_path / "home", env={"PATH": path}, **urls).start()
     yield made
     made.stop()
 
 
-def test_tasks_are_calls_with_results(cluster: Cluster, tmp_path: Path) -> None:
+def test_tasks_are_calls_with_results(
+    cluster: Cluster, tmp_path: Path, postgres_server: PostgresServer
+) -> None:
     cluster.flowctl("apply", "shop.yaml", "--wait")
     done = subprocess.run(
         ["python", "sender.py", ROOT, tmp_path],
@@ -72,6 +78,12 @@ def test_tasks_are_calls_with_results(cluster: Cluster, tmp_path: Path) -> None:
     assert value == {"x": 1, "y": 2, "*args": [3], "$django": value["$django"]}
     assert run == [("mail.orders-tasks-mail", ""), ("default.orders-tasks-add", mailed)]
     assert cluster.flowctl("call", "default.orders-tasks-add", "5").strip() == "5"
+
+    if cluster.settings.state.startswith("sqlite"):
+        before = cluster.flowctl("call", "default.orders-tasks-session", "null")
+        postgres_server.stop()
+        postgres_server.start()
+        assert cluster.flowctl("call", "default.orders-tasks-session", "null") != before
 
     settings = Path("shop/settings.py")
     settings.write_text('INSTALLED_APPS = ["orders"]')
