@@ -88,4 +88,4 @@ def test_tasks_are_calls_with_results(
     settings = Path("shop/settings.py")
     settings.write_text('INSTALLED_APPS = ["orders"]')
     refused = cluster.invoke("plan", "--django", "shop.settings")
-    assert "does not send its tasks to flowctl: set TASKS" in refused.stderr
+    assert "does not send its tasks to flowctl\ntry: set TASKS" in refused.stderr
