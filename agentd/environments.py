@@ -101,6 +101,8 @@ def build(
         needs = CodePackages(spec.source, code, cache, log)
         if spec.container.image:
             return _build_container(assignment, code, needs, settings, log, clock)
+        if spec.interpreter:
+            return _existing(spec.interpreter, code, cache, log)
         return _build(spec, code, needs, settings, log, clock)
     except OSError as error:
         raise log.fail(f"the environment cannot be built: {error}") from error
@@ -187,6 +189,19 @@ def unused_images(
         if record.stem in kept or record.stat().st_mtime >= before
     }
     return images.remove_unused(cache, needed, before, is_dry_run=not is_removal)
+
+
+def _existing(python: str, code: Code, cache: Path, log: BuildLog) -> BuiltEnvironment:
+    """Return the environment of an interpreter that a recipe names; only executors may run that."""
+    if not (Path(python).is_file() and os.access(python, os.X_OK)):
+        remedy = "correct `python`, or run the processor on another `host`"
+        raise log.fail(f"this host has no interpreter {python}", remedy=remedy)
+    key = _digest(msgspec.json.encode((code.identity, python)))
+    _record(cache, key, _UsageRecord("", code.checkout, code.mirror))
+    log.write(f"ready: {_describe(code, python)}")
+    return BuiltEnvironment(
+        python=python, paths=code.paths, commit=code.commit, key=key, note=code.note
+    )
 
 
 def _build(

@@ -331,7 +331,7 @@ def _context(assignment: Assignment, identity: Identity) -> ProcessorContext:
     setup = setup_of(assignment, identity)
     return ProcessorContext(
         sources=identity.paths,
-        packages=packages_of(identity.python, [own_interpreter().path]),
+        packages=packages_of(identity.python, [own_interpreter().path, sys.executable]),
         environment=executor_variables(assignment, identity.secret_keys).values,
         folder=setup["cwd"] or str(scratch_of(identity)),
         program=setup["module"] or "processor",

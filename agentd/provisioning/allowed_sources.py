@@ -125,6 +125,7 @@ def sources(spec: ProcessorSpec) -> Iterator[str]:
         program = source.command[0] if source.command else ""
         is_file = "/" in program
         yield str(Path(source.path or "/", program)) if is_file else f"command:{program}"
+    yield from filter(None, [spec.interpreter])
     texts = packages(spec.requirements)
     yield from (
         _requirement(text) for text in texts if not (source.has_checkout and relative_path(text))

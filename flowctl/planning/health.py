@@ -162,7 +162,8 @@ def progress(processor: Processor) -> Progress:
     state = "in error" if processor.status is ProcessorStatus.ERROR else processor.status
     if state is ProcessorStatus.RUNNING and not running:
         state = ProcessorStatus.STARTING  # its agent replaces the workers
-    sentence = f"{name} is {state}, concurrency {running} of {desired}{error}"
+    size = f", concurrency {running} of {desired}" if desired else ""  # none: it scales from zero
+    sentence = f"{name} is {state}{size}{error}"
     return Progress(serves and exact, sentence, bool(error))
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import signal
+import site
 import sys
 import traceback
 from importlib import import_module
@@ -25,8 +26,8 @@ TIME_LIMIT = 300
 
 def main(framework: str, target: str, report_file: str) -> NoReturn:
     """Write the fields of `probes.Report` to a file, and end the process."""
-    standard = os.path.dirname(os.__file__)
-    installed = [path for path in sys.path if "-packages" in path or not path.startswith(standard)]
+    named = filter(None, [*os.environ.get("PYTHONPATH", "").split(os.pathsep), site.USER_SITE])
+    added = [path for path in map(os.path.abspath, named) if path in sys.path]
     sys.path[:0] = [os.getcwd(), *filter(os.path.isdir, [os.path.abspath("src")])]
     sys.argv[:] = [target]
     variables, opened = _watch_variables(), _watch_files()
@@ -48,7 +49,8 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
     report["modules"] = [os.path.realpath(file) for file in modules if isinstance(file, str)]
     report["opened"] = [os.path.realpath(file) for file in [*opened] if os.path.isfile(file)]
     report["variables"] = sorted(variables)
-    report["packages"] = [path for path in installed if os.path.isdir(path)]
+    report["packages"] = [path for path in added if os.path.isdir(path)]
+    report["interpreter"] = sys.executable
     with open(report_file, "w", encoding="utf-8", errors="replace") as stream:
         json.dump(report, stream, ensure_ascii=False)
     os._exit(0)  # modules may have started threads

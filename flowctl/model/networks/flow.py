@@ -308,7 +308,8 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     python: Annotated[
         str,
         RecipeKey(
-            "Version of Python, such as 3.12; the host must have it.",
+            "Version of Python, such as 3.12, or the path of an interpreter that has the packages; "
+            "the host must have it.",
             "python",
             "that of the agent, if requires-python of the project allows it",
         ),
@@ -359,12 +360,18 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         return self.secrets().union(*(own.webhook.secrets() for own in self.sockets if own.webhook))
 
     @property
+    def interpreter(self) -> str:
+        """The path in `python`, for which nothing is built; empty if that is a version."""
+        return self.python if self.python.startswith("/") else ""
+
+    @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which agents know all its keys; earlier ones would ignore some."""
         source = self.source
         is_project = source.snapshot or source.dependencies or self.python or self.env_file
         levels = [int(bool(is_project or self.typed)), 2 * (self.calls_per_executor > 1)]
         levels += [2] * (self.type is ProcessorType.APPROVAL or bool(source.application))
+        levels += [2] * bool(self.interpreter)
         return max(levels + [socket.required_level for socket in self.sockets])
 
 

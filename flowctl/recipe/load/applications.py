@@ -175,6 +175,8 @@ class _Merge:
         for socket, keys in sockets.items():
             merged[socket] = self._socket(name, socket, keys, merged.get(socket))
         values = _override(_override(found, self._keys), declared)
+        if "container" in declared and "python" not in declared:
+            values.pop("python", None)  # the image decides
         return values | {"sockets": merged, "source": self._keys.get("source", values["source"])}
 
     def _other_queue(self, name: str, declared: Values) -> Values:

@@ -47,10 +47,7 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
     source = processor.source
     if source.kind is SourceKind.COMMAND:
         _check_command(path, processor, notes)
-    for problem in requirements.problems(processor.requirements, source.kind):
-        notes.add(f"{path}.requirements", problem)
-    if (source.extras or source.groups) and not source.dependencies:
-        notes.add(f"{path}.source.dependencies", "is none, so `extras` and `groups` have no effect")
+    _check_packages(path, processor, notes)
     _check_scale(path, processor, notes)
     _check_retry(path, processor.retry, notes)
     _check_container(path, processor, notes)
@@ -65,6 +62,18 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
             _check_retry(inner, socket.retry, notes)
         if socket.schedule:
             check_schedule(inner, socket.schedule, notes)
+
+
+def _check_packages(path: str, processor: ProcessorSpec, notes: Notes) -> None:
+    source = processor.source
+    for problem in requirements.problems(processor.requirements, source.kind):
+        notes.add(f"{path}.requirements", problem)
+    if (source.extras or source.groups) and not source.dependencies:
+        notes.add(f"{path}.source.dependencies", "is none, so `extras` and `groups` have no effect")
+    if processor.interpreter and (processor.requirements or source.dependencies):
+        key = "`requirements`" if processor.requirements else "the `dependencies` of the source"
+        message = f"{key} cannot be installed for {processor.interpreter}, which is used as it is"
+        notes.add(f"{path}.python", message, "write a version such as 3.12")
 
 
 def _check_command(path: str, processor: ProcessorSpec, notes: Notes) -> None:

@@ -378,8 +378,8 @@ COMMIT = _name(r"[0-9a-f]{40}", "the ID of a commit: 40 hexadecimal digits")
 SNAPSHOT = _name(r"[0-9a-f]{64}", "the ID of a snapshot: 64 hexadecimal digits")
 _CLAUSE = r"(?:[<>=!~]=|[<>]) ?3(?:\.\d{1,3}){1,2}"
 PYTHON = _name(
-    rf"(?:3(?:\.\d{{1,3}}){{1,2}}|{_CLAUSE}(?:, ?{_CLAUSE})*)",
-    "a version such as 3.12, or a range such as >=3.11,<3.14",
+    rf"(?:3(?:\.\d{{1,3}}){{1,2}}|{_CLAUSE}(?:, ?{_CLAUSE})*|/[^\x00-\x1f\x7f]+)",
+    "a version such as 3.12, a range such as >=3.11,<3.14, or an absolute path",
 )
 PACKAGE_PART = _name(r"[A-Za-z0-9][A-Za-z0-9._-]*", "the name of an extra or a group")
 DEPENDENCIES = Plain(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import sys
 from collections.abc import Collection, Iterable
 from contextlib import suppress
 from itertools import islice
@@ -13,7 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from flowctl.errors import FlowError
+from flowctl.errors import FlowError, InvalidInput
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source
 from flowctl.model.networks.secret import SHELL_SECRET
 from flowctl.model.networks.snapshots import MAX_FILES
@@ -56,7 +55,7 @@ class Discovery:
         shell = [name for name in shell_variables.own(os.environ) if name not in given]
         hidden = {*(shell if spec.env_file else ()), *filter(_is_of_flowctl, os.environ)}
         environ = {name: value for name, value in os.environ.items() if name not in hidden} | given
-        report = probe(source, environ)
+        report = probe(source, environ, spec.interpreter)
         root = Path(source.project or source.path).resolve()
         uploaded = _files(str(root), source.exclude)
         self.network = report.description.network
@@ -68,8 +67,7 @@ class Discovery:
             keys, reason = self._in_place(spec, report, reason), ""
         else:
             keys = self._for_copy(spec, root, sorted({*report.opened} - uploaded))
-        if report.python != "{}.{}".format(*sys.version_info) and not spec.container.image:
-            keys["python"] = report.python
+        keys.setdefault("python", report.python)  # agents may run on another version
         looked_up = {*report.variables, *shell_variables.mentioned(str(root), uploaded)}
         if not (spec.env_file or self._is_private):
             self.unset |= looked_up - environ.keys()
@@ -111,7 +109,7 @@ class Discovery:
         return []
 
     def _in_place(self, spec: ProcessorSpec, report: Report, reason: str) -> dict[str, Any]:
-        """Return the keys with which executors use the directory and the packages that the import used."""
+        """Return the keys with which executors use the directory and the interpreter that the import used."""
         source, folder = spec.source, Path(spec.source.project, spec.source.path)
         if reason and not self._is_private:
             self.warnings.append(
@@ -119,12 +117,16 @@ class Discovery:
                 "and only on this host"
             )
         paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
-        paths += [] if spec.requirements or spec.container.image else report.packages
         framework = "celery" if source.celery else "django"
-        return {
-            "source": {"path": str(folder), framework: source.application},
-            **_import_path(paths),
-        }
+        keys: dict[str, Any] = {"source": {"path": str(folder), framework: source.application}}
+        if spec.requirements or spec.container.image:
+            return keys | _import_path(paths)
+        if spec.python and not spec.interpreter:
+            raise InvalidInput(
+                f"python is {spec.python}, but the tasks in {folder} need the packages of {report.interpreter}",
+                remedy="remove `python`, or write the path of an interpreter there",
+            )
+        return keys | _import_path([*paths, *report.packages]) | {"python": report.interpreter}
 
     def _for_copy(self, spec: ProcessorSpec, root: Path, left_out: list[str]) -> dict[str, Any]:
         """Return the keys that replace the files which the import has read, and a copy of the project lacks."""

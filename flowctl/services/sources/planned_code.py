@@ -192,7 +192,7 @@ class PlannedCode:
             or spec.container.image
             or spec.source.dependencies
         )
-        if has_packages or "PYTHONPATH" in spec.env:
+        if has_packages or spec.interpreter or "PYTHONPATH" in spec.env:
             return
         if names := foreign_packages(spec.source.module.partition(":")[0], read, is_own):
             self.warnings.append(

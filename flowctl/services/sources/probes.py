@@ -43,8 +43,10 @@ class Report(Struct, frozen=True, kw_only=True):
 
     description: Description = Description()
     python: str = ""
+    """The version of `interpreter`, such as 3.12."""
+    interpreter: str = ""
     packages: list[str] = []
-    """The import path of the interpreter, without the standard library."""
+    """What PYTHONPATH and the user's own packages add to its import path; executors get neither."""
     variables: list[str] = []
     """The environment variables that were looked up, set or not."""
     modules: list[str] = []
@@ -58,8 +60,8 @@ class Report(Struct, frozen=True, kw_only=True):
     """The module that was not found."""
 
 
-def probe(source: Source, environ: Mapping[str, str]) -> Report:
-    """Return the report of the first interpreter that has the packages of an application.
+def probe(source: Source, environ: Mapping[str, str], interpreter: str = "") -> Report:
+    """Return the report of `interpreter`, or else of the first one that has the packages of an application.
 
     Raises:
         InvalidInput: the application cannot be imported, or has no tasks.
@@ -68,7 +70,10 @@ def probe(source: Source, environ: Mapping[str, str]) -> Report:
     framework = "celery" if source.celery else "django"
     if not folder.is_dir():
         raise InvalidInput(f"there is no folder {folder}", remedy="correct `source`")
-    for python in dict.fromkeys(_interpreters(folder, Path(source.project or folder), framework)):
+    if interpreter and not shutil.which(interpreter):
+        raise InvalidInput(f"there is no interpreter {interpreter}", remedy="correct `python`")
+    known = _interpreters(folder, Path(source.project or folder), framework)
+    for python in dict.fromkeys([interpreter] if interpreter else known):
         report = _run([python, str(_PROGRAM), "discover", framework], source, environ)
         if not (report.missing or report.error or report.refusal):
             return report

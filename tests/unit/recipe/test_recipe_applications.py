@@ -116,3 +116,14 @@ def test_messages_follow_a_task_to_its_new_queue() -> None:
     before = network(f"{SOURCE}\nprocessors:\n  bulk: {{sockets: {{shop.add: {{}}}}}}")
     after = network(SOURCE)
     assert renames(diff(before, after), after) == {"bulk.shop-add": "celery.shop-add"}
+
+
+def test_the_python_of_the_import_yields_to_an_image() -> None:
+    found = processors(f"{SOURCE}\nprocessors: {{mail: {{container: {{image: shop}}}}}}")
+    assert (found["celery"].python, found["mail"].python) == ("3.12", "")
+
+
+def test_nothing_is_installed_for_the_path_of_an_interpreter() -> None:
+    with pytest.raises(RecipeError) as raised:
+        network(f"{SOURCE}\nprocessors: {{mail: {{python: /env/bin/python}}}}")
+    assert "cannot be installed for /env/bin/python" in raised.value.problems[0].message

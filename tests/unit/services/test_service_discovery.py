@@ -6,16 +6,20 @@ import os
 import sys
 import sysconfig
 import venv
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
+from agentd.environments import build
 from flowctl.config import dev_instances
-from flowctl.errors import InvalidInput, RecipeError, Refused
+from flowctl.errors import BuildFailed, InvalidInput, RecipeError, Refused
 from flowctl.recipe.editing.form import Setting, with_settings
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, python_flows, recipes
 from tests.projects import write
+from tests.unit.agentd.test_environments import assignment
 
 pytestmark = pytest.mark.process
 
@@ -103,6 +107,7 @@ def test_queues_tasks_and_variables_are_found(
         "celery": 3
     }
     assert found["urgent"].concurrency == 0
+    assert {item.python for item in found.values()} == {"{}.{}".format(*sys.version_info)}
     file, shell = found["urgent"].env_file
     assert file.path == str(project / ".env")
     assert {"shop_database", "SHOP_KEY", "UNRELATED_TOKEN"} - {*shell.shell} == {"UNRELATED_TOKEN"}
@@ -142,14 +147,44 @@ def test_a_django_project_keeps_its_sqlite_database(project: Path) -> None:
     assert "the database db.sqlite3 is a file of the project" in str(raised.value.problems[0])
 
 
-def test_the_environment_of_the_project_is_used(project: Path) -> None:
+def test_tasks_in_their_directory_run_on_the_interpreter_of_the_import(
+    project: Path, control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
     venv.create(project / ".venv", symlinks=True)
     packages = project / ".venv/lib/python{}.{}/site-packages".format(*sys.version_info)
     write(packages, {"only_here.py": "", "celery.pth": sysconfig.get_path("purelib")})
-    write(project, {"tasks.py": f"import only_here\n{SMALL}"})
-    (found,) = python_flows.read("--celery tasks", is_private=True)
-    assert found.spec.name == "tasks"
-    assert str(packages) in str(found.spec.processors[0].env["PYTHONPATH"])
+    write(project, {"tasks.py": f"import only_here, named\n{SMALL}", "lib/named.py": ""})
+    monkeypatch.setenv("PYTHONPATH", "lib")
+    (plan,) = applying.plan(control, python_flows.read("--celery tasks", is_private=True))
+    applying.carry_out(control, [plan])
+    (processor,) = control.store.flows.processors("tasks")
+    assert processor.spec.env["PYTHONPATH"] == str(project / "lib")
+    deployment = structs.replace(assignment().deployment, network="tasks", processor="celery")
+    (work,) = control.store.fleet.assignments_of([deployment])
+    python = build(work, settings=control.settings).python
+    assert python == str(project / ".venv/bin/python")
+    export = recipes.read("-", stdin=recipes.export(control, "tasks").encode())
+    assert export[0].spec.processors[0].python == python
+
+    with pytest.raises(BuildFailed, match=f'source "{python}" is not allowed'):
+        build(work, settings=replace(control.settings, allowed_sources=(str(project),)))
+    Path(python).unlink()
+    with pytest.raises(BuildFailed, match="this host has no interpreter /"):
+        build(work, settings=control.settings)
+
+
+@pytest.mark.parametrize(
+    ("keys", "message"),
+    [
+        ("python: '3.11'", "python is 3.11, but the tasks in .* need the packages of /"),
+        ("python: /no/python", "there is no interpreter /no/python"),
+    ],
+)
+def test_a_python_without_the_packages_is_refused(project: Path, keys: str, message: str) -> None:
+    recipe = f"network: n\nprocessors: {{celery: {{source: {{path: ., celery: tasks}}, {keys}}}}}"
+    write(project, {"tasks.py": SMALL, "r.yaml": recipe})
+    with pytest.raises(InvalidInput, match=message):
+        python_flows.read("r.yaml")
 
 
 def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
@@ -157,8 +192,7 @@ def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
 ) -> None:
     (write(project, {"tasks.py": SMALL}) / "requirements.txt").unlink()
     ((processor,),) = (found.spec.processors for found in python_flows.read("--celery tasks"))
-    assert processor.source.kind == "path"
-    assert sysconfig.get_path("purelib") in str(processor.env["PYTHONPATH"])
+    assert (processor.source.kind, processor.python) == ("path", sys.executable)
 
 
 def test_a_form_may_name_an_application(project: Path, control: Control) -> None:

@@ -9,6 +9,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.errors import TimedOut
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.networks.limits import Scale
 from flowctl.model.states import DeploymentStatus, ProcessorStatus, WorkerStatus
 from flowctl.planning.health import Health
 from flowctl.services.cluster import health
@@ -55,6 +56,10 @@ def test_a_processor_without_running_executors_is_starting(control: Control) -> 
     gone = structs.replace(found, status=ProcessorStatus.RUNNING, deployed_concurrency=slots)
     assert gone.running_concurrency == 0
     assert health.check_desired(gone).sentence == f"parse is starting, concurrency 0 of {slots}"
+    on_demand = structs.replace(found.spec, scale=Scale(min=0, max=2))
+    assert (
+        health.check_desired(structs.replace(gone, spec=on_demand)).sentence == "parse is starting"
+    )
     back = structs.replace(gone, running_concurrency=slots)
     assert (
         health.check_desired(back).sentence == f"parse is running, concurrency {slots} of {slots}"
