@@ -172,7 +172,8 @@ def kill_group(pid: int, token: str) -> bool:
         members = find_group(pid, token)
         if not members:
             return True
-        for member in members:
+        # The executor first: it must not report the death of a child as the outcome of a call.
+        for member in sorted(members, key=lambda member: member != pid):
             _kill(member)
     return not find_group(pid, token)
 
