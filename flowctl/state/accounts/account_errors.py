@@ -34,10 +34,7 @@ def explain_denial(error: Any, place: str) -> StateDenied:
         )
     is_payload = any(re.search(f'"{column}"(?! AS)', query) for column in rule.payloads)
     if is_payload and query.startswith("SELECT"):
-        return PayloadsHidden(
-            f"{user} may not read the inputs and results of calls",
-            remedy=f"an administrator can allow it: flowctl user update {user} --payloads visible",
-        )
+        return PayloadsHidden(found[1], user)
     right = _missing_right(rule, query)
     verb = _VERBS.get(query.partition(" ")[0], "read")
     if not right:

@@ -7,6 +7,7 @@ the server refuses for this reason is repeated with the function, so other accou
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 from flowctl.errors import StateDenied
 
@@ -40,16 +41,24 @@ PARTLY_VISIBLE = {"call": "failure", "canvas": "canvas"}
 class PayloadsHidden(StateDenied):
     """The server refused a query because it reads payloads."""
 
+    def __init__(self, table: str, user: str) -> None:
+        super().__init__(
+            f"{user} may not read the inputs and results of calls",
+            remedy=f"an administrator can allow it: flowctl user update {user} --payloads visible",
+        )
+        self.table = table
 
-def with_visible_parts(sql: str) -> str:
-    """Return a SELECT that reads these columns through their functions; other statements are unchanged.
 
-    >>> with_visible_parts('SELECT "t1"."id", "t1"."failure" FROM "call" AS "t1"')
+def with_visible_parts(sql: str, tables: Iterable[str]) -> str:
+    """Return a SELECT that reads the columns of these tables through their functions; other statements are unchanged.
+
+    >>> with_visible_parts('SELECT "t1"."id", "t1"."failure" FROM "call" AS "t1"', ["call"])
     'SELECT "t1"."id", flowctl_visible_failure("t1"."id") FROM "call" AS "t1"'
     """
     if not sql.startswith(("SELECT", "WITH")):
         return sql
-    for table, column in PARTLY_VISIBLE.items():
+    for table in tables:
+        column = PARTLY_VISIBLE[table]
         for alias in re.findall(rf'"{table}" AS ("\w+")', sql):
             sql = sql.replace(f'{alias}."{column}"', f'flowctl_visible_{column}({alias}."id")')
     return sql

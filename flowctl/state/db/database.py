@@ -20,7 +20,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from flowctl.clock import TOLERANCE, Clock, ClusterClock, SystemClock, time_left
 from flowctl.errors import FlowError, InvalidInput, OutcomeUnknown, SchemaMismatch, StateUnavailable
 from flowctl.forking import FORK_TIMEOUT, ProcessBound, notice
-from flowctl.state.db.account_payloads import PayloadsHidden, with_visible_parts
+from flowctl.state.db.account_payloads import PARTLY_VISIBLE, PayloadsHidden, with_visible_parts
 from flowctl.state.db.drivers import DATABASE_TIMEOUT, Driver, Kind, Mode
 from flowctl.system.backoff import Backoff
 from flowctl.system.polling import poll
@@ -96,7 +96,8 @@ class Database(ProcessBound):
         self._required_schema = required_schema
         self._timer = SystemClock()
         self._clock_due = 0.0
-        self._hides_payloads = False
+        self._partly_hidden: frozenset[str] = frozenset()
+        """The tables of which the server has refused a column with payloads."""
         self.lost_at: float | None = None
         """The monotonic time since which the server is unreachable; None while it answers."""
         self._begin()
@@ -128,8 +129,8 @@ class Database(ProcessBound):
     def execute(self, sql: str, params: Sequence[Any] | None = None) -> Any:
         """Execute a statement in the present unit of work and return its cursor."""
         cursor = self.cursor()
-        if self._hides_payloads:
-            sql = with_visible_parts(sql)
+        if self._partly_hidden:
+            sql = with_visible_parts(sql, self._partly_hidden)
         with representable():
             cursor.execute(sql, tuple(params) if params else ())
         return cursor
@@ -281,8 +282,9 @@ class Database(ProcessBound):
         kind = self.driver.understand(error)
         if kind.kind is Kind.SCHEMA:
             raise self._mismatch(session) or kind.error from error
-        if isinstance(kind.error, PayloadsHidden) and not self._hides_payloads:
-            self._hides_payloads = True
+        table = kind.error.table if isinstance(kind.error, PayloadsHidden) else ""
+        if table in PARTLY_VISIBLE and table not in self._partly_hidden:
+            self._partly_hidden |= {table}
             return
         is_lost = kind.kind is Kind.LOST
         self.lost_at = (self.lost_at or self._timer.monotonic()) if is_lost else None
