@@ -101,6 +101,7 @@ def scale_difference(**fields: object) -> dict[str, object]:
 CODE = {"kind": "code", "code": "old"}
 HISTORY = {
     entry("purge", objects="queue/shop.parse.rows"): OPERATORS,
+    entry("approve"): f"approver {OPERATORS}",
     entry("apply", objects="network/shop"): DEVELOPERS,
     entry("add", objects="user/eve"): "admin api",
     entry("scale", scale_difference()): OPERATORS,

@@ -188,7 +188,7 @@ def write_history(store: Store) -> None:
 
 DEVELOPERS = "developer admin api"
 OPERATORS = f"operator {DEVELOPERS}"
-EVERYONE = f"viewer {OPERATORS} agent scheduler"
+EVERYONE = f"viewer approver {OPERATORS} agent scheduler"
 ACTS: dict[Callable[[Store], object], str] = {
     lambda store: store.fleet.snapshot(): EVERYONE,
     lambda store: store.traffic.calls.result("seen"): EVERYONE,

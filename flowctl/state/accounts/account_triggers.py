@@ -266,6 +266,7 @@ $$;
 CREATE OR REPLACE FUNCTION flowctl_is_operation(entry journal, claimed jsonb) RETURNS boolean
 LANGUAGE sql STABLE SET search_path = @schema, pg_temp AS $$
     SELECT entry.action <> ALL ('{apply,update,add,delete,rename}')
+        AND (flowctl_may('send') OR flowctl_may('operate') OR entry.action = ANY ('{approve,reject}'))
         AND (claimed <> '[]' OR entry.version = 0)
         AND (claimed = '[]' OR flowctl_may('operate'))
         AND NOT EXISTS (
