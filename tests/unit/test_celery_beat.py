@@ -56,9 +56,12 @@ def our_times(times: crontab, start: datetime, count: int) -> list[datetime]:
 
 
 def celery_time_after(times: crontab, last: datetime) -> datetime:
-    local = last.astimezone(times.tz)
-    times.app.now = lambda: local
-    return last + times.remaining_estimate(local)
+    """Check repeatedly, as `celery beat` does: a single estimate of Celery 5.3 ignores a change of the clock."""
+    now = last
+    times.app.now = lambda: now.astimezone(times.tz)
+    while (rest := times.remaining_estimate(last.astimezone(times.tz))) > timedelta(0):
+        now += max(rest - timedelta(hours=2), min(rest, timedelta(minutes=5)))
+    return now
 
 
 def some(rng: random.Random, least: int, most: int) -> Any:
@@ -94,7 +97,8 @@ def test_each_day_has_as_many_runs_as_in_celery_when_the_clock_changes(day, minu
     for due in our_times(times, last, 14):
         last = celery_time_after(times, last)
         is_in_gap = (minute, due) == (30, datetime(2030, 3, 31, 1, tzinfo=UTC))
-        assert last - due == timedelta(minutes=30 * is_in_gap)
+        # Celery 5.3 also runs right after the gap; later versions keep the minutes.
+        assert last - due in (timedelta(0), timedelta(minutes=30 * is_in_gap))
 
 
 def test_first_monday_and_sunday_keep_their_meaning() -> None:
@@ -166,7 +170,12 @@ def test_entries_that_need_code_are_checked_by_a_task_and_reported(entry, reason
 
 def sent_ids(app: Celery) -> list[str]:
     found: list[str] = []
-    app.send_task = lambda *_, task_id, **__: found.append(task_id)
+
+    def send_task(*_: Any, task_id: str, **__: Any) -> Any:
+        found.append(task_id)
+        return app.AsyncResult(task_id)
+
+    app.send_task = send_task
     return found
 
 
