@@ -15,6 +15,7 @@ from flowctl.forking import Lock
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.celery.names import name_of, receiver_of, socket_of
 from flowctl.services.control import current_revision
+from flowctl.services.networks.sockets import of_applications
 
 _REFRESH_TIMEOUT = 2.0
 App = TypeVar("App")
@@ -141,17 +142,8 @@ class ApplicationCluster(ABC, Generic[App]):
     def _read(self, known: _Applied | None) -> _Applied:
         control = self.session.control
         # Read first, so that a change in between is noticed the next time.
-        revision, flows = current_revision(control), control.store.flows
+        revision = current_revision(control)
         until = control.clock.monotonic() + FRESH
         if known and known.revision == revision:
             return known._replace(until=until)
-        own = {
-            (p.network, p.name)
-            for p in flows.processors()
-            if getattr(p.spec.source, self.framework)
-        }
-        networks = {
-            network: {s.name: s for s in flows.sockets(network) if (network, s.processor) in own}
-            for network in {network for network, _ in own}
-        }
-        return _Applied(until, revision, networks)
+        return _Applied(until, revision, of_applications(control, self.framework))

@@ -35,8 +35,7 @@ class DjangoTasks(ApplicationCluster[str]):
         publish(control, socket, [message], delay=task.delay())
         # The task runs in any case; without the entry, `read` finds it when it is on record.
         with suppress(StateDenied, StateUnavailable), within(_ENTRY_TIMEOUT):
-            entries = [django_results.input_entry(message)]
-            control.store.traffic.entries.write(socket.network, entries)
+            django_results.record_input(control, socket.network, message)
         return message.id
 
     def read(self, call_id: str, network: str) -> TaskState | None:

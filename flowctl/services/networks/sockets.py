@@ -84,6 +84,16 @@ def list_sockets(control: Control, network: str = "", processor: str = "") -> li
     return list(control.store.flows.sockets(scope(control, network), processor))
 
 
+def of_applications(control: Control, framework: str) -> dict[str, dict[str, Socket]]:
+    """Return the sockets of the processors whose source has the key `framework`, by network and name."""
+    flows = control.store.flows
+    own = {(p.network, p.name) for p in flows.processors() if getattr(p.spec.source, framework)}
+    return {
+        network: {s.name: s for s in flows.sockets(network) if (network, s.processor) in own}
+        for network in {network for network, _ in own}
+    }
+
+
 def tasks(control: Control, network: str = "") -> list[Task]:
     """Return the tasks of the sockets, except those that no worker has loaded yet."""
     return [socket.task for socket in list_sockets(control, network) if socket.task]
