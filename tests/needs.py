@@ -11,7 +11,7 @@ WITH_DJANGO_TASKS = (
     "django.api",
     "django.backend",
     "django.results",
-    "django_runner",
+    "django_tasks.project",
 )
 """The ends of the modules that cannot be imported here: they need Django 6, or the backport of its tasks."""
 

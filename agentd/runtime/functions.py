@@ -23,7 +23,7 @@ from .wire import Wire
 
 if TYPE_CHECKING:
     from .celery_tasks.application import Application
-    from .django_runner import Project
+    from .django_tasks.project import Project
     from .event_loop import EventLoop
 
 _SOURCE = 64 << 10
@@ -181,7 +181,7 @@ class Python:
             from flowctl.portable.django.loading import load
 
             load(setup["django"])
-            from .django_runner import Project
+            from .django_tasks.project import Project
 
             self._application, self._name = Project(setup, self.sends), setup["django"]
             self.sends.django = self._application

@@ -7,12 +7,11 @@ change a separate page of each index, and a large database would write six times
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterable
 from typing import NewType
 
 from flowctl import clock
-from flowctl.portable.derived_ids import ERA, keyed_id
+from flowctl.portable.derived_ids import ERA, keyed_id, random_digits
 from flowctl.portable.derived_ids import derived_id as derived_id
 from flowctl.portable.derived_ids import descendant_id as descendant_id
 from flowctl.portable.derived_ids import is_id as is_id
@@ -25,7 +24,7 @@ RunId = NewType("RunId", str)
 
 def new_id() -> str:
     """Return a new ID: 32 lower-case hexadecimal digits, random except for the first five."""
-    return f"{clock.era() % 16**ERA:0{ERA}x}{os.urandom(16).hex()[ERA:]}"
+    return f"{clock.era() % 16**ERA:0{ERA}x}{random_digits()[ERA:]}"
 
 
 def alone(call_id: str) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import uuid
 
@@ -18,6 +19,11 @@ def is_id(text: str) -> bool:
     (True, False)
     """
     return len(text) == 32 and set(text) <= set("0123456789abcdef")
+
+
+def random_digits() -> str:
+    """Return random digits in the format of these IDs; `uuid` takes several times as long."""
+    return os.urandom(16).hex()
 
 
 def derived_id(*parts: str) -> str:

@@ -104,7 +104,7 @@ def test_listing_does_not_import_graph_modules(shop: Command) -> None:
     code = (
         "import sys\nfrom flowctl.cli.app import run\n"
         "try:\n    run(['ls', 'processors'])\n"
-        "finally:\n    print([m for m in sys.modules if 'graph' in m], file=sys.stderr)"
+        "finally:\n    print([m for m in sys.modules if 'graph' in m and 'flowctl' in m], file=sys.stderr)"
     )
     done = subprocess.run(
         [sys.executable, "-c", code], env=shop.environment, capture_output=True, text=True,

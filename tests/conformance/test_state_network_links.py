@@ -94,7 +94,7 @@ ROUTER = source(
         (ROUTER, "sort.it", {}, "route of the router is missing"),
         (ROUTER, "sort.it", {"route": "bog"}, 'no route "bog"'),
         (ROUTER, "sort.it", {"route": "big"}, ""),
-        (ROUTER, "price.total", {"kind": PlugKind.REJECT}, "only gates reject"),
+        (ROUTER, "price.total", {"kind": PlugKind.REJECT}, "only gates and approvals reject"),
     ],
 )
 def test_link_source_must_produce_output(

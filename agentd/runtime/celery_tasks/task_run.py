@@ -9,7 +9,7 @@ import sys
 import threading
 from datetime import datetime, timedelta
 from time import perf_counter
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import Any, NoReturn, Protocol
 
 from celery import signals, states
 from celery.app.task import Context
@@ -29,11 +29,19 @@ from .backend import StoredByTask
 from .outbox import Outbox
 from .results import outcome_of, stores_errors
 
-if TYPE_CHECKING:
-    from .application import Application
-
 SOFT_LIMIT = signal.SIGUSR1
 """As in Celery's pool; a signal also ends a system call."""
+
+
+class Owner(Protocol):
+    """What a task uses of the application in its executor."""
+
+    app: Any
+    prefix: str
+    frame_cap: int
+    has_backend: bool
+    has_signal: bool
+    may_exit: bool
 
 
 class TaskRun:
@@ -41,7 +49,7 @@ class TaskRun:
 
     has_ended = False
 
-    def __init__(self, owner: Application, call: dict[str, Any], request: dict[str, Any]) -> None:
+    def __init__(self, owner: Owner, call: dict[str, Any], request: dict[str, Any]) -> None:
         self._owner, self._call, self._request = owner, call, request
         self.outbox = Outbox(call, request, owner.prefix)
         self.stored = StoredByTask(call, request["id"], self.outbox.flush)

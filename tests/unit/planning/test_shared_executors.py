@@ -65,7 +65,8 @@ def test_changed_concurrency(concurrency: int, present: int, expected: dict[str,
 
 
 @pytest.mark.parametrize(
-    ("ready", "busy", "expected"), [(0, 0, 0), (1, 0, 500), (600, 500, 1000), (9000, 0, 1200)]
+    ("ready", "busy", "expected"),
+    [(0, 0, 0), (1, 0, 500), (600, 0, 1000), (100, 500, 1000), (9000, 0, 1200)],
 )
 def test_autoscaling_adds_whole_executors(ready: int, busy: int, expected: int) -> None:
     demand = Demand(ready=ready, busy=busy, calls_per_executor=500)

@@ -15,11 +15,11 @@ from flowctl.portable.django import results
 from flowctl.portable.django.api import base, normalize_json, signals
 from flowctl.portable.django.messages import Attempt, Enqueued, TaskState
 
-from .celery_tasks.outbox import Outbox
-from .failures import trace
-from .sends import Sends
-from .tasks import MAKE, Task, describe
-from .values import Fault, Outcome, read_input, write_value
+from ..celery_tasks.outbox import Outbox
+from ..failures import trace
+from ..sends import Sends
+from ..tasks import MAKE, Task, describe
+from ..values import Fault, Outcome, read_input, write_value
 
 
 class Project:
