@@ -5,13 +5,15 @@ It runs in a separate process, which `services/sources/probes.py` starts.
 
 from __future__ import annotations
 
+import builtins
 import json
 import os
+import re
 import signal
 import site
 import sys
 import traceback
-from importlib import import_module
+from importlib import import_module, metadata
 from importlib.util import find_spec
 from typing import Any, Iterator, NoReturn
 
@@ -30,7 +32,7 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
     added = [path for path in map(os.path.abspath, named) if path in sys.path]
     sys.path[:0] = [os.getcwd(), *filter(os.path.isdir, [os.path.abspath("src")])]
     sys.argv[:] = [target]
-    variables, opened = _watch_variables(), _watch_files()
+    variables, opened, imported = _watch_variables(), _watch_files(), _watch_imports()
     report: dict[str, Any] = {"python": "{}.{}".format(*sys.version_info)}
     signal.signal(signal.SIGALRM, _time_out)
     signal.alarm(TIME_LIMIT)
@@ -40,6 +42,7 @@ def main(framework: str, target: str, report_file: str) -> NoReturn:
         else:
             report["description"] = import_module(_DESCRIBERS[framework]).describe(target)
             report["databases"] = list(_sqlite_files())
+            report["distributions"] = list(_distributions(imported))
     except BaseException as error:
         report.update(_failure(error))
     signal.alarm(0)
@@ -107,10 +110,40 @@ def _watch_files() -> set[str]:
     return paths
 
 
+def _watch_imports() -> set[str]:
+    """Return the set that gets the modules that the project imports; what libraries try does not count."""
+    names: set[str] = set()
+    original, folder = builtins.__import__, os.path.join(os.getcwd(), "")
+
+    def watched(name: str, *arguments: Any, **options: Any) -> Any:
+        is_absolute = arguments[3:] == (0,) and isinstance(arguments[0], dict)
+        file = str(arguments[0].get("__file__")) if is_absolute else ""
+        if file.startswith(folder) and "site-packages" not in file:
+            names.add(name)
+        return original(name, *arguments, **options)
+
+    builtins.__import__ = watched
+    return names
+
+
+def _distributions(imported: set[str]) -> Iterator[str]:
+    """Yield the installed packages that have these modules, or Django's applications."""
+    tops = {name.partition(".")[0] for name in (*imported, *_django_setting("INSTALLED_APPS", ()))}
+    for package in metadata.distributions():
+        if tops.intersection(
+            re.findall(r"(?m)^(\w+)(?:/|\.py,|\.\S*so,)", package.read_text("RECORD") or "")
+        ):
+            yield str(package.metadata["Name"])
+
+
+def _django_setting(name: str, default: Any) -> Any:
+    settings = getattr(sys.modules.get("django.conf"), "settings", None)
+    return getattr(settings, name) if settings and settings.configured else default
+
+
 def _sqlite_files() -> Iterator[str]:
     """Yield the SQLite databases of Django whose paths may depend on the directory of the code."""
-    settings = getattr(sys.modules.get("django.conf"), "settings", None)
-    for options in settings.DATABASES.values() if settings and settings.configured else ():
+    for options in _django_setting("DATABASES", {}).values():
         name = str(options.get("NAME") or ":memory:")
         is_given = os.path.isabs(name) and any(name in value for value in os.environ.values())
         is_sqlite = str(options.get("ENGINE")).endswith(("sqlite3", "spatialite"))

@@ -5,9 +5,12 @@ from __future__ import annotations
 import posixpath
 import re
 import tomllib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from itertools import chain
 from pathlib import PurePosixPath
+
+from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput
 from flowctl.model.networks.source import AUTO, Source
@@ -16,6 +19,7 @@ from flowctl.recipe.dependencies.collected import Dependencies, dig, normal
 from flowctl.recipe.dependencies.unlocked import UnlockedReader
 
 _LOCKS = ("uv.lock", "poetry.lock", "pylock.toml")
+_POETRY = ("tool", "poetry")
 Read = Callable[[str], str | None]
 
 
@@ -65,6 +69,34 @@ def read_dependencies(source: Source, read: Read, python: str) -> Dependencies:
             path for path in found.folders if path != posixpath.normpath(f"{folder}/src")
         ]
     return found
+
+
+def optional_parts(
+    source: Source, read: Read, python: str, packages: Iterable[str]
+) -> Iterator[tuple[str, str, list[str]]]:
+    """Yield the key, the name and the needed packages of each extra or group that adds some of `packages`.
+
+    Raises:
+        InvalidInput: as `read_dependencies`.
+    """
+    found = read_dependencies(source, read, python)
+    lacking = set(normal(packages)) - _names(found)
+    with _errors_of(file := pyproject.file_in(found.home)):
+        table = found.table(file)
+        extras = [*dig(table, "project", "optional-dependencies"), *dig(table, *_POETRY, "extras")]
+        groups = [*dig(table, "dependency-groups"), *dig(table, *_POETRY, "group"), "dev"]
+    for key, names in (("extras", extras), ("groups", sorted(groups, key="dev".__eq__))):
+        for name in names if lacking else ():
+            with suppress(InvalidInput):  # such as `dev`, which has older forms and may not exist
+                more = replace(source, **{key: (*getattr(source, key), name)})
+                if added := lacking & _names(read_dependencies(more, read, python)):
+                    lacking -= added
+                    yield key, name, sorted(added)
+
+
+def _names(found: Dependencies) -> set[str]:
+    lines = chain(found.packages, *found.pinned.values())
+    return set(normal(re.split(r"[^\w.-]", line)[0] for line in lines))
 
 
 def check_workspace(found: Dependencies, outer: str, top: str, member: str) -> None:

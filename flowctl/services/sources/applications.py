@@ -6,6 +6,7 @@ import os
 import re
 from collections.abc import Collection, Iterable
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -16,7 +17,7 @@ from flowctl.errors import FlowError, InvalidInput
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, Source
 from flowctl.model.networks.secret import SHELL_SECRET
 from flowctl.model.networks.snapshots import MAX_FILES
-from flowctl.recipe.dependencies.detect import read_dependencies
+from flowctl.recipe.dependencies.detect import optional_parts, read_dependencies
 from flowctl.recipe.load.applications import Application
 from flowctl.recipe.load.dump import recipe_values
 from flowctl.recipe.load.validate import from_values
@@ -67,6 +68,7 @@ class Discovery:
             keys, reason = self._in_place(spec, report, reason), ""
         else:
             keys = self._for_copy(spec, root, sorted({*report.opened} - uploaded))
+            keys |= {} if spec.container.image else self._with_parts(spec, report)
         keys.setdefault("python", report.python)  # agents may run on another version
         looked_up = {*report.variables, *shell_variables.mentioned(str(root), uploaded)}
         if not (spec.env_file or self._is_private):
@@ -117,8 +119,7 @@ class Discovery:
                 "and only on this host"
             )
         paths = [*map(str, filter(Path.is_dir, [folder / "src"]))]
-        framework = "celery" if source.celery else "django"
-        keys: dict[str, Any] = {"source": {"path": str(folder), framework: source.application}}
+        keys: dict[str, Any] = {"source": {"path": str(folder), **_named(source)}}
         if spec.requirements or spec.container.image:
             return keys | _import_path(paths)
         if spec.python and not spec.interpreter:
@@ -149,14 +150,41 @@ class Discovery:
             **_import_path(os.path.relpath(start / path, start) for path in inner),
         }
 
+    def _with_parts(self, spec: ProcessorSpec, report: Report) -> dict[str, Any]:
+        """Return the source with the extras and groups that the import needs; a recipe only gets warnings."""
+        source, parts = spec.source, dict[str, list[str]]()
+        with suppress(FlowError, OSError):  # the plan reports it
+            found = optional_parts(
+                source, partial(_read, source), report.python, report.distributions
+            )
+            for key, name, packages in found if source.dependencies else ():
+                parts.setdefault(key, []).append(name)
+                action = (
+                    "hosts install that too"
+                    if self._may_choose
+                    else f"add `{key}: [{name}]` to the source"
+                )
+                self.warnings.append(printable(
+                    f"{source.application} imports {first_of(packages)} of the {key[:-1]} {name}: {action}"
+                ))  # fmt: skip
+        if not (parts and self._may_choose):
+            return {}
+        inner = {"path": source.path} if source.path else {}
+        return {"source": {"project": source.project, **inner, **_named(source), **parts}}
+
+
+def _named(source: Source) -> dict[str, str]:
+    return {"celery" if source.celery else "django": source.application}
+
+
+def _read(source: Source, path: str) -> str | None:
+    file = Path(source.project, path)
+    return texts.read(file) if file.is_file() else None
+
 
 def _lists_dependencies(source: Source, python: str) -> bool:
-    def read(path: str) -> str | None:
-        file = Path(source.project, path)
-        return texts.read(file) if file.is_file() else None
-
     with suppress(FlowError, OSError):  # the plan reports it
-        return bool(read_dependencies(source, read, python).file)
+        return bool(read_dependencies(source, partial(_read, source), python).file)
     return True
 
 

@@ -50,6 +50,8 @@ class Report(Struct, frozen=True, kw_only=True):
     variables: list[str] = []
     """The environment variables that were looked up, set or not."""
     modules: list[str] = []
+    distributions: list[str] = []
+    """The installed packages that the code of the project imports itself."""
     opened: list[str] = []
     databases: list[str] = []
     """Files of SQLite."""

@@ -195,6 +195,28 @@ def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
     assert (processor.source.kind, processor.python) == ("path", sys.executable)
 
 
+def test_groups_and_extras_that_the_code_imports_are_installed(project: Path) -> None:
+    pyproject = """
+[project]
+dependencies = ["celery"]
+optional-dependencies = {env = ["python-dotenv"], of-celery = ["click"]}
+[dependency-groups]
+dev = ["pytest"]
+unused = ["django"]
+"""
+    recipe = "network: n\nsource: {project: ., celery: tasks, extras: [env]}"
+    code = f"import dotenv, pytest\n{SMALL}"
+    write(project, {"pyproject.toml": pyproject, "tasks.py": code, "r.yaml": recipe})
+    ((processor,),) = (found.spec.processors for found in python_flows.read("--celery tasks"))
+    source = processor.source
+    assert (source.project, source.extras, source.groups) == (str(project), ("env",), ("dev",))
+    (found,) = python_flows.read("r.yaml")
+    assert found.spec.processors[0].source.groups == ()
+    assert [text for text in found.warnings if " imports " in text] == [
+        "tasks imports pytest of the group dev: add `groups: [dev]` to the source"
+    ]
+
+
 def test_a_form_may_name_an_application(project: Path, control: Control) -> None:
     write(project, {"tasks.py": SMALL})
     text = (
