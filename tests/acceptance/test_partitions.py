@@ -128,6 +128,21 @@ def test_callers_of_superseded_calls_get_the_result_of_the_last(
     assert handles[2].id in cluster.flowctl("show", "call", handles[0].id)
 
 
+def test_neither_a_dead_letter_nor_a_replay_supersedes_a_later_value(
+    flow: Flow, cluster: Cluster
+) -> None:
+    old = flow.p.save.send({"document": 2, "text": "old"})
+    assert old.result(60) == "old"
+    failed = flow.p.save.send({"document": 2})
+    until(lambda: failed.status == "failed", "the call has failed")
+    pause(cluster, "p")
+    new = flow.p.save.send({"document": 2, "text": "new"})
+    cluster.flowctl("errors", "retry", failed.id)
+    cluster.flowctl("replay", old.id)
+    cluster.flowctl("resume", "processor", "p")
+    assert (new.result(60), failed.result(60)) == ("new", "new")
+
+
 def test_high_calls_start_first_after_a_resume(flow: Flow, cluster: Cluster) -> None:
     pause(cluster, "p")
     normal = flow.p.sync.send_many([{"account": n} for n in range(3)])

@@ -334,6 +334,21 @@ def test_the_value_sent_last_runs_in_whatever_order_its_queues_are_read(store: S
     assert {store.traffic.calls.get(name).status for name in ("a1", "a2", "b1")} == {"superseded"}
 
 
+def test_a_call_that_is_sent_again_supersedes_only_earlier_ones(store: Store) -> None:
+    line = Line(store, debounce=Debounce(by="key", wait=5))
+    earlier, letters = line.held("b1"), []
+    for name in ("a1", "b2"):
+        line.now += timedelta(seconds=1)
+        letters.append(line.held(name))
+        line.send(name)
+        assert line.take(after=5) == name
+        line.end(name, CallStatus.FAILED)
+    assert store.traffic.retries.reopen(["a1", "b2"]) == 2
+    line.partitions.hold(line.sockets, [line.held("a2"), earlier, *letters], now=line.now)
+    assert line.take(after=5) == "a2 b2"
+    assert {store.traffic.calls.get(name).status for name in ("a1", "b1")} == {"superseded"}
+
+
 @pytest.mark.parametrize(("longest", "last"), [(6, 1), (0, 12)])
 def test_a_busy_partition_runs_after_the_maximum(store: Store, longest: float, last: int) -> None:
     line = Line(store, debounce=Debounce(by="key", wait=5, max=longest))

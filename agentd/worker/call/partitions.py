@@ -41,10 +41,11 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
 
 
 def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:
-    """Return whether debounce applies. A retry would supersede later values; a canvas or a gather needs each call."""
+    """Return whether debounce applies. A repeat would supersede later values; a canvas or gather needs each call."""
     message = call.message
     is_needed = message.canvas or (message.gathers and call.route.gathering)
-    return bool(partition or not path) and message.attempt == 1 and not is_needed
+    is_repeat = message.attempt > 1 or message.replays
+    return bool(partition or not path) and not (is_repeat or is_needed)
 
 
 def add_place(call: ActiveCall, finished: Finished) -> Finished:

@@ -29,9 +29,11 @@ from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
 _WAITS = "reason = 'debounce' AND successor = '' AND socket = {0} AND partition = {1}"
 _SINCE = f"(SELECT since FROM held_call WHERE {_WAITS} ORDER BY seq"
 _ARRIVALS = f"SELECT {{0}}, {{1}}, {_SINCE} LIMIT 1), {_SINCE} DESC LIMIT 1)"
+_RETURNED = "(SELECT MAX(at) FROM event WHERE object = held_call.call_id AND action = 'sent again')"
 _LASTS = (
     "SELECT socket, partition, seq, call_id, limit_name, limit_partition, priority, fair_partition"
-    f" FROM held_call WHERE seq IN (SELECT MAX(seq) FROM held_call WHERE {_WAITS} GROUP BY queue, priority)"
+    f" FROM held_call WHERE seq IN (SELECT MAX(seq) FROM held_call WHERE {_WAITS}"
+    f" GROUP BY queue, priority, {_RETURNED})"
 )
 
 
@@ -68,13 +70,14 @@ def continue_due(
 def _last_calls(database: Database, partitions: Sequence[Row]) -> list[Row]:
     """Return one row of `_LASTS` for each socket and partition, in the order of arrival.
 
-    Each plug and each priority has a queue, and backlogs of several are stored in any order. So among the last
-    calls of these queues, the time of the send decides.
+    Each plug and each priority has a queue, and backlogs of several are stored in any order. Calls that
+    return from the trash or the dead letters arrive behind later ones. So among the last calls of these queues and
+    of each return, the time of the send decides.
     """
     rows = look_up(database, _LASTS, partitions)
-    queues = Counter(row[:2] for row in rows)
+    candidates = Counter(row[:2] for row in rows)
     sent: dict[int, int] = {}
-    if doubted := [row[2] for row in rows if queues[row[:2]] > 1]:
+    if doubted := [row[2] for row in rows if candidates[row[:2]] > 1]:
         read = f"SELECT seq, since, message FROM held_call WHERE {seq_in(database, doubted)}"
         for seq, since, text in database.execute(read).fetchall():
             sent[seq] = _sent_at(database, HeldCallRow.message.python_value(text)) or since
