@@ -154,6 +154,12 @@ class ActiveCall(Struct):
         return self.place is None and self.route.socket.spec.has_partitions
 
     @property
+    def keeps_place(self) -> bool:
+        """Whether a limit counts it, so that it must not end before its function has."""
+        limit = self.route.socket.spec.limit
+        return bool(limit and limit.concurrency)
+
+    @property
     def is_awaited(self) -> bool:
         """Whether its sender or a canvas waits for the outcome."""
         if self.message.reply_to or self.message.canvas:

@@ -60,6 +60,8 @@ class BatchManager(ExecutorManager):
         self._started: dict[int, ActiveCall] = {}
         """The batches that executors have, by the identity of their messages."""
         self._halves: deque[list[ActiveCall]] = deque()
+        self._cancelled: dict[int, MakeOutcome] = {}
+        """The outcomes of cancelled calls that keep their places until their batch ends, by their identity."""
         self._has_taken = False
         self._has_refused = False
         """Whether a call without a batch waits for an executor; it may have a higher priority."""
@@ -148,17 +150,26 @@ class BatchManager(ExecutorManager):
     def cancel(
         self, matches: Callable[[Message], bool], outcome: MakeOutcome = from_cancellation
     ) -> None:
-        """End the calls of batches that match at once; a batch is interrupted when none of its calls is left."""
+        """End the calls of batches that match at once, or with their batch if they have a place in a limit.
+
+        A batch is interrupted when all of its calls are cancelled.
+        """
         self._worker.returned(self.withdraw_batches())
-        ended = [call for call in self._with_members(()) if matches(call.message)]
+        for batch in self._started.values():
+            for call in unfinished(batch):
+                if call.keeps_place and matches(call.message):
+                    self._cancelled.setdefault(id(call), outcome)
+        others = (call for call in self._with_members(()) if id(call) not in self._cancelled)
+        ended = [call for call in others if matches(call.message)]
         for call in ended:
             call.move(CallState.ENDED)
         halves = ([call for call in half if not matches(call.message)] for half in self._halves)
         self._halves = deque(filter(None, halves))
 
         def is_cancelled(message: Message) -> bool:
-            batch = self._started.get(id(message))
-            return not unfinished(batch) if batch else matches(message)
+            if batch := self._started.get(id(message)):
+                return all(id(call) in self._cancelled for call in unfinished(batch))
+            return matches(message)
 
         super().cancel(is_cancelled, outcome)
         if ended:
@@ -210,14 +221,24 @@ class BatchManager(ExecutorManager):
     def _ends_of(self, call: ActiveCall, outcome: CallEnd) -> list[EndedCall]:
         if not self._started.pop(id(call.message), None):
             return [(call, outcome)]
+        cancelled = self._end_cancelled(call)
         ends, halves = divide(call, outcome, self._clock)
         if halves and outcome.failure:
             count, socket = len(call.members), call.route.socket.name
             log.info("halving a batch of %d calls of %s: %s", count, socket, outcome.failure.type)
         self._halves.extendleft(reversed(halves))
-        return ends
+        return cancelled + ends
+
+    def _end_cancelled(self, batch: ActiveCall) -> list[EndedCall]:
+        """End the calls that were cancelled while an executor had this batch."""
+        calls = [call for call in batch.members if id(call) in self._cancelled]
+        for call in calls:
+            call.move(CallState.ENDED)
+        return [(call, self._cancelled.pop(id(call))(call, self._clock)) for call in calls]
 
     def _on_returned(self, calls: Sequence[ActiveCall]) -> None:
         batches = [call for call in calls if self._started.pop(id(call.message), None)]
+        if ended := [end for batch in batches for end in self._end_cancelled(batch)]:
+            self._worker.ended(ended)
         self._halves.extendleft(filter(None, map(unfinished, reversed(batches))))
         self._worker.returned([call for call in calls if not call.members])

@@ -171,7 +171,7 @@ class ConcurrentExecutor:
         """Report these calls, except those under a limit; kill the process when only such calls are left."""
         for name in stuck:
             self._interruptions[name].deadline = inf
-        self._end_interrupted([name for name in stuck if not _is_limited(self._calls[name])])
+        self._end_interrupted([name for name in stuck if not self._calls[name].keeps_place])
         if 0 < len(self._calls) == sum(i.deadline == inf for i in self._interruptions.values()):
             self.process.kill()
 
@@ -247,11 +247,6 @@ def _due(calls: OrderedDict[str, ActiveCall], limit: float) -> float:
     """Return when the first of these calls exceeds its time limit."""
     call = next(iter(calls.values()), None)
     return call.started + (call.time_limit(limit) or inf) if call else inf
-
-
-def _is_limited(call: ActiveCall) -> bool:
-    limit = call.route.socket.spec.limit
-    return bool(limit and limit.concurrency)
 
 
 def _timeout(limit: float, call: ActiveCall, clock: Clock) -> CallEnd:
