@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from flowctl.celery.cluster import CLUSTER
+from flowctl.celery.outages import raise_outage
 from flowctl.errors import Unavailable
 from flowctl.portable.celery.entries import Entry, TaskRecord
 from flowctl.portable.celery.states import RecordBackend
@@ -21,7 +22,10 @@ class Backend(RecordBackend):
 
     def write(self, entry: Entry) -> None:
         """Store an entry."""
-        CLUSTER.session.control.store.traffic.entries.write(CLUSTER.network(self.app), [entry])
+        try:
+            CLUSTER.session.control.store.traffic.entries.write(CLUSTER.network(self.app), [entry])
+        except Unavailable as error:  # the send of a chord begins with this
+            raise_outage(error)
 
     def exception_safe_to_retry(self, exc: Any) -> bool:
         """Return whether `result_backend_always_retry` applies to an error."""

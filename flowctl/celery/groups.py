@@ -9,9 +9,12 @@ from __future__ import annotations
 import threading
 from collections import deque
 from itertools import groupby
-from typing import Any
+from typing import Any, NamedTuple
 
+from flowctl.celery.call_ids import with_claimed_ids
 from flowctl.celery.cluster import CLUSTER
+from flowctl.celery.outages import raise_outage
+from flowctl.errors import Unavailable
 from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Socket
 from flowctl.services.calls.publishing import publish
@@ -20,13 +23,23 @@ _SAME_DELAY = 0.05
 """Seconds by which the delays of a batch may differ; all get the longest."""
 
 
+class Send(NamedTuple):
+    """A task of a group."""
+
+    socket: Socket
+    message: Message
+    """Its ID is empty if it must be claimed."""
+    delay: float
+    task_id: str
+
+
 class GroupSender:
     """Replaces `release` of a connection until that is called."""
 
     def __init__(self, connection: Any, app: Any) -> None:
         self._connection, self._app = connection, app
         self._release, connection.release = connection.release, self
-        self._waiting: deque[tuple[Socket, Message, float]] = deque()
+        self._waiting: deque[Send] = deque()
         self._arrived, self._is_complete = threading.Event(), False
         self._error: BaseException | None = None
         self._thread = threading.Thread(target=self._run, name="flowctl-group", daemon=True)
@@ -40,11 +53,11 @@ class GroupSender:
             return release
         return GroupSender(connection, app)
 
-    def add(self, socket: Socket, message: Message, delay: float) -> None:
+    def add(self, send: Send) -> None:
         """Publish a message soon; raises the error of an earlier one."""
         if error := self._error:
             raise error
-        self._waiting.append((socket, message, delay))
+        self._waiting.append(send)
         if not self._arrived.is_set():
             self._arrived.set()
 
@@ -55,6 +68,8 @@ class GroupSender:
             self._is_complete = True
             self._arrived.set()
             self._thread.join()
+            if isinstance(self._error, Unavailable):
+                raise_outage(self._error)
             if self._error:
                 raise self._error
         except BaseException:
@@ -82,10 +97,12 @@ class GroupSender:
         except Exception as error:  # noqa: BLE001 - it is raised in the thread that sends
             self._error = error
 
-    def _publish(self, items: list[tuple[Socket, Message, float]]) -> None:
-        def batch_of(item: tuple[Socket, Message, float]) -> tuple[str, str, float]:
-            return item[0].queue, item[1].priority, -(-item[2] // _SAME_DELAY)
+    def _publish(self, items: list[Send]) -> None:
+        def batch_of(item: Send) -> tuple[str, str, float]:
+            return item.socket.queue, item.message.priority, -(-item.delay // _SAME_DELAY)
 
+        control = CLUSTER.session.control
         for _, batch in groupby(sorted(items, key=batch_of), batch_of):
-            sockets, messages, delays = zip(*batch, strict=True)
-            publish(CLUSTER.session.control, sockets[0], messages, delay=max(delays))
+            (socket, *_), messages, delays, task_ids = zip(*batch, strict=True)
+            made = with_claimed_ids(control, socket, messages, task_ids)
+            publish(control, socket, made, delay=max(delays))

@@ -7,19 +7,23 @@ from contextlib import suppress
 from typing import Any
 
 from celery import _state
+from msgspec import structs
 
+from flowctl.celery.call_ids import unused_call_id, with_claimed_ids
 from flowctl.celery.cluster import CLUSTER
-from flowctl.celery.groups import GroupSender
-from flowctl.errors import Refused
+from flowctl.celery.groups import GroupSender, Send
+from flowctl.celery.outages import Unconfirmed, raise_outage
+from flowctl.errors import BrokerUnavailable, Denied, Refused, Unavailable
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Payload, SendOptions
-from flowctl.model.ids import CallId, new_id
+from flowctl.model.ids import CallId
 from flowctl.portable.celery import channel
 from flowctl.portable.celery.messages import CELERY
 from flowctl.portable.celery.names import call_id_of
 from flowctl.portable.celery.publishing import TaskMessage
 from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
+from flowctl.services.control import current_revision
 
 _encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
 
@@ -49,19 +53,41 @@ class Channel(channel.Channel):
                 return tuple(item.name for item in arguments if item.kind.startswith("POSITIONAL"))
         return ()
 
+    def basic_publish(self, message: Any, exchange: str, routing_key: str, **_: Any) -> None:
+        """Send a task or a command; only a single task is sent again after an outage."""
+        try:
+            super().basic_publish(message, exchange, routing_key)
+        except Unavailable as error:
+            client = self.connection.client
+            if "task" not in message["headers"] or isinstance(client.release, GroupSender):
+                raise_outage(error)
+            # A pool gives a connection a new `release` for each send.
+            client.flowctl_outage = client.release, isinstance(error, BrokerUnavailable)
+            raise_outage(error, Unconfirmed)
+
     def send(self, message: TaskMessage, app: Any) -> None:
         """Publish a task; one of a group is confirmed when the group has been sent."""
         control, entry = CLUSTER.session.control, message.value[CELERY]
         socket, delay = CLUSTER.socket(app, message.queue, message.task), message.delay()
         payload = Payload(_encode(message.value).encode(), ARGUMENTS)
         (payload,) = calls.sendable(control, socket.network, [payload], socket.name)
-        root = entry.get("root_id")
+        root, task_id, client = entry.get("root_id"), message.task_id, self.connection.client
         options = SendOptions(priority=message.priority, run_id=call_id_of(root) if root else "")
-        made = Message.first(_call_id(message), payload, options, sent_at=control.clock.now())
-        if "group" in entry and (sender := GroupSender.of(self.connection.client, app)):
-            sender.add(socket, made, delay)
-        else:
+        call_id = unused_call_id(task_id)
+        made = Message.first(call_id or CallId(""), payload, options, sent_at=control.clock.now())
+        if "group" in entry and (sender := GroupSender.of(client, app)):
+            sender.add(Send(socket, made, delay, task_id))
+            return
+        first = vars(client).pop("flowctl_unconfirmed", None)
+        if first and first.body == made.body:  # it may have arrived, and must count once
+            made = structs.replace(first, again=True)
+        elif not call_id:
+            (made,) = with_claimed_ids(control, socket, [made], [task_id])
+        try:
             publish(control, socket, [made], delay=delay)
+        except Unavailable:
+            client.flowctl_unconfirmed = made
+            raise
 
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
         """Answer a command of `app.control` from the state of the cluster."""
@@ -78,16 +104,22 @@ class Channel(channel.Channel):
         return celery_control.answer(control, network, command, revoke)
 
 
-def _call_id(message: TaskMessage) -> CallId:
-    """Return the ID for a task; another one if its own was used before, since Celery would run it again."""
-    call_id = CallId(call_id_of(message.task_id))
-    is_random = message.task_id[14:15] == "4" and call_id == message.task_id.replace("-", "")
-    if is_random or not CLUSTER.session.control.store.traffic.recorder.known_calls([call_id]):
-        return call_id
-    return CallId(new_id())
-
-
 class Transport(channel.Transport):
     """The value of `broker_transport`; `broker_url` is not used."""
 
     Channel = Channel
+    recoverable_connection_errors = (Unconfirmed,)
+
+    def establish_connection(self) -> Any:
+        """Check the server whose outage a send has met: kombu makes the pauses of `retry_policy` only between these."""
+        release, is_broker = vars(self.client).get("flowctl_outage", (None, False))
+        if release == self.client.release:
+            try:
+                with suppress(Denied):  # it has answered
+                    control = CLUSTER.session.control
+                    control.broker.depth(["flowctl.probe"]) if is_broker else current_revision(
+                        control
+                    )
+            except Unavailable as error:
+                raise_outage(error, Unconfirmed)
+        return super().establish_connection()

@@ -19,12 +19,15 @@ from typing import Any
 import celery
 import pytest
 from celery import Celery, exceptions, group
+from kombu.exceptions import OperationalError
 
 from flowctl.celery.cluster import CLUSTER
-from flowctl.errors import NotFound, PublishFailed, Refused
+from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, Refused
 from flowctl.model.calls.calls import Call
 from flowctl.model.states import TERMINAL
-from flowctl.portable.celery.names import call_id_of
+from flowctl.portable.celery.entries import sends_id
+from flowctl.portable.celery.names import call_id_of, own_call_id, task_id_of
+from flowctl.services.calls.publishing import publish
 from tests.cluster import TIMEOUT, Cluster, until
 
 pytestmark = pytest.mark.process
@@ -141,7 +144,7 @@ def test_the_request_has_the_options_of_the_sender(tasks: Any) -> None:
     delivery = {"exchange": "media", "routing_key": "image.#", "priority": 9, "redelivered": False}
     expected = ("own-1", "own-1", 7, {"tenant": 7}, delivery, False, 0)
     assert result.get(TIMEOUT) == dict(zip(names, expected, strict=True))
-    assert ended("own-1").socket == "threads.routed"
+    assert ended(tasks.routed.delay().id).socket == "threads.routed"
 
 
 def test_numbers_become_priorities(tasks: Any) -> None:
@@ -152,11 +155,73 @@ def test_numbers_become_priorities(tasks: Any) -> None:
         assert timer.message.priority == priority
 
 
-def test_a_task_id_that_was_used_runs_again(tasks: Any, tmp_path: Path) -> None:
-    for count in (1, 2):
-        tasks.write.apply_async(kwargs={"path": str(tmp_path / "notes")}, task_id="own-2")
-        until(lambda n=count: len(lines(tmp_path / "notes")) == n, "it has run")
-        ended("own-2")
+@pytest.mark.parametrize("kind", ["made by Celery", "text of a UUID", "UUID", "other text"])
+def test_a_task_id_that_is_used_again_has_the_latest_result(tasks: Any, kind: str) -> None:
+    ids = {"text of a UUID": str(uuid.uuid4()), "UUID": uuid.uuid4(), "other text": "own-2"}
+    first = tasks.add.apply_async((1,), task_id=ids.get(kind))
+    assert first.get(TIMEOUT) == 1
+    backend, large = tasks.app.backend, "x" * (2 << 20)
+
+    def latest() -> object:
+        result = backend.get_task_meta(first.id, cache=False)["result"]
+        return type(result) if isinstance(result, Exception) else result
+
+    for arguments, expected in (((2, 0), 2), ((1, ""), TypeError), ((large, ""), large)):
+        tasks.add.apply_async(arguments, task_id=first.id)
+        until(lambda value=expected: latest() == value, "the result is replaced")
+
+
+@pytest.mark.parametrize("task_id", [None, str(uuid.UUID(int=7)), "own-3"])
+def test_each_waiting_send_of_a_task_id_is_a_call(tasks: Any, tmp_path: Path, task_id: Any) -> None:
+    notes, store = tmp_path / "notes", CLUSTER.session.control.store
+    signature = tasks.write.s(path=str(notes))
+    task_id = signature.apply_async((0,), task_id=task_id, countdown=3600).id
+    signature.apply_async((1,), task_id=task_id, countdown=3600)
+    group(signature.clone((n,)).set(task_id=task_id) for n in (2, 3)).delay()
+    until(lambda: sorted(lines(notes)) == ["(2,)", "(3,)"], "both members have run")
+    sends = store.traffic.entries.members("renamed", sends_id(own_call_id("renamed", task_id)))
+    ids = list({call_id_of(task_id), *(send.id.partition("/")[2] for send in sends)})
+
+    def statuses() -> list[str]:
+        return sorted(call.status for call in store.traffic.calls.ended_calls(ids))
+
+    until(lambda: statuses() == ["finished"] * 2, "both are recorded")
+    tasks.app.control.revoke(task_id)
+    until(lambda: statuses() == ["cancelled"] * 2 + ["finished"] * 2, "the others are revoked")
+
+
+def test_a_send_follows_its_retry_policy_in_an_outage(
+    tasks: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    broker, pauses = CLUSTER.session.control.broker, []
+
+    def fail(*_: Any, **__: Any) -> None:
+        raise BrokerUnavailable("it is down")
+
+    def lose_confirmation(*arguments: Any, **options: Any) -> None:
+        publish(*arguments, **options)
+        ended(task_id_of(arguments[2][0].id))
+        fail()
+
+    def pause(_error: Exception, seconds: float) -> None:
+        pauses.append(seconds)
+        if len(pauses) == 3:
+            monkeypatch.undo()
+
+    monkeypatch.setattr(broker, "depth", fail)
+    for module in ("transport", "groups"):
+        monkeypatch.setattr(f"flowctl.celery.{module}.publish", fail)
+    for options in ({"retry": False}, {"retry_policy": {"max_retries": 1}}, {"retry": False}):
+        with pytest.raises(OperationalError, match="it is down"):
+            tasks.add.apply_async((1,), **options)
+    with pytest.raises(OperationalError, match="it is down"):
+        group([tasks.add.s(1)]).delay()
+    monkeypatch.setattr("flowctl.celery.transport.publish", lose_confirmation)
+    policy = {"max_retries": 5, "interval_start": 0.01, "interval_step": 0.01, "errback": pause}
+    notes = {"path": str(tmp_path / "notes")}
+    tasks.write.apply_async((1,), notes, retry_policy=policy)
+    tasks.write.apply_async((2,), notes).get(TIMEOUT)
+    assert (pauses, lines(tmp_path / "notes")) == ([0, 0.01, 0.02], ["(1,)", "(2,)"])
 
 
 def test_queues_and_exchanges_choose_the_processor(tasks: Any) -> None:

@@ -8,7 +8,7 @@ from flowctl.clock import SystemClock
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
-from flowctl.portable.celery.entries import DELETED, SIZED, Entry, chord_id
+from flowctl.portable.celery.entries import DELETED, SIZED, Entry, chord_id, sends_id
 from flowctl.state.store import Store
 from tests.stores import apply, call, finished_commit, outgoing, shop
 
@@ -54,6 +54,16 @@ def test_entries_belong_to_their_network(store: Store) -> None:
     assert states(store, "mail", "a", "b") == {}
     store.renaming.network("shop", "store", [])
     assert states(store, "store", "b") == {"b": "PROGRESS"}
+
+
+def test_only_the_first_send_of_a_task_gets_its_own_call_id(store: Store) -> None:
+    apply(store, shop())
+    store.traffic.recorder.commit([finished_commit("ended")])
+    claim = store.traffic.entries.claim
+    ids = claim("shop", [("a", True), ("a", True), ("ended", True), ("b", False)])
+    ids += claim("shop", [("a", True)]) + claim("mail", [("a", True)])
+    assert (ids[0], len({*ids, "ended", "b"})) == ("a", 8)
+    assert len(store.traffic.entries.members("shop", sends_id("a"))) == 3
 
 
 def test_retention_keeps_the_old_parts_of_a_chord_that_advances(store: Store) -> None:

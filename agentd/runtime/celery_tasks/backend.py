@@ -25,7 +25,8 @@ from flowctl.portable.celery.entries import (
     to_text,
 )
 from flowctl.portable.celery.names import call_id_of
-from flowctl.portable.celery.states import Meta, RecordBackend
+from flowctl.portable.celery.states import RESULT_OF, Meta, RecordBackend
+from flowctl.portable.references import LARGE
 from kombu import serialization
 from kombu.exceptions import EncodeError
 
@@ -99,6 +100,8 @@ class ExecutorBackend(RecordBackend):
         if not (entries or kind):
             return super()._get_task_meta_for(task_id)
         entry = entries[-1] if entries else Entry(call_id)
+        if kind and entry.state == states.SUCCESS:
+            entry = Entry(call_id)
         record = TaskRecord(call_id, "", "", 0, kind, to_text(body, kind), *entry[1:4])
         meta = self._meta(record) or {"status": states.PENDING, "result": None}
         return {**meta, "date_done": self.app.now()}
@@ -109,14 +112,23 @@ class ExecutorBackend(RecordBackend):
     ) -> None:  # fmt: skip
         run = self._run()
         if state == states.SUCCESS and task_id == run.task_id and run.entries is not None:
-            body = self.encode(result)
+            body, call_id = self.encode(result), run.call["id"]
             run.result = self.content_type, body.encode() if isinstance(body, str) else body
-            if run.call["id"] == call_id_of(task_id):  # else readers do not find this call
+            if call_id == call_id_of(task_id):  # else readers do not find this call
                 if self._is_extended or getattr(request, "children", None):
                     meta = self._get_result_meta(None, state, None, request)
-                    self.write(self.entry(run.call["id"], DETAILS, meta))
+                    self.write(self.entry(call_id, DETAILS, meta))
+                return
+            if len(body) > LARGE:
+                meta = self._get_result_meta(None, state, None, request)
+                self._store_meta(task_id, state, {**meta, RESULT_OF: call_id})
                 return
         super()._store_result(task_id, result, state, traceback, request)
+
+    def _replaces_outcome(self, task_id: str, state: str) -> bool:
+        if task_id == (run := self._run()).task_id:
+            return bool(run.call["id"] != call_id_of(task_id))
+        return super()._replaces_outcome(task_id, state)
 
     def add_to_chord(self, group_id: str, _result: Any) -> None:
         """Count a further part; a call that runs again after a crash adds the same ones."""

@@ -17,7 +17,7 @@ from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.naming import nearest
 from flowctl.model.states import CallStatus
-from flowctl.portable.celery.names import call_id_of, receiver_of
+from flowctl.portable.celery.names import own_call_id, receiver_of
 from flowctl.portable.derived_ids import sent_id
 from flowctl.portable.durations import LONGEST_DELAY
 
@@ -59,7 +59,9 @@ def sent_calls(
         socket = _target(send, network, queues)
         queue = queues[socket]
         call_id = CallId(
-            call_id_of(send.task_id) if send.task_id else sent_id(parent.id, index, queue, send.key)
+            own_call_id(network, send.task_id)
+            if send.task_id
+            else sent_id(parent.id, index, queue, send.key)
         )
         if send.task_id and (call_id == parent.id or call_id in found):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent

@@ -2,6 +2,7 @@
 
 The entry of a task has the ID of its call. A chord has an entry for its size, its body and each finished part,
 whose IDs begin with that of the chord. Their numbers add up to `SIZED` when it is complete.
+A task ID that may be sent more than once has an empty entry for each of its calls, so that `revoke` finds them.
 """
 
 from __future__ import annotations
@@ -58,6 +59,11 @@ class TaskRecord(NamedTuple):
 def chord_id(group_id: str) -> str:
     """Return the ID of the chord whose header is a group."""
     return f"chord-{call_id_of(group_id)}"
+
+
+def sends_id(own_call: str) -> str:
+    """Return what precedes the slash and the call in the entries for the sends of a task."""
+    return f"sent-{own_call}"
 
 
 def to_text(body: bytes | str, content_type: str) -> str:

@@ -53,13 +53,24 @@ def receiver_of(socket: str, sockets: Container[str]) -> str:
     return other if other in sockets else ""
 
 
-def call_id_of(task_id: str) -> str:
-    """Return the ID of the call of a task: the digits of a UUID, or one derived from any other text.
+def call_id_of(task_id: object) -> str:
+    """Return the ID under which the state of a task is read: the digits of a UUID, or one derived from any other text.
 
     >>> call_id_of("d9078da5-9915-40a0-bfa1-392c7bde42ed")
     'd9078da5991540a0bfa1392c7bde42ed'
     """
-    return task_id.replace("-", "") if _UUID.fullmatch(task_id) else derived_id("celery", task_id)
+    text = str(task_id)
+    return text.replace("-", "") if _UUID.fullmatch(text) else derived_id("celery", text)
+
+
+def own_call_id(network: str, task_id: str) -> str:
+    """Return the ID that one call of a task may have; each network has its own for a text that is no UUID.
+
+    >>> own_call_id("shop", "daily") in (own_call_id("mail", "daily"), call_id_of("daily"))
+    False
+    """
+    is_uuid = _UUID.fullmatch(task_id)
+    return task_id.replace("-", "") if is_uuid else derived_id("celery", network, task_id)
 
 
 def task_id_of(call_id: str) -> str:

@@ -18,6 +18,7 @@ from flowctl.portable.durations import to_delay
 
 JSON = "application/json"
 _PROPERTIES = ("app_id", "message_id", "timestamp", "type", "user_id")
+_IDS, _TEXT = ("id", "root_id", "parent_id", "group"), (str, type(None))
 REDIS_OPTIONS = ("priority_steps", "queue_order_strategy")
 _SHORT = 4096
 """Characters of a body whose `argsrepr` is omitted if it follows from the arguments."""
@@ -96,6 +97,9 @@ def task_message(
 ) -> TaskMessage:
     """Return the task in a message of protocol 2, as `Channel.prepare_message` returns it."""
     headers, properties = message["headers"], message["properties"]
+    for name in _IDS:
+        if not isinstance(headers.get(name), _TEXT):  # such as a `uuid.UUID`
+            headers[name] = str(headers[name])
     entry, number = pack_headers(headers), properties["priority"]
     delivery = {**properties["delivery_info"], "priority": number}
     entry["delivery"] = {name: value for name, value in delivery.items() if value not in (None, "")}
@@ -106,7 +110,7 @@ def task_message(
     priority = priority_in(app, number)
     eta = time_of(headers["eta"], app) if headers.get("eta") else None
     value = _input(message, entry, parameters)
-    return TaskMessage(headers["task"], str(headers["id"]), queue, value, priority, eta)
+    return TaskMessage(headers["task"], headers["id"], queue, value, priority, eta)
 
 
 def _input(

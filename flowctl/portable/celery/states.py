@@ -38,6 +38,8 @@ Meta = Dict[str, Any]
 _PORTION = 500
 """Tasks in one query."""
 _SHORTEST_PAUSE, _LONGEST_PAUSE = 0.0005, 0.2
+STORED_AT, RESULT_OF = "$at", "$result_of"
+"""Keys of a stored state: the time from which it replaces the outcome of the task's own call; the call with its value."""
 _REVOKED = ("cancelled", "expired", "purged", "removed", "superseded")
 
 
@@ -116,8 +118,16 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         self, task_id: str, result: Any, state: str, traceback: Any = None, request: Any = None,
         **_options: Any,
     ) -> None:  # fmt: skip
-        meta = self._get_result_meta(result, state, traceback, request)
+        self._store_meta(task_id, state, self._get_result_meta(result, state, traceback, request))
+
+    def _store_meta(self, task_id: str, state: str, meta: Meta) -> None:
+        if self._replaces_outcome(task_id, state):
+            meta[STORED_AT] = time.time()
         self.write(self.entry(call_id_of(task_id), state, meta))
+
+    def _replaces_outcome(self, _task_id: str, state: str) -> bool:
+        """Return whether a state that is stored now prevails over an earlier outcome of the task's own call."""
+        return state in states.READY_STATES
 
     def _forget(self, task_id: str) -> None:
         call_id = call_id_of(task_id)
@@ -137,8 +147,12 @@ class RecordBackend(BaseBackend):  # type: ignore[misc]
         if record.state == FORGOTTEN:
             return None
         stored = self.value(record.body, record.content_type) if record.state else {}
-        has_value = record.result_type and record.result != NO_RESULT.decode()
-        if has_value and record.state != states.SUCCESS:
+        if stored.pop(STORED_AT, 0) * 1e6 > record.finished_at:
+            record = record._replace(result_type="", error="")
+        if call_id := stored.pop(RESULT_OF, None):
+            for other in self.read([call_id]):
+                stored["result"] = self.value(other.result, other.result_type)
+        if record.result_type and record.result != NO_RESULT.decode():
             details = stored if record.state == DETAILS else {}
             state, result = states.SUCCESS, self.value(record.result, record.result_type)
         elif record.error and record.state not in states.READY_STATES:

@@ -16,7 +16,8 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, CallStatus, DeploymentStatus, Desired
-from flowctl.portable.celery.names import OTHER_TASKS, call_id_of, task_id_of
+from flowctl.portable.celery.entries import sends_id
+from flowctl.portable.celery.names import OTHER_TASKS, call_id_of, own_call_id, task_id_of
 from flowctl.services.control import Control
 
 _SILENCE = timedelta(seconds=30)
@@ -56,7 +57,8 @@ def answer(
     method, arguments = str(command["method"]), dict(command.get("arguments") or {})
     if method == "revoke":
         for task_id in _as_list(arguments["task_id"]):
-            revoke(CallId(call_id_of(str(task_id))), bool(arguments.get("terminate")))
+            for call_id in _open_calls(control, network, str(task_id)):
+                revoke(call_id, bool(arguments.get("terminate")))
     elif method not in _REPLIES:
         instead = _INSTEAD.get(method, "see `flowctl status`")
         raise Refused(f'flowctl\'s workers have no command "{method}"; {instead}')
@@ -68,6 +70,15 @@ def answer(
         for name, deployment in _serving(control, network).items()
         if (not names or name in names) and fnmatch(name, pattern)
     }
+
+
+def _open_calls(control: Control, network: str, task_id: str) -> list[CallId]:
+    """Return the calls that a task has or may get, except those that have ended."""
+    own, traffic = own_call_id(network, task_id), control.store.traffic
+    sends = traffic.entries.members(network, sends_id(own))
+    ids = {own, *(send.id.partition("/")[2] for send in sends)}
+    ended = {call.id for call in traffic.calls.ended_calls(list(ids))}
+    return [CallId(id_) for id_ in sorted(ids - ended)]
 
 
 def _as_list(value: Any) -> list[Any]:

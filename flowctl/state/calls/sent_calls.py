@@ -5,16 +5,18 @@ So they count in their run at once, and a key that is on record is not sent a se
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from msgspec import structs
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Finished
 from flowctl.model.ids import CallId, descendant_id
+from flowctl.portable.celery.entries import Entry, sends_id
 from flowctl.state.calls.call_rows import FIRST, write_calls
-from flowctl.state.db.bulk_sql import look_up
+from flowctl.state.db.bulk_sql import look_up, upsert
 from flowctl.state.db.database import Database
+from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import update
 from flowctl.state.db.traffic_tables import CallRow
 
@@ -59,3 +61,12 @@ def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> N
     )
     new = set(ids.values())
     write_calls(database, [call for call in sender.sent if call.id in new], FIRST)
+    note_sends(database, sender.call.network, ids.items())
+
+
+def note_sends(database: Database, network: str, calls: Iterable[tuple[str, str]]) -> set[str]:
+    """Store which calls Celery tasks have, given by `own_call_id` and call; return the new entries."""
+    now = micros(database.clock.now())
+    rows = [(network, *Entry(f"{sends_id(own)}/{id_}"), now) for own, id_ in sorted(calls)]
+    columns = "network", *Entry._fields, "at"
+    return upsert(database, "task_entry", columns, rows, "ON CONFLICT DO NOTHING")

@@ -9,6 +9,7 @@ from datetime import datetime
 from peewee import SQL, fn
 
 from flowctl.model.calls.commits import Committed, Finished
+from flowctl.model.ids import CallId, new_id
 from flowctl.model.states import TERMINAL
 from flowctl.portable.celery.entries import (
     CHORD_ID_LENGTH,
@@ -16,10 +17,12 @@ from flowctl.portable.celery.entries import (
     SIZED,
     Entry,
     TaskRecord,
+    sends_id,
     to_text,
 )
 from flowctl.state.calls.call_rows import FIRST, write_calls
 from flowctl.state.calls.outbox import put
+from flowctl.state.calls.sent_calls import note_sends
 from flowctl.state.db.bulk_sql import insert_rows, look_up, upsert
 from flowctl.state.db.database import (
     Database,
@@ -42,10 +45,14 @@ _ENDED = ", ".join(f"'{status}'" for status in sorted(TERMINAL))
 _RECORD = f"""SELECT {{0}} AS id, call.status, call.error, call.finished_at, result.content_type AS result_type,
     result.body AS result, entry.state, entry.content_type, entry.body
 FROM (SELECT 1) AS one
-LEFT JOIN call ON call.id = {{0}} AND call.status IN ({_ENDED}) AND {{2}} IN ('', call.network)
+LEFT JOIN call ON call.id = {{0}} AND call.status IN ({_ENDED})
+    AND (call.network = {{1}} OR {{2}} = '' AND call.network NOT IN (SELECT name FROM network))
 LEFT JOIN result ON result.call_id = call.id
 LEFT JOIN task_entry AS entry ON entry.network = {{1}} AND entry.id = {{0}}
 WHERE call.id IS NOT NULL OR entry.id IS NOT NULL"""
+_USED = """SELECT {0} AS id WHERE EXISTS (SELECT 1 FROM call WHERE id = {0})
+    OR EXISTS (SELECT 1 FROM timer WHERE message_id = {0})
+    OR EXISTS (SELECT 1 FROM task_entry WHERE network IN (SELECT name FROM network) AND id = {1})"""
 
 
 class TaskEntries(Repository):
@@ -69,7 +76,7 @@ class TaskEntries(Repository):
 
     @reading
     def members(self, network: str, chord: str) -> list[Entry]:
-        """Return the members of a chord, sorted by ID."""
+        """Return the members of a chord, or the sends of a task, sorted by ID."""
         row = TaskEntryRow
         where = row.network == network, row.id > f"{chord}/", row.id < f"{chord}0"
         rows = select(self.database, columns(row, Entry._fields), *where, order=[row.id])
@@ -79,6 +86,23 @@ class TaskEntries(Repository):
     def write(self, network: str, entries: Sequence[Entry]) -> None:
         """Store or delete entries; members of chords are stored and counted only once."""
         _write(self.database, network, entries)
+
+    @idempotent_writing
+    def claim(self, network: str, sends: Sequence[tuple[str, bool]]) -> list[CallId]:
+        """Note sends of tasks, and return the IDs of their calls.
+
+        Each is given by the `own_call_id` of its task, and whether it may have that if no call had it before.
+        """
+        keys = {own: f"{sends_id(own)}/{own}" for own, may_have in sends if may_have}
+        unused = keys.keys() - {id_ for (id_,) in look_up(self.database, _USED, [*keys.items()])}
+        noted = note_sends(self.database, network, [(own, own) for own in unused])
+        free = {own for own in unused if keys[own] in noted}
+        calls = []
+        for own, _ in sends:
+            calls.append((own, own if own in free else new_id()))
+            free.discard(own)
+        note_sends(self.database, network, [(own, id_) for own, id_ in calls if own != id_])
+        return [CallId(id_) for _, id_ in calls]
 
     def expire(self, before: datetime, network: str = "") -> None:
         """Delete the entries from before a time, except the members of chords that have advanced since."""

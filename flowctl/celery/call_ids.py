@@ -1,0 +1,84 @@
+"""Gives each send a call of its own: Celery runs a task ID as often as it is sent.
+
+An ID that Celery has just made is that of its call, without any query. Celery does not tell these from the IDs that
+an application chooses, so its function for them is wrapped. All others are claimed in the database.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Sequence
+from typing import Any
+
+from celery import canvas
+from celery.app import base
+from kombu.utils.uuid import uuid
+from msgspec.structs import replace
+
+from flowctl.errors import StateDenied
+from flowctl.model.calls.messages import Message
+from flowctl.model.ids import CallId, new_id
+from flowctl.model.networks.flow import Socket
+from flowctl.portable.celery.names import call_id_of, own_call_id
+from flowctl.services.control import Control
+
+_MOST_UNSENT = 50_000
+"""Those of groups, and of the later steps of chains, are never sent from here."""
+_unsent: set[str] = set()
+_sent: deque[str] = deque(maxlen=10_000)
+"""The last new IDs: their calls have no record while they wait."""
+
+
+def _noted_uuid(*arguments: Any) -> str:
+    if len(_unsent) >= _MOST_UNSENT:
+        _unsent.clear()
+    _unsent.add(task_id := uuid(*arguments))
+    return task_id  # type: ignore[no-any-return]
+
+
+base.uuid = canvas.uuid = _noted_uuid
+os.register_at_fork(after_in_child=_unsent.clear)
+
+
+def unused_call_id(task_id: str) -> CallId | None:
+    """Return the ID of the call if Celery has made the task ID in this process, and this is its first send."""
+    try:
+        _unsent.remove(task_id)
+    except KeyError:
+        return None
+    _sent.append(task_id)
+    return CallId(call_id_of(task_id))
+
+
+def with_claimed_ids(
+    control: Control, socket: Socket, messages: Sequence[Message], task_ids: Sequence[str]
+) -> list[Message]:
+    """Return the messages of tasks; those without an ID get one that no other call has."""
+    open_ids = [id_ for id_, message in zip(task_ids, messages, strict=True) if not message.id]
+    if not open_ids:
+        return list(messages)
+    control.may_send(socket.network, socket.name)
+    ids = iter(_claim(control, socket.network, open_ids))
+    return [
+        message
+        if message.id
+        else replace(message, id=(id_ := next(ids)), run_id=message.run_id or id_)
+        for message in messages
+    ]
+
+
+def _claim(control: Control, network: str, task_ids: Sequence[str]) -> list[CallId]:
+    traffic, sent = control.store.traffic, set(_sent)
+    # Tasks send other texts than UUIDs under their own call IDs, without regard to claims.
+    sends = [
+        (own := own_call_id(network, id_), own == call_id_of(id_) and id_ not in sent)
+        for id_ in task_ids
+    ]
+    try:
+        return traffic.entries.claim(network, sends)
+    except StateDenied:  # a caller can neither store entries, nor read those without a call
+        ids = [CallId(call_id_of(task_id)) for task_id in task_ids]
+        used = {*traffic.recorder.known_calls(ids), *map(call_id_of, sent)}
+        _sent.extend(task_ids)
+        return [CallId(new_id()) if id_ in used else id_ for id_ in ids]
