@@ -35,10 +35,14 @@ _CANCELLED = Attempt("", exception_path("cancelled"), "cancelled: a user cancell
 _UNKNOWN_WORKER = "unknown"
 
 
+def input_entry(message: Message) -> Entry:
+    """Return the entry of a task that is enqueued."""
+    return Entry(message.id, "", JSON, message.body.decode(errors="replace"))
+
+
 def record_input(control: Control, network: str, message: Message) -> None:
     """Write the entry of a task that is enqueued."""
-    entry = Entry(message.id, "", JSON, message.body.decode(errors="replace"))
-    control.store.traffic.entries.write(network, [entry])
+    control.store.traffic.entries.write(network, [input_entry(message)])
 
 
 def read(control: Control, network: str, call_id: str) -> TaskState | None:
