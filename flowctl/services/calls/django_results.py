@@ -40,6 +40,11 @@ def input_entry(message: Message) -> Entry:
     return Entry(message.id, "", JSON, message.body.decode(errors="replace"))
 
 
+def record_input(control: Control, network: str, message: Message) -> None:
+    """Write the entry of a task that is enqueued."""
+    control.store.traffic.entries.write(network, [input_entry(message)])
+
+
 def read(control: Control, network: str, call_id: str) -> TaskState | None:
     """Return the state of a task of a network; None if it has neither an entry nor a record."""
     traffic, call = control.store.traffic, None
