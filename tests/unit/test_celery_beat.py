@@ -15,6 +15,8 @@ from celery.beat import BeatLazyFunc, Scheduler, Service
 from celery.schedules import BaseSchedule, crontab, schedstate, schedule
 from celery.signals import beat_init
 
+from agentd.runtime.celery_tasks import results
+from agentd.runtime.celery_tasks.backend import ExecutorBackend
 from flowctl.celery.running_beat import skip_scheduled_entries
 from flowctl.model.networks.schedule import Schedule
 from flowctl.planning.schedule import latest, times_between
@@ -205,6 +207,13 @@ def test_custom_schedule_decides_and_a_repeated_check_sends_the_same_id() -> Non
     with pytest.raises(NotImplementedError):
         check(200, "b")
     assert len(set(sent)) == 2
+
+
+@pytest.mark.parametrize("backend", [None, "disabled", "rpc://", "flowctl://"])
+def test_executors_have_a_backend_for_the_times_of_entries(backend: str | None) -> None:
+    app = Celery("shop", set_as_current=False, backend=backend)
+    assert results.install(app, pytest.fail)
+    assert isinstance(app.backend, ExecutorBackend)
 
 
 class StoredScheduler(Scheduler):

@@ -10,6 +10,7 @@ from typing import Any
 from celery import Task, signals, states
 from celery.app.task import Context
 from celery.exceptions import TaskRevokedError
+from flowctl.portable.celery.beat import other_backend
 from flowctl.portable.celery.entries import CHORD_TASK, FAILURE_TASK, JSON, NO_RESULT
 from flowctl.portable.celery.states import exception_of
 from flowctl.portable.references import LARGE
@@ -24,8 +25,7 @@ def install(app: Any, run: Callable[[], StoredByTask]) -> bool:
     """Give an application flowctl's backend unless it keeps another; return whether it has flowctl's."""
     options = {"base": Task, "bind": True, "ignore_result": True, "shared": False}
     app.task(name=FAILURE_TASK, **options)(_report_failure)
-    name = app.backend_cls or app.conf.result_backend or "flowctl"
-    if not (isinstance(name, str) and name.startswith(("flowctl", "rpc"))):
+    if other_backend(app):
         return False
     app._backend_cache = ExecutorBackend(app, run)  # noqa: SLF001 - that of all threads
     app.task(name=CHORD_TASK, **options)(_join_chord)
