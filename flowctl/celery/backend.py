@@ -23,7 +23,7 @@ class Backend(RecordBackend):
     def write(self, entry: Entry) -> None:
         """Store an entry."""
         try:
-            CLUSTER.session.control.store.traffic.entries.write(CLUSTER.network(self.app), [entry])
+            task_records.write(CLUSTER.session.control, CLUSTER.network(self.app), entry)
         except Unavailable as error:  # the send of a chord begins with this
             raise_outage(error)
 

@@ -79,6 +79,6 @@ def _claim(control: Control, network: str, task_ids: Sequence[str]) -> list[Call
         return traffic.entries.claim(network, sends)
     except StateDenied:  # a caller can neither store entries, nor read those without a call
         ids = [CallId(call_id_of(task_id)) for task_id in task_ids]
-        used = {*traffic.recorder.known_calls(ids), *map(call_id_of, sent)}
+        used = {*(call.id for call in traffic.calls.ended_calls(ids)), *map(call_id_of, sent)}
         _sent.extend(task_ids)
         return [CallId(new_id()) if id_ in used else id_ for id_ in ids]

@@ -13,6 +13,7 @@ from flowctl.celery.call_ids import unused_call_id, with_claimed_ids
 from flowctl.celery.cluster import CLUSTER
 from flowctl.celery.groups import GroupSender, Send
 from flowctl.celery.outages import Unconfirmed, raise_outage
+from flowctl.clock import within
 from flowctl.errors import BrokerUnavailable, Denied, Refused, Unavailable
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message, Payload, SendOptions
@@ -25,6 +26,7 @@ from flowctl.services.calls import calls
 from flowctl.services.calls.publishing import publish
 from flowctl.services.control import current_revision
 
+_PROBE_TIMEOUT = 1.0
 _encode = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode
 
 
@@ -103,6 +105,15 @@ class Channel(channel.Channel):
         network = CLUSTER.network(self.application(""))
         return celery_control.answer(control, network, command, revoke)
 
+    def _purge(self, queue: str) -> int:
+        from flowctl.services.calls import celery_control  # few senders need it
+
+        try:
+            network = CLUSTER.network(self.application(""))
+            return celery_control.purge(CLUSTER.session.control, network, queue)
+        except Unavailable as error:
+            raise_outage(error)
+
 
 class Transport(channel.Transport):
     """The value of `broker_transport`; `broker_url` is not used."""
@@ -115,11 +126,12 @@ class Transport(channel.Transport):
         release, is_broker = vars(self.client).get("flowctl_outage", (None, False))
         if release == self.client.release:
             try:
-                with suppress(Denied):  # it has answered
+                with suppress(Denied), within(_PROBE_TIMEOUT):  # a refusal is an answer
                     control = CLUSTER.session.control
-                    control.broker.depth(["flowctl.probe"]) if is_broker else current_revision(
-                        control
-                    )
+                    if is_broker:
+                        control.broker.depth(["flowctl.probe"])
+                    else:
+                        current_revision(control)
             except Unavailable as error:
                 raise_outage(error, Unconfirmed)
         return super().establish_connection()

@@ -35,7 +35,7 @@ def apply(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., No
         recipe.write_text(json.dumps({"network": network, "processors": {"celery": processor}}))
         cluster.flowctl("apply", str(recipe), "--wait")
 
-    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=6).start()
+    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=8).start()
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(project)
@@ -160,6 +160,25 @@ def test_failed_inner_chord_fails_the_outer_one(tasks: Any, tmp_path: Path) -> N
     with pytest.raises(exceptions.ChordError, match="Refused"):
         tasks.app.AsyncResult(result.id).get(TIMEOUT)
     assert lines(tmp_path / "errors") == [f"{MODULE}.total: ChordError"]
+
+
+def test_failed_part_fails_a_group_as_the_body_without_revoking_it(tasks: Any) -> None:
+    cancels = CLUSTER.session.control.store.traffic.cancels
+    before = cancels.last_cancellation()  # the account of an agent could not add one
+    result = chord([tasks.fail.s()], group(tasks.echo.s(), tasks.echo.s())).delay()
+    for member in result.results:
+        with pytest.raises(tasks.Refused):
+            tasks.app.AsyncResult(member.id).get(TIMEOUT)
+    assert cancels.last_cancellation() == before
+
+
+def test_networks_do_not_share_a_task_id(tasks: Any, apply: Callable[..., None]) -> None:
+    other = sender(apply, "other", result_backend="flowctl://")
+    for task_id in ("daily", "d9078da5-9915-50a0-bfa1-392c7bde42ed"):
+        assert tasks.add.apply_async((1, 1), task_id=task_id).get(TIMEOUT) == 2
+        assert other.AsyncResult(task_id).state == "PENDING"
+        assert other.send_task(f"{MODULE}.add", (2, 2), task_id=task_id).get(TIMEOUT) == 4
+        assert tasks.app.AsyncResult(task_id).get(TIMEOUT) == 2
 
 
 def test_chords_fire_once_although_their_worker_is_killed(tasks: Any, tmp_path: Path) -> None:

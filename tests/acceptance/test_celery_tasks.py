@@ -359,8 +359,13 @@ def test_health_checks_get_answers_at_once(tasks: Any) -> None:
     assert "celery" in [queue["name"] for queue in control.inspect().active_queues()[name]]
     with pytest.raises(Refused, match="flowctl scale"):
         control.pool_grow()
-    with pytest.raises(RuntimeError, match="flowctl queue purge"):
-        control.purge()
+
+
+def test_purge_discards_the_tasks_that_wait(tasks: Any) -> None:
+    tasks.app.control.purge()
+    results = [task.apply_async(countdown=3600) for task in (tasks.describe, tasks.routed)]
+    assert tasks.app.control.purge() == 2
+    assert [result.state for result in results] == ["REVOKED"] * 2
 
 
 def test_worker_signals_and_logging(tasks: Any) -> None:

@@ -110,8 +110,17 @@ def test_extensions_queues_and_code_are_listed(tmp_path, monkeypatch) -> None:
         "from shop.celery import app\napp.control.inspect().active()"
     )
     (tmp_path / "stop.py").write_text("from shop.celery import app\napp.control.revoke('a')")
+    (tmp_path / "jobs.py").write_text(
+        "import celery\n@celery.signals.worker_ready.connect\ndef start(**_):\n    log()\n\n    warm.delay()\n"
+        "@app.task(\n    bind=True,\n)\ndef stop(self, other):\n    self.app.control.revoke(other)\n"
+    )
+    (tmp_path / "apart.py").write_text(
+        "import celery\n@worker_ready.connect\ndef start(**_):\n    log()\n@app.task\ndef run():\n"
+        "    warm.delay()\ndef view(result):\n    result.revoke()\n"
+    )
     assert subjects(app) == [
         "signal heartbeat_sent", "bootsteps (Probe)", "remote control commands (flush)",
         "broadcast queues (all)", "exchanges (topics)", "queue arguments (news)",
+        "revoke or purge in tasks (jobs.py)", "sends in worker signals (jobs.py)",
         "control and inspect (views.py)",
     ]  # fmt: skip

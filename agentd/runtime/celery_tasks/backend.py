@@ -12,7 +12,7 @@ from typing import Any
 
 from celery import states
 from celery.app.task import Context
-from celery.canvas import maybe_signature
+from celery.canvas import group, maybe_signature
 from celery.exceptions import ChordError
 from celery.result import allow_join_result
 from flowctl.portable.celery.entries import (
@@ -41,6 +41,8 @@ class StoredByTask:
     entries: list[Entry] | None = None
     """Those for the outcome; None until the task has ended."""
     added_parts = 0
+    unsent: Sequence[str] = ()
+    """The tasks in the body of a failed chord. Celery revokes them: that is needless, and accounts forbid it."""
 
     def __init__(self, call: dict[str, Any], task_id: str, flush: Callable[[], None]) -> None:
         self.call, self.task_id, self.flush = call, task_id, flush
@@ -172,6 +174,8 @@ class ExecutorBackend(RecordBackend):
             failure = (
                 error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
             )
+            if isinstance(callback, group):
+                self._run().unsent = [member.id for member in callback.freeze().results]
             self.chord_error_from_stack(callback, failure)
             if callback.options.get("chord") and not callback.subtask_type:
                 # The body is a part of an outer chord, which Celery would leave waiting.

@@ -22,7 +22,10 @@ class Channel(channel.Channel):
 
     def control(self, command: dict[str, Any]) -> dict[str, Any]:
         """Pass a command to the worker."""
-        call = self.connection.application.running("use app.control").outbox.call
+        run = self.connection.application.running("use app.control")
+        if command["method"] == "revoke" and command["arguments"]["task_id"] == run.stored.unsent:
+            return {}
+        call = run.outbox.call
         return call["wire"].request(call["id"], "control", command)  # type: ignore[no-any-return]
 
 

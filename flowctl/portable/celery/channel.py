@@ -149,7 +149,7 @@ class Channel(virtual.Channel, ABC):  # type: ignore[misc]
         """Do nothing: kombu keeps the bindings."""
 
     def _purge(self, queue: str) -> int:
-        raise RuntimeError(f'cannot purge "{queue}" through Celery; use `flowctl queue purge`')
+        raise RuntimeError(f'cannot purge "{queue}" from a task; use `flowctl queue purge`')
 
 
 def matches(kind: str, binding: str, routing_key: str) -> bool:

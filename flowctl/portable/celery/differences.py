@@ -28,7 +28,19 @@ _MOST_NAMES = 3
 _FAMILIES = ("beat_", "broker_", "result_", "task_", "worker_")
 _OPTIONS = ("network", *REDIS_OPTIONS)
 """The transport options that have an effect."""
+_BODY = (
+    rb"[^\n]*\n(?:[@) \t][^\n]*\n)*?(?:async )?def [^\n]*\n(?:(?:[) \t\r][^\n]*)?\n)*?[ \t][^\n]*"
+)
+"""From a decorator to a line of its function."""
 _IN_CODE = {
+    "revoke or purge in tasks": re.compile(
+        rb"\n@(?:\w+\.)*(?:shared_)?task\b" + _BODY + rb"(?:\.revoke|\bcontrol\.purge)\("
+    ),
+    "sends in worker signals": re.compile(
+        rb"\n@(?:\w+\.)*(?:worker|celeryd)_\w+\.connect\b"
+        + _BODY
+        + rb"\.(?:delay|apply_async|send_task)\("
+    ),
     "control and inspect": re.compile(
         rb"\bcontrol\.(?:inspect|broadcast|ping|purge|discard_all|rate_limit|time_limit|autoscale"
         rb"|shutdown|heartbeat|pool_\w+|\w+_consumer|\w+_events|revoke_by_stamped_headers)\("

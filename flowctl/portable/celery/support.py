@@ -139,8 +139,14 @@ FEATURES = {
     "bootsteps": f"{_NO_WORKER}; start and stop such code in worker_process_init and worker_process_shutdown",
     "remote control commands": "they cannot be called; make them tasks",
     "control and inspect": (
-        "revoke, ping, active, active_queues, query_task, registered and stats work, and other commands "
-        "raise an error; use `flowctl status`, `ls`, `scale` and `queue purge`"
+        "revoke, purge, ping, active, active_queues, query_task, registered and stats work, and other "
+        "commands raise an error; use `flowctl status`, `ls` and `scale`"
+    ),
+    "revoke or purge in tasks": (
+        "purge raises RuntimeError, and so does revoke if the agent has an account; do it in a sender"
+    ),
+    "sends in worker signals": (
+        "they raise RuntimeError, which Celery only logs; send from a schedule, or after `flowctl apply`"
     ),
     "event receivers": _EVENTS,
     "broadcast queues": "sending to one raises ValueError, as a task runs once; send it to a queue for each host",

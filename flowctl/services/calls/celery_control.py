@@ -17,8 +17,9 @@ from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.ids import CallId
 from flowctl.model.states import AgentStatus, CallStatus, DeploymentStatus, Desired
 from flowctl.portable.celery.entries import sends_id
-from flowctl.portable.celery.names import OTHER_TASKS, call_id_of, own_call_id, task_id_of
+from flowctl.portable.celery.names import OTHER_TASKS, call_id_of, name_of, own_call_id, task_id_of
 from flowctl.services.control import Control
+from flowctl.services.queues import queues
 
 _SILENCE = timedelta(seconds=30)
 """Without a scheduler, the status of an agent that has died does not change."""
@@ -70,6 +71,12 @@ def answer(
         for name, deployment in _serving(control, network).items()
         if (not names or name in names) and fnmatch(name, pattern)
     }
+
+
+def purge(control: Control, network: str, queue: str) -> int:
+    """Move the tasks that wait in one of Celery's queues to the trash; return their number."""
+    sockets = control.store.flows.sockets(network, name_of(queue))
+    return sum(queues.purge(control, socket.queue) for socket in sockets)
 
 
 def _open_calls(control: Control, network: str, task_id: str) -> list[CallId]:

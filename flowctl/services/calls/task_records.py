@@ -1,11 +1,11 @@
-"""Reads the outcomes of Celery tasks for the result backend."""
+"""Reads and writes the states of Celery tasks for the result backend."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
 from flowctl.model.calls.values import JSON, Value
-from flowctl.portable.celery.entries import TaskRecord, to_text
+from flowctl.portable.celery.entries import DELETED, Entry, TaskRecord, to_text
 from flowctl.portable.references import KEY
 from flowctl.services.control import Control
 
@@ -21,6 +21,15 @@ def read(
         else record
         for record in records
     ]
+
+
+def write(control: Control, network: str, entry: Entry) -> None:
+    """Store an entry for a sender, whose account may have hidden payloads."""
+    entries = control.store.traffic.entries
+    if entry.chord or entry.state == DELETED:
+        entries.write(network, [entry])
+    else:
+        entries.replace(network, entry)
 
 
 def _with_data(control: Control, record: TaskRecord) -> TaskRecord:

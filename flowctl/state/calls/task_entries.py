@@ -43,13 +43,14 @@ _REPLACE = (
 _ADD = _UPDATE + "number = task_entry.number + excluded.number"
 _ENDED = ", ".join(f"'{status}'" for status in sorted(TERMINAL))
 _RECORD = f"""SELECT {{0}} AS id, call.status, call.error, call.finished_at, result.content_type AS result_type,
-    result.body AS result, entry.state, entry.content_type, entry.body
+    result.body AS result, entry.state, entry.content_type, entry."body"
 FROM (SELECT 1) AS one
 LEFT JOIN call ON call.id = {{0}} AND call.status IN ({_ENDED})
     AND (call.network = {{1}} OR {{2}} = '' AND call.network NOT IN (SELECT name FROM network))
 LEFT JOIN result ON result.call_id = call.id
 LEFT JOIN task_entry AS entry ON entry.network = {{1}} AND entry.id = {{0}}
 WHERE call.id IS NOT NULL OR entry.id IS NOT NULL"""
+"""The quotes let `explain_denial` see that it reads payloads."""
 _USED = """SELECT {0} AS id WHERE EXISTS (SELECT 1 FROM call WHERE id = {0})
     OR EXISTS (SELECT 1 FROM timer WHERE message_id = {0})
     OR EXISTS (SELECT 1 FROM task_entry WHERE network IN (SELECT name FROM network) AND id = {1})"""
@@ -86,6 +87,14 @@ class TaskEntries(Repository):
     def write(self, network: str, entries: Sequence[Entry]) -> None:
         """Store or delete entries; members of chords are stored and counted only once."""
         _write(self.database, network, entries)
+
+    @idempotent_writing
+    def replace(self, network: str, entry: Entry) -> None:
+        """Store the entry of a task or a group; unlike `write`, this needs no right to read payloads."""
+        row, now = TaskEntryRow, micros(self.database.clock.now())
+        delete(self.database, row, row.network == network, row.id == entry.id)
+        values = network, *entry._replace(state=clean(entry.state)), now
+        insert_rows(self.database, "task_entry", _COLUMNS, [values], "ON CONFLICT DO NOTHING")
 
     @idempotent_writing
     def claim(self, network: str, sends: Sequence[tuple[str, bool]]) -> list[CallId]:
