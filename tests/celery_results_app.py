@@ -113,6 +113,20 @@ def grow(self):
     return 1
 
 
+@app.task(bind=True)
+def postponed(self):
+    raise self.replace(add.s(1, 1).set(countdown=3600))
+
+
+@app.task
+def send_twice():
+    signature = echo.s(1)
+    result = signature.freeze()
+    for _ in range(2):
+        signature.delay()
+        result.ready()  # a read commits the sends
+
+
 @app.task
 def spawn():
     add.delay(1, 2)

@@ -172,6 +172,17 @@ def test_failed_part_fails_a_group_as_the_body_without_revoking_it(tasks: Any) -
     assert cancels.last_cancellation() == before
 
 
+def test_tasks_send_a_task_id_again(tasks: Any) -> None:
+    calls, parent = CLUSTER.session.control.store.traffic.calls, tasks.send_twice.delay()
+    parent.get(TIMEOUT)
+    assert calls.count(CallFilter(parent=parent.id.replace("-", ""))) == 2
+    replaced = tasks.postponed.delay()
+    until(lambda: calls.ended_calls([replaced.id.replace("-", "")]), "it is replaced")
+    replaced.revoke()
+    with pytest.raises(exceptions.TaskRevokedError):
+        replaced.get(TIMEOUT)
+
+
 def test_networks_do_not_share_a_task_id(tasks: Any, apply: Callable[..., None]) -> None:
     other = sender(apply, "other", result_backend="flowctl://")
     for task_id in ("daily", "d9078da5-9915-50a0-bfa1-392c7bde42ed"):

@@ -32,6 +32,8 @@ class Outbox:
     def __init__(self, call: dict[str, Any], request: dict[str, Any], prefix: str) -> None:
         self.call, self._request, self._prefix = call, request, prefix
         self._waiting: list[tuple[TaskMessage | Enqueued, bytes]] = []
+        self._flushed: set[str] = set()
+        """Task IDs. The worker takes a second send of one for that of a call that runs again after a crash."""
         self._lock = threading.RLock()
 
     def add(self, message: TaskMessage | Enqueued) -> None:
@@ -65,6 +67,7 @@ class Outbox:
                 if ready:
                     sends = [self._send(*item) for item in ready]
                     self.call["wire"].request(self.call["id"], "send", sends)
+                    self._flushed.update(message.task_id for message, _ in ready)
             except RuntimeError:
                 self._waiting += ready
                 raise
@@ -96,5 +99,6 @@ class Outbox:
 
     def _send(self, message: TaskMessage | Enqueued, body: bytes) -> tuple[Any, ...]:
         """Return the fields of the worker's `Send`."""
-        socket = self._prefix + message.socket
-        return socket, "", message.delay(), body.decode(), message.priority, 0.0, message.task_id
+        socket, task_id = self._prefix + message.socket, message.task_id
+        fields = socket, "", message.delay(), body.decode(), message.priority, 0.0, task_id
+        return (*fields, task_id in self._flushed)

@@ -17,7 +17,14 @@ from typing import Any
 import msgspec
 
 from agentd.worker.call.retries import next_attempt
-from agentd.worker.call.sent_calls import NoTarget, Send, Sends, next_input, sent_calls
+from agentd.worker.call.sent_calls import (
+    NoTarget,
+    Send,
+    Sends,
+    further_calls,
+    next_input,
+    sent_calls,
+)
 from flowctl.errors import TooLarge
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
@@ -178,6 +185,8 @@ def _add_sends(finished: Finished, route: CallRoute, message: Message, outcome: 
     finished.sent += tuple(call for call, _ in found)
     finished.outgoing += tuple(outgoing for _, outgoing in found)
     finished.may_repeat = any(send.task_id for send in outcome.sends)
+    if finished.may_repeat:
+        finished.further_calls = further_calls(outcome.sends, found, route.network)
     outputs = finished.call.outputs + len(found)
     finished.call = msgspec.structs.replace(finished.call, outputs=outputs)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Annotated, Literal
 
@@ -35,6 +35,8 @@ class Send(Struct, frozen=True, array_like=True):
     """Seconds until it expires; 0 for never."""
     task_id: str = ""
     """That of a Celery task, from which the ID of its call follows."""
+    is_repeat: bool = False
+    """This attempt has sent the task ID before."""
 
 
 Sends = tuple[Send, ...]
@@ -63,7 +65,7 @@ def sent_calls(
             if send.task_id
             else sent_id(parent.id, index, queue, send.key)
         )
-        if send.task_id and (call_id == parent.id or call_id in found):
+        if send.task_id and (send.is_repeat or call_id == parent.id or call_id in found):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
         message = parent.child(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
         message = structs.replace(message, keyed=True) if send.key else message
@@ -82,6 +84,17 @@ def sent_calls(
             call_id, (record, Outgoing(queue=queue, message=message, delay=send.delay))
         )
     return list(found.values())
+
+
+def further_calls(
+    sends: Sends, found: Sequence[tuple[Call, Outgoing]], network: str
+) -> tuple[tuple[str, str], ...]:
+    """Return `Finished.further_calls` for the result of `sent_calls`."""
+    pairs = zip(sends, found, strict=False)  # only sends with keys are merged; tasks have none
+    ids = (
+        (own_call_id(network, send.task_id), call.id) for send, (call, _) in pairs if send.task_id
+    )
+    return tuple((own, id_) for own, id_ in ids if own != id_)
 
 
 def next_input(

@@ -7,7 +7,7 @@ from typing import Any
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.django_entries import django_entries
 from agentd.worker.call.routing import running_record
-from agentd.worker.call.sent_calls import Sends, sent_calls
+from agentd.worker.call.sent_calls import Sends, further_calls, sent_calls
 from flowctl import decoding
 from flowctl.errors import Refused, StateDenied
 from flowctl.model.calls.commits import Finished
@@ -19,10 +19,8 @@ from flowctl.services.control import Control
 
 def commit_sends(control: Control, call: ActiveCall, head: Any) -> list[Outgoing]:
     """Record the tasks that a call has sent so far, and return their messages from the outbox."""
-    route, now = call.route, control.clock.now()
-    found = sent_calls(
-        call.message, decoding.convert(head, Sends), route.network, route.queues, now
-    )
+    route, now, sends = call.route, control.clock.now(), decoding.convert(head, Sends)
+    found = sent_calls(call.message, sends, route.network, route.queues, now)
     for _, outgoing in found:
         check_size(outgoing.message)
     sender = Finished(
@@ -30,6 +28,7 @@ def commit_sends(control: Control, call: ActiveCall, head: Any) -> list[Outgoing
         sent=tuple(record for record, _ in found),
         outgoing=tuple(outgoing for _, outgoing in found),
         may_repeat=True,
+        further_calls=further_calls(sends, found, route.network),
     )
     if route.processor.spec.source.django:
         control.store.traffic.entries.write(route.network, django_entries(sender))

@@ -5,7 +5,7 @@ So they count in their run at once, and a key that is on record is not sent a se
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 from msgspec import structs
 
@@ -35,6 +35,7 @@ def record_sent_calls(database: Database, senders: Sequence[Finished]) -> None:
         first.pop(call_id, None)
     written = write_calls(database, first.values(), FIRST)
     for sender in senders:
+        note_sends(database, sender.call.network, sender.further_calls)
         repeats = {c.id for c in sender.sent if c.id not in written or first[c.id] is not c}
         if not repeats:
             continue
@@ -64,8 +65,10 @@ def _send_again(database: Database, sender: Finished, repeats: set[CallId]) -> N
     note_sends(database, sender.call.network, ids.items())
 
 
-def note_sends(database: Database, network: str, calls: Iterable[tuple[str, str]]) -> set[str]:
+def note_sends(database: Database, network: str, calls: Collection[tuple[str, str]]) -> set[str]:
     """Store which calls Celery tasks have, given by `own_call_id` and call; return the new entries."""
+    if not calls:
+        return set()
     now = micros(database.clock.now())
     rows = [(network, *Entry(f"{sends_id(own)}/{id_}"), now) for own, id_ in sorted(calls)]
     columns = "network", *Entry._fields, "at"
