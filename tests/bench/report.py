@@ -12,7 +12,10 @@ from tests.bench.goals import verdicts
 from tests.bench.tables import page_tables
 
 ROOT = Path(__file__).parents[2]
-PAGES = (ROOT / "docs" / "speed.md", ROOT / "docs" / "large-installations.md", ROOT / "README.md")
+PAGES = (
+    *(ROOT / "docs" / f"{page}.md" for page in ("speed", "workloads", "large-installations")),
+    ROOT / "README.md",
+)
 LIMITS = ROOT / "tests" / "bench" / "README.md"
 BLOCK = re.compile(r"<!-- bench: (\w+) -->\n.*?<!-- end -->", re.DOTALL)
 LIMIT = re.compile(r"^- \*\*([\d a-z,]+)\*\* (.*(?:\n  .*)*)", re.MULTILINE)
