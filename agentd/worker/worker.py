@@ -281,7 +281,7 @@ class Worker:
         cancellations = self._admission.cancellations
         self._executors.cancel(cancellations.covers)
         self._carry_out(self._admission.withdraw_cancelled())
-        if position := cancellations.position_to_confirm(self._in_flight):
+        if position := cancellations.position_to_confirm(self._in_flight, self._executors.ending):
             self._watcher.confirm(position)
             self._committer.wake()
 

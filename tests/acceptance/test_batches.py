@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from flowctl import CallFailed, Flow
-from flowctl.model.ids import alone
 from tests.cluster import Cluster, until
 
 pytestmark = pytest.mark.process
@@ -51,7 +49,6 @@ processors:
     source: *code
     sockets:
       double: {batch: {size: 4}}
-      hold: {batch: {size: 1}}
       occupy: {batch: {size: 2, wait: 1m}, limit: {by: key, concurrency: 1}}
 plugs:
   - p.describe -> p.keep
@@ -123,29 +120,22 @@ def test_each_value_has_its_context_events_failure_and_plugs(flow: Flow) -> None
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
 def test_a_cancelled_call_keeps_its_place_until_its_batch_ends(
-    cluster: Cluster, flow: Flow, tmp_path: Path, is_interrupted: bool
+    flow: Flow, tmp_path: Path, is_interrupted: bool
 ) -> None:
     occupy, go = flow.shared.occupy, tmp_path / "go"
     cancelled, other = occupy.send_many([{"key": key, "path": str(go)} for key in "ab"])
-    probe = flow.shared.hold.send(str(go))
-    until(lambda: other.status == probe.status == "running", "the batches are shown as running")
+    until(lambda: other.status == "running", "the batch is shown as running")
     behind = occupy.send_many([{"key": key, "path": str(tmp_path)} for key in "ab"])
-    with ThreadPoolExecutor() as pool:
-        pool.submit(cancelled.cancel)
-        with cluster.control() as control:
-            are_dropped = control.store.traffic.cancels.are_dropped
-            until(lambda: are_dropped([cancelled.id, alone(cancelled.id)]), "it is cancelled")
-        pool.submit(probe.cancel)
-        until(lambda: probe.status == "cancelled", "the worker knows both cancellations")
-        # With a free place, the first call behind would have been in the next batch.
-        free = occupy.send_many([{"key": key, "path": str(tmp_path)} for key in "cd"])
-        assert [handle.result(60) for handle in free] == [2, 2]
-        assert behind[0].status == "queued"
-        if is_interrupted:
-            assert other.cancel()
-        else:
-            go.touch()
-            assert other.result(60) == 2
+    assert cancelled.cancel()
+    # With a free place, the first call behind would be in the next batch.
+    free = occupy.send_many([{"key": key, "path": str(tmp_path)} for key in "cd"])
+    assert [handle.result(60) for handle in free] == [2, 2]
+    assert behind[0].status == "queued"
+    if is_interrupted:
+        assert other.cancel()
+    else:
+        go.touch()
+        assert other.result(60) == 2
     assert [handle.result(60) for handle in behind] == [2, 2]
     assert cancelled.status == "cancelled"
 

@@ -60,7 +60,7 @@ class BatchManager(ExecutorManager):
         self._started: dict[int, ActiveCall] = {}
         """The batches that executors have, by the identity of their messages."""
         self._halves: deque[list[ActiveCall]] = deque()
-        self._cancelled: dict[int, MakeOutcome] = {}
+        self.ending: dict[int, MakeOutcome] = {}
         """The outcomes of cancelled calls that keep their places until their batch ends, by their identity."""
         self._has_taken = False
         self._has_refused = False
@@ -158,8 +158,8 @@ class BatchManager(ExecutorManager):
         for batch in self._started.values():
             for call in unfinished(batch):
                 if call.keeps_place and matches(call.message):
-                    self._cancelled.setdefault(id(call), outcome)
-        others = (call for call in self._with_members(()) if id(call) not in self._cancelled)
+                    self.ending.setdefault(id(call), outcome)
+        others = (call for call in self._with_members(()) if id(call) not in self.ending)
         ended = [call for call in others if matches(call.message)]
         for call in ended:
             call.move(CallState.ENDED)
@@ -168,7 +168,7 @@ class BatchManager(ExecutorManager):
 
         def is_cancelled(message: Message) -> bool:
             if batch := self._started.get(id(message)):
-                return all(id(call) in self._cancelled for call in unfinished(batch))
+                return all(id(call) in self.ending for call in unfinished(batch))
             return matches(message)
 
         super().cancel(is_cancelled, outcome)
@@ -231,10 +231,10 @@ class BatchManager(ExecutorManager):
 
     def _end_cancelled(self, batch: ActiveCall) -> list[EndedCall]:
         """End the calls that were cancelled while an executor had this batch."""
-        calls = [call for call in batch.members if id(call) in self._cancelled]
+        calls = [call for call in batch.members if id(call) in self.ending]
         for call in calls:
             call.move(CallState.ENDED)
-        return [(call, self._cancelled.pop(id(call))(call, self._clock)) for call in calls]
+        return [(call, self.ending.pop(id(call))(call, self._clock)) for call in calls]
 
     def _on_returned(self, calls: Sequence[ActiveCall]) -> None:
         batches = [call for call in calls if self._started.pop(id(call.message), None)]

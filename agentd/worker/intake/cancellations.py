@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from agentd.worker.call.active_call import ActiveCall
 from flowctl.model.calls.canvas import read_pointer
@@ -54,12 +54,15 @@ class Cancellations:
         self._left = {key: item for key, item in held.items() if self.covers(item.message)}
         self.unconfirmed = position
 
-    def position_to_confirm(self, held: Held) -> int:
-        """Return the position to confirm once the worker has released all of these calls, else 0."""
+    def position_to_confirm(self, held: Held, ending: Container[int] = ()) -> int:
+        """Return the position to confirm once the worker has released all of these calls, else 0.
+
+        `ending` has the identities of calls that end with their batch, and cannot start again.
+        """
         self._left = {
             key: item
             for key, item in self._left.items()
-            if held.get(key) is item and not self._may_finish(item.message)
+            if held.get(key) is item and not (id(item) in ending or self._may_finish(item.message))
         }
         if self._left:
             return 0
