@@ -64,7 +64,8 @@ def sentence(passed: list[str], shell: Iterable[str]) -> str:
     """
     others = (name for name in shell if name not in passed)
     lacking = first_of(sorted(others, key=lambda name: not _LIKELY.search(name)))
-    got = f"of the variables of this shell, tasks get {first_of(passed, 20) or 'none'}"
-    if lacking:
-        return f"{got}, {'but ' * bool(passed)}not {lacking}; a recipe with `env_file` chooses them"
-    return got if passed else ""
+    remedy = "a recipe with `env_file` chooses them"
+    if not passed:
+        return lacking and f"tasks get no variables of this shell, such as {lacking}; {remedy}"
+    got = f"of the variables of this shell, tasks get {first_of(passed, 20)}"
+    return f"{got}, but not {lacking}; {remedy}" if lacking else got
