@@ -21,7 +21,7 @@ from agentd.worker.commit.requests import CallRequest
 from agentd.worker.executors.ended_calls import EndedCalls
 from agentd.worker.executors.executor import EndedCall, Executor, ExecutorCallbacks, MakeOutcome
 from agentd.worker.executors.outcomes import cut_short, from_cancellation
-from agentd.worker.executors.pool import Pool
+from agentd.worker.executors.pool import START_LIMIT, Pool
 from agentd.worker.executors.process import ExecutorProcess, Phase
 from agentd.worker.intake.prefetch import (
     LONG,
@@ -327,12 +327,16 @@ class ExecutorManager:
         elif len(held) == 1 and executor.capacity > 1:
             self.pool.suspects.remember(held[0])
         if process.phase is Phase.STARTING:
-            self._report_start_failure(
-                f"the code cannot be loaded: {process.memory.reason()}"
-                if process.memory.was_enforced(None)
-                else f"the executor ended with {status} before it was ready"
-            )
+            self._report_start_failure(self._exit_reason(process, status))
         self._adjust_pool()
+
+    def _exit_reason(self, process: ExecutorProcess, status: int) -> str:
+        """Return why an executor has ended while it loaded the code."""
+        if process.memory.was_enforced(None):
+            return f"the code cannot be loaded: {process.memory.reason()}"
+        if self._clock.monotonic() - process.since > START_LIMIT:
+            return f"the code did not load within {START_LIMIT:.0f} seconds"
+        return f"the executor ended with {status} before it was ready"
 
     def _adjust_pool(self) -> None:
         """Start or retire executors; a failed start does not affect the others."""

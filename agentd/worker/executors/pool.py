@@ -16,8 +16,8 @@ from flowctl.system.backoff import Backoff
 
 log = logging.getLogger(__name__)
 
-START_LIMIT = 60.0
-"""Seconds that loading the code may take."""
+START_LIMIT = 300.0
+"""Seconds that loading the code may take, as long as the import of an application in `apply`."""
 STOP_LIMIT = 30.0
 """Seconds that an idle executor may take to exit."""
 OVERLAP = 7

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.commit.batches import Commit
-from agentd.worker.executors.pool import STOP_LIMIT
+from agentd.worker.executors.pool import START_LIMIT, STOP_LIMIT
 from agentd.worker.executors.serial import RECALL_AFTER
 from agentd.worker.intake.prefetch import MAX_LINGER, MeanDuration
 from flowctl.model.calls.messages import Outgoing
@@ -128,6 +128,16 @@ def test_dismissed_executor_exits_despite_a_running_user_thread(
     stand.clock.seconds += STOP_LIMIT + 1
     stand.crew.end_late(0.0)
     stand.turn_until(lambda: old not in list(stand.crew.pool))
+
+
+def test_code_that_loads_for_too_long_is_reported_as_that(stand: Stand) -> None:
+    stand.code = "import threading; threading.Event().wait()"
+    stand.crew.pool.replace_all()
+    stand.crew.maintain(0.0)
+    stand.clock.seconds += START_LIMIT + 1
+    stand.crew.end_late(0.0)
+    stand.turn_until(lambda: stand.broken)
+    assert stand.broken == ["the code did not load within 300 seconds"]
 
 
 @pytest.mark.parametrize(("mean", "shares"), [(0.00001, [5, 0]), (0.002, [3, 2]), (2.0, [1, 1])])
