@@ -162,6 +162,15 @@ def test_failed_inner_chord_fails_the_outer_one(tasks: Any, tmp_path: Path) -> N
     assert lines(tmp_path / "errors") == [f"{MODULE}.total: ChordError"]
 
 
+@pytest.mark.filterwarnings("ignore:task_allow_error_cb_on_chord_header")
+def test_errback_of_nested_chords_is_called_once(tasks: Any, tmp_path: Path) -> None:
+    outer = chord([chord([tasks.fail.s()], tasks.echo.s()), tasks.add.s(2, 2)], tasks.total.s())
+    outer.link_error(tasks.on_error.s(str(tmp_path / "errors")))
+    with pytest.raises(exceptions.ChordError):
+        tasks.app.AsyncResult(outer.delay().id).get(TIMEOUT)
+    assert len(lines(tmp_path / "errors")) == 1
+
+
 def test_failed_part_fails_a_group_as_the_body_without_revoking_it(tasks: Any) -> None:
     cancels = CLUSTER.session.control.store.traffic.cancels
     before = cancels.last_cancellation()  # the account of an agent could not add one

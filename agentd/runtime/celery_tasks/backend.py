@@ -174,16 +174,28 @@ class ExecutorBackend(RecordBackend):
             failure = (
                 error if isinstance(error, ChordError) else ChordError(f"Join error: {error!r}")
             )
-            if isinstance(callback, group):
-                self._run().unsent = [member.id for member in callback.freeze().results]
-            self.chord_error_from_stack(callback, failure)
-            if callback.options.get("chord") and not callback.subtask_type:
-                # The body is a part of an outer chord, which Celery would leave waiting.
-                part = Context(callback.options, id=callback.id, root_id=origin["root_id"])
-                part.group = callback.options.get("group_id")
-                self.on_chord_part_return(part, states.FAILURE, failure)
+            self._fail_body(callback, failure, origin, {member.id for member in members})
         finally:
             task.pop_request()
+
+    def _fail_body(self, body: Any, failure: ChordError, origin: Any, members: set[str]) -> None:
+        """Fail the body of a chord, and the outer chord of which it is a part: Celery would leave that waiting."""
+        run, errbacks = self._run(), body.options.get("link_error") or []
+        if isinstance(body, group):
+            run.unsent = [member.id for member in body.freeze().results]
+        # Celery links the errbacks of a chord to the chords in its header too; they are called once.
+        left = [e for e in errbacks if self._called_id(origin["group"], e) not in members]
+        body.options["link_error"] = left
+        self.chord_error_from_stack(body, failure)
+        if body.options.get("chord") and not body.subtask_type:
+            part = Context(body.options, id=body.id, root_id=origin["root_id"])
+            part.group = body.options.get("group_id")
+            self.on_chord_part_return(part, states.FAILURE, failure)
+            run.end().extend(Entry(self._called_id(part.group, e)) for e in errbacks if part.group)
+
+    def _called_id(self, group_id: str, errback: Any) -> str:
+        """Return the member by which a chord knows that a part has called an errback."""
+        return f"{chord_id(group_id)}/called/{call_id_of(repr(maybe_signature(errback, self.app)))}"
 
     def _results(self, group_id: str, members: Sequence[Entry]) -> list[Any]:
         if (header := self.restore_group(group_id, cache=False)) is not None:
