@@ -149,12 +149,14 @@ class TaskRun:
                 faulthandler.dump_traceback_later(hard + GRACE, exit=True, file=2)
             return task.__trace__(*arguments)
         finally:
-            with self._lock:
-                self._thread, self.error = 0, None
-            for key in keys:
-                alarms.cancel(key)
-            if has_backstop:
-                faulthandler.cancel_dump_traceback_later()
+            try:
+                with self._lock:
+                    self._thread, self.error = 0, None
+            finally:  # the soft limit can still be raised above
+                for key in keys:
+                    alarms.cancel(key)
+                if has_backstop:
+                    faulthandler.cancel_dump_traceback_later()
 
     def _interrupt(self, kind: type[BaseException]) -> None:
         """In the thread of an alarm: raise an exception in the task."""
