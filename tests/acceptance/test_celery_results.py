@@ -9,6 +9,7 @@ import shutil
 import sysconfig
 from collections.abc import Callable, Iterator
 from decimal import Decimal
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +36,7 @@ def apply(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., No
         recipe.write_text(json.dumps({"network": network, "processors": {"celery": processor}}))
         cluster.flowctl("apply", str(recipe), "--wait")
 
-    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=8).start()
+    cluster = Cluster(tmp_path_factory.mktemp("home"), slots=12).start()
     try:
         with pytest.MonkeyPatch.context() as patch:
             patch.syspath_prepend(project)
@@ -237,3 +238,21 @@ def test_another_backend_is_kept(apply: Callable[..., None], tmp_path: Path) -> 
     assert (tmp_path / f"celery-task-meta-{result.id}").exists()
     with pytest.raises(exceptions.WorkerLostError):
         app.send_task(f"{MODULE}.die").get(TIMEOUT, interval=0.05)
+
+
+def test_another_backend_gets_only_the_results_that_celery_would_store(
+    apply: Callable[..., None], tmp_path: Path
+) -> None:
+    entry = {"task": f"{MODULE}.unique", "schedule": 0.5, "args": [[1]]}  # a set is no JSON
+    app = sender(
+        apply, "tidy", result_backend=f"file://{tmp_path}", result_expires=None,
+        task_ignore_result=True, task_store_errors_even_if_ignored=True, beat_max_loop_interval=0.5,
+        beat_schedule={"plain": entry, "checked": {**entry, "schedule": 3600, "options": {"shadow": "a"}}},
+    )  # fmt: skip
+    died = app.send_task(f"{MODULE}.die")
+    calls = CLUSTER.session.control.store.traffic.calls
+    for socket in ("celery.other-tasks", f"celery.{MODULE}-unique", "celery-beat.check"):
+        finished = CallFilter(network="tidy", socket=socket, status=("finished",))
+        until(partial(calls.count, finished), f"a finished call of {socket}")
+    stored = {file.name.removeprefix("celery-task-meta-") for file in tmp_path.iterdir()}
+    assert stored == {died.id, "flowctl.beat.canvases"}

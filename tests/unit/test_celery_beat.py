@@ -112,6 +112,13 @@ def test_first_monday_and_sunday_keep_their_meaning() -> None:
     assert f"{sunday.astimezone(ZoneInfo('Europe/Berlin')):%a %H}" == "Sun 00"
 
 
+def test_a_scheduled_task_ignores_its_result_as_a_sent_one_does() -> None:
+    entries = {"a": {"task": "shop.add", "schedule": 5}}
+    found, _ = sockets(application(beat_schedule=entries, task_ignore_result=True))
+    details = found["celery.shop-add"]["payload"]["$celery"]
+    assert details == {"task": "shop.add", "ignore_result": True}
+
+
 def test_entries_become_sockets_with_their_arguments_and_options() -> None:
     entry = {"task": "shop.add", "schedule": timedelta(minutes=2)}
     app = application(

@@ -12,6 +12,7 @@ from celery import signals
 from celery.app import trace
 from celery.exceptions import NotRegistered
 from flowctl.portable.celery import beat
+from flowctl.portable.celery.entries import FAILURE_TASK
 from flowctl.portable.celery.loading import load
 from flowctl.portable.celery.messages import as_arguments
 from flowctl.portable.celery.names import OTHER_TASKS
@@ -95,6 +96,8 @@ class Application:
             signals.task_rejected.send(sender=self._worker, message=body, exc=fault.__cause__)
             raise
         request["hostname"] = self._worker.hostname
+        if not self.has_backend and request["task"] in (beat.TASK, FAILURE_TASK):
+            request["ignore_result"] = True  # they would fill the application's store of results
         run = TaskRun(self, call, request)
         token = _current.set(run)
         if self._calls == 1:

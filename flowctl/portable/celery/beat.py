@@ -75,7 +75,7 @@ def register(app: Any, commit_sends: Callable[[], None]) -> None:
         _tick(_scheduler(app), commit_sends)
         return None
 
-    app.task(name=TASK, shared=False, lazy=False, ignore_result=False)(check)
+    app.task(name=TASK, shared=False, lazy=False, ignore_result=bool(other_backend(app)))(check)
 
 
 def _check_entries(app: Any, names: list[str], commit_sends: Callable[[], None]) -> list[str]:

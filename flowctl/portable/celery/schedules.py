@@ -86,9 +86,10 @@ def _add_schedule(app: Any, entry: Any, sockets: dict[str, Any], keys: dict[str,
     options = {**task._get_exec_options(), **entry.options}  # noqa: SLF001
     with suppress(Exception):  # discovery reports a router that fails
         options = app.amqp.router.route(options, task.name, args, entry.kwargs, task)
+    options["ignore_result"] = task.ignore_result  # the request overrides the task's option
     details = {
         "task": task.name,
-        **{k: options[k] for k in ("expires", "headers") if options.get(k)},
+        **{k: options[k] for k in ("expires", "headers", "ignore_result") if options.get(k)},
     }
     keys = {
         **keys,
