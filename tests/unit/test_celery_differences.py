@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from types import SimpleNamespace
 from typing import Any
 
@@ -85,6 +86,17 @@ def test_settings_of_another_backend_keep_their_effect() -> None:
     assert subjects(application(**settings)) == ["redis_max_connections", "result_expires"]
     kept = application(result_backend="redis://localhost", **settings)
     assert subjects(kept) == ["another result backend (result_backend)"]
+
+
+@pytest.mark.parametrize(
+    ("backend", "expected"),
+    [("flowctl.django.TaskBackend", ["django.tasks (TASKS)"]), ("other.Backend", [])],
+)
+def test_django_tasks_are_listed_if_flowctl_runs_them(backend, expected, monkeypatch) -> None:
+    app = application()
+    settings = SimpleNamespace(configured=True, TASKS={"default": {"BACKEND": backend}})
+    monkeypatch.setitem(sys.modules, "django.conf", SimpleNamespace(settings=settings))
+    assert subjects(app) == expected
 
 
 def test_options_name_their_tasks_unless_a_setting_gives_them() -> None:

@@ -126,6 +126,9 @@ def _extensions(app: Any) -> Iterator[tuple[str, list[str]]]:
     steps = (step for some in app.steps.values() for step in some)
     yield "bootsteps", sorted(getattr(step, "__name__", str(step)) for step in steps)
     yield "remote control commands", [name for name, f in Panel.data.items() if _is_foreign(f)]
+    settings: Any = getattr(sys.modules.get("django.conf"), "settings", None)
+    backends = getattr(settings, "TASKS", {}) if settings and settings.configured else {}
+    yield "django.tasks", ["TASKS"] if "flowctl.django." in str(backends) else []
     if beat.has_scheduler(app):
         return
     if "django_celery_beat.models" in sys.modules:

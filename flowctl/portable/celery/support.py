@@ -166,6 +166,10 @@ FEATURES = {
         "the entries in its tables do not run; set beat_scheduler to the scheduler that "
         "`celery beat --scheduler` names"
     ),
+    "django.tasks": (
+        "a task of Celery cannot enqueue them, and they cannot send Celery's tasks; "
+        "use one kind for tasks that send each other"
+    ),
     "publish signals of schedules": (
         "not sent for the schedules of sockets; do that work in task_prerun if it is needed there"
     ),
