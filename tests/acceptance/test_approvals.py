@@ -12,6 +12,7 @@ import pytest
 
 from flowctl import Flow, LocalFlow
 from flowctl.errors import CallFailed, RecipeError, Refused, TimedOut
+from flowctl.model.calls.values import MAX_RECORDED_INPUT
 from tests.api import Api
 from tests.browser import open_page, start_browser
 from tests.cluster import Cluster, until
@@ -59,7 +60,8 @@ class Office:
         self.api = Api(cluster)
 
     def noted(self, kind: str, text: str) -> list[Any]:
-        lines = [json.loads(line) for line in self.ledger.read_text().splitlines() if text in line]
+        *whole, _ = self.ledger.read_text().split("\n")  # the last one may be half written
+        lines = [json.loads(line) for line in whole if text in line]
         return [value for found, value in lines if found == kind]
 
     def wait_for(self, kind: str, text: str) -> Any:
@@ -119,6 +121,29 @@ def test_each_decision_moves_its_own_value_once(office: Office) -> None:
         assert waiting.handle.result(60) == waiting.value == {"for": "dinner"}
     assert not office.noted("pay", "train")
     assert len(office.noted("pay", "hotel")) == 1
+
+
+def test_a_repeat_of_a_key_does_not_replace_the_approved_value(office: Office) -> None:
+    cluster, text = office.cluster, "x" * (MAX_RECORDED_INPUT + 1)
+
+    def send(amount: int) -> None:
+        claim = json.dumps({"for": "cruise", "amount": amount, "text": text})
+        cluster.flowctl("send", "review.claim", "-", "--key", "cruise", stdin=claim)
+
+    def queue() -> dict[str, Any]:
+        queues = cluster.json("ls", "queues")["items"]
+        return next(item for item in queues if item["name"] == "expenses.review.claim")
+
+    send(10)
+    request = office.wait_for("mail", "cruise")
+    cluster.flowctl("pause", "review", "--wait")
+    try:
+        send(10_000)  # it is ahead of the released message
+        cluster.flowctl("approve", request["id"])
+        until(lambda: queue()["ready"] == 2, "the released message")
+    finally:
+        cluster.flowctl("resume", "review")
+    assert office.wait_for("pay", "cruise")["amount"] == 10
 
 
 def test_a_timeout_requests_again_and_then_fails(office: Office) -> None:

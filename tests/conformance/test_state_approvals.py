@@ -42,6 +42,17 @@ def test_a_repeated_message_requests_nothing_and_a_released_one_gets_its_decisio
     assert approvals.arrive([first]).decided["c1"][0].verdict is Verdict.APPROVED
 
 
+def test_a_decision_does_not_count_for_a_later_call_with_the_id(store: Store) -> None:
+    stores.apply(store, stores.shop())
+    approvals, later = store.traffic.approvals, request("c1", b"2")
+    approvals.arrive([request("c1")])
+    approvals.decide(decision("c1"))
+    approvals.release(["c1"])
+    store.flows.delete_network("shop", purge=True)
+    assert approvals.arrive([later]) == ([later], {})
+    assert not approvals.decisions(["c1"])
+
+
 def test_only_calls_past_their_timeout_are_late(store: Store) -> None:
     made = [request("late"), request("open"), request("endless")]
     store.traffic.approvals.arrive(

@@ -25,12 +25,16 @@ class Stored(NamedTuple):
 
 def store_approvals(control: Control, holds: Sequence[tuple[ActiveCall, HeldCall]]) -> Stored:
     """Hold the calls without a decision, and return the outcomes of the others."""
-    arrived = control.store.traffic.approvals.arrive([request_of(*hold) for hold in holds])
+    traffic = control.store.traffic
+    arrived = traffic.approvals.arrive([request_of(*hold) for hold in holds])
+    shown = traffic.calls.inputs(list(arrived.decided)) if arrived.decided else {}
     decided = []
     for call, _ in holds:
         if found := arrived.decided.get(call.message.id):
             decision, first_received_at, requests = found
             call.received_at = first_received_at or call.received_at
+            # A repeat of its key may be ahead of the released message, with another value.
+            call.input = shown.get(call.message.id) or call.input
             commit = commit_of(call, outcome_of(call, decision, control.clock.now()))
             record = commit.finished.call
             commit.finished.call = structs.replace(record, outputs=record.outputs + requests)

@@ -28,9 +28,12 @@ def keep(value: Value) -> StoredInput:
     >>> keep(Value(b"[1]"))
     StoredInput(text='[1]', type='application/json')
     """
+    return StoredInput() if len(value.body) > MAX_RECORDED_INPUT else keep_whole(value)
+
+
+def keep_whole(value: Value) -> StoredInput:
+    """Return an input of any size as it is recorded."""
     body = value.body
-    if len(body) > MAX_RECORDED_INPUT:
-        return StoredInput()
     if 0 not in body:  # Postgres cannot store NUL in text
         try:
             return StoredInput(body.decode(), value.content_type)

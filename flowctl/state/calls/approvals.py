@@ -2,7 +2,8 @@
 
 People only add a decision, and so does the scheduler at a timeout; the key of the table lets the first one win.
 The scheduler then releases the message, and the worker that receives it reads the decision here: headers of a
-message prove nothing, since every sender can set them.
+message prove nothing, since every sender can set them. Nor does its body, since a repeat of a key has the same ID:
+the record of a waiting call has the whole value.
 """
 
 from __future__ import annotations
@@ -17,12 +18,18 @@ from peewee import SQL, fn
 from flowctl.errors import Conflict
 from flowctl.model.calls.approvals import ApprovalRequest, Decision, Verdict
 from flowctl.model.calls.held_calls import HoldReason
-from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.inputs import keep_whole
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls.call_rows import OUTCOME, WITH_INPUT, call_row
-from flowctl.state.calls.held_calls import IS_OPEN, insert_held, lock_held, release_held
+from flowctl.state.calls.held_calls import (
+    IS_OPEN,
+    chunks_by_size,
+    insert_held,
+    lock_held,
+    release_held,
+)
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, delete_keys, insert_new, look_up, upsert
 from flowctl.state.db.database import Database, Repository, reading, writing
@@ -71,14 +78,14 @@ class Approvals(Repository):
         decisions = _decisions(database, ids)
         for request in requests:
             call = request.record
-            unrecorded = (CallStatus.WAITING, call.attempt, None, 0)
+            unrecorded = (CallStatus.QUEUED, call.attempt, None, 0)
             status, attempt, received_at, sent = records.get(call.id, unrecorded)
             is_over = attempt > call.attempt or (
                 attempt == call.attempt and status is CallStatus.RETRYING
             )
             if (call.id,) in held or is_over or status in TERMINAL:
                 continue
-            # With another status, the decision is that of an earlier attempt.
+            # With another status, the decision is that of an earlier attempt, or of a deleted call.
             if status is CallStatus.WAITING and call.id in decisions:
                 arrived.decided[call.id] = decisions[call.id], received_at, sent
             else:
@@ -178,11 +185,12 @@ def _hold(database: Database, requests: Sequence[ApprovalRequest]) -> None:
     """Store calls with their records, and their requests in the outbox; times become those of the server."""
     now, held, rows = server_time(database), [], []
     for request in requests:
-        call, given = request.held, keep(request.value)
+        call, given = request.held, keep_whole(request.value)
         due_at = call.due_at and now + (call.due_at - call.since)
         held.append((structs.replace(call, since=now, due_at=due_at), 0))
         rows.append(call_row(database, request.record, given.text, given.type))
     delete_keys(database, "decision", "call_id", [request.record.id for request in requests])
     insert_held(database, held)
-    upsert(database, "call", WITH_INPUT, rows, OUTCOME)
+    for some in chunks_by_size(rows, WITH_INPUT.index("input")):
+        upsert(database, "call", WITH_INPUT, some, OUTCOME)
     put(database, [(request.record.id, sent) for request in requests for sent in request.outgoing])

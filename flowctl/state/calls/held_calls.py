@@ -172,10 +172,14 @@ def lock_held(database: Database, sockets: Iterable[str]) -> None:
 
 def insert_held(database: Database, calls: Sequence[tuple[HeldCall, int]]) -> None:
     """Write calls with their turns, in this order; those that have a row are skipped."""
-    rows = [_row(call, turn) for call, turn in calls]
-    largest = max((len(row[-1]) for row in rows), default=1)
-    for some in chunks(rows, max(1, _MOST_WRITTEN // largest)):
+    for some in chunks_by_size([_row(call, turn) for call, turn in calls], -1):
         insert_new(database, "held_call", _COLUMNS, some)
+
+
+def chunks_by_size(rows: Sequence[Row], payload: int) -> list[Sequence[Row]]:
+    """Return rows in chunks that fit into one statement; `payload` is the position of their long column."""
+    largest = max((len(row[payload]) for row in rows), default=0) or 1
+    return chunks(rows, max(1, _MOST_WRITTEN // largest))
 
 
 def _row(call: HeldCall, turn: int) -> Row:
