@@ -34,7 +34,7 @@ from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import chunks, delete_keys, insert_new, look_up, upsert
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import load, select, server_time, update
+from flowctl.state.db.rows import delete, load, select, server_time, update
 from flowctl.state.db.traffic_tables import IS_UNRUN, CallRow, DecisionRow, HeldCallRow
 
 MOST_RELEASED = 500
@@ -159,7 +159,7 @@ class Approvals(Repository):
         )
         ended = CallRow.select(SQL("1")).where(CallRow.id == DecisionRow.call_id)
         where = DecisionRow.is_released == 1, fn.EXISTS(ended), ~fn.EXISTS(waits)
-        return self.database.change(DecisionRow.delete().where(*where))
+        return delete(self.database, DecisionRow, *where)
 
 
 def _row(decision: Decision) -> tuple[object, ...]:
