@@ -24,6 +24,7 @@ import threading
 import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import NoReturn
@@ -268,7 +269,8 @@ def serve(name: str) -> None:
     unused = ("flowctl.tui", "flowctl.django", "flowctl.portable.django")
     for module in pkgutil.walk_packages(package.__path__, "flowctl."):
         if not module.name.startswith(unused) and not module.name.endswith("__main__"):
-            import_module(module.name)
+            with suppress(ModuleNotFoundError):  # the benchmark lacks optional packages
+                import_module(module.name)
     for lazy in ("tabulate", "typer._click.decorators"):  # most commands import them later
         import_module(lazy)
     _build_commands()
