@@ -18,7 +18,12 @@ GAP = "\n...\n"
 """Replaces the middle of a text that is too long."""
 _FOLDER = os.path.dirname(os.path.abspath(__file__)) + os.sep
 _MAIN_LOOPS = (_FOLDER + "main.py", _FOLDER + "many_calls.py")
-_CALLERS = ("importlib/__init__.py", "asyncio/base_events.py", "flowctl/portable/django/loading.py")
+_RUN_USER_CODE = (
+    "importlib/__init__.py",
+    "asyncio/base_events.py",
+    "flowctl/portable/django/loading.py",
+)
+"""Files outside this folder through which the executor runs the user's code."""
 
 
 def explain(error: BaseException) -> str:
@@ -71,7 +76,7 @@ def format_frames(frames: Iterable[FrameType]) -> str:
 
 def is_ours(path: str) -> bool:
     """Return whether a file belongs to the executor, or to what it runs the user's code with."""
-    return path.startswith((_FOLDER, "<frozen importlib")) or path.endswith(_CALLERS)
+    return path.startswith((_FOLDER, "<frozen importlib")) or path.endswith(_RUN_USER_CODE)
 
 
 def failure_of(error: BaseException) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""IDs that follow from others, so that workers, executors and the scheduler find the same ones."""
+"""The format of IDs, and those that follow from others, so that workers, executors and the scheduler find the same ones."""
 
 from __future__ import annotations
 
