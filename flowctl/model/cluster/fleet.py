@@ -11,8 +11,8 @@ from flowctl.model.networks.flow import Record
 from flowctl.model.networks.reservations import Offer
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 
-AGENT_LEVEL = 2
-"""Increases with each release that adds recipe keys for agents: 1 is 0.3.0, and 2 is 0.4.0."""
+AGENT_LEVEL = 3
+"""Increases with each release that adds recipe keys for agents: 1 is 0.3.0, 2 is 0.4.0, 3 is 0.5.0."""
 BLOCKED_LOOP = "the event loop is blocked at "
 """Begins the `reason` of a worker; the line of code follows."""
 
