@@ -1,0 +1,83 @@
+"""What the calls of a rollout have shown so far; `planning/verdict.py` collects and judges it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+
+from msgspec import Struct
+
+from flowctl.model.cluster.charts import percentiles
+
+
+class SideTotals(Struct):
+    """The first attempts of the calls of one version."""
+
+    calls: int = 0
+    failed: int = 0
+    durations: dict[int, int] = {}
+    """The successful ones, by `bucket_of` their duration."""
+
+    def percentile(self, rank: int) -> float | None:
+        """Return the seconds that this percentage of the successful calls did not exceed."""
+        return percentiles(self.durations, [rank])[0]
+
+
+def sum_of(sides: Iterable[SideTotals]) -> SideTotals:
+    """Return the totals of several sockets."""
+    total, durations = SideTotals(), Counter[int]()
+    for side in sides:
+        total.calls += side.calls
+        total.failed += side.failed
+        durations.update(side.durations)
+    total.durations = dict(durations)
+    return total
+
+
+class Comparison(Struct):
+    """The state of the two sequential tests of one measure."""
+
+    worse: list[float]
+    """For each stake, the logarithm of the odds that the new version is worse."""
+    good: list[float]
+    """The same, that it is good enough."""
+    old: list[float] = []
+    """Values of the old version that wait for one of the new; `new` is the reverse."""
+    new: list[float] = []
+    usual: float = 0.0
+    """The recent part of bad values of the old version."""
+
+
+class SocketEvidence(Struct):
+    """The calls of one socket on both sides."""
+
+    old: SideTotals
+    new: SideTotals
+    comparisons: dict[str, Comparison] = {}
+    """By the name of the measure."""
+    first_start: int = 0
+    """Of a call of the new version, in microseconds since 1970."""
+    slow_above: float = 0.0
+    """Seconds from which a call counts as unusually slow; 0 until the old version has shown what is usual."""
+    runs: dict[int, int] = {}
+    """Checksums of the latest runs as keys, oldest first."""
+
+
+class Evidence(Struct):
+    """The calls of a rollout, up to a position in the events."""
+
+    mark: str = ""
+    """The text of a `Mark`; empty before the first look."""
+    sockets: dict[str, SocketEvidence] = {}
+    """By `processor.socket`."""
+    missing: str = ""
+    """What prevented a promotion at the last look."""
+
+    def of_processor(self, name: str) -> dict[str, SocketEvidence]:
+        """Return the evidence of the sockets of a processor that were called."""
+        return {key: found for key, found in self.sockets.items() if key.startswith(f"{name}.")}
+
+    def sides(self, processor: str) -> tuple[SideTotals, SideTotals]:
+        """Return the totals of the old and the new version of a processor."""
+        sockets = self.of_processor(processor).values()
+        return sum_of(own.old for own in sockets), sum_of(own.new for own in sockets)

@@ -1,0 +1,260 @@
+"""Decides from the calls of both versions whether a canary is promoted or withdrawn.
+
+Each value of one version is compared with the values of the other that ended just before it at the same socket,
+so an outage or a change of the load affects both alike. A comparison gives a score from -1 to 1, and the odds
+of a claim are multiplied by `1 + stake * score`. If the claim is false, the mean score is not positive, and the
+odds ever reach `n` with a probability of at most `1/n` (Ville's inequality), however often they are looked at.
+
+The run decides the side, and calls of a run tend to fail together, so a run counts once for each socket.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from enum import Enum, auto
+from math import exp, log, log1p
+from typing import NamedTuple
+from zlib import crc32
+
+from flowctl.model.calls.call_events import Attempt
+from flowctl.model.cluster.charts import bucket_of
+from flowctl.model.cluster.evidence import Comparison, Evidence, SideTotals, SocketEvidence
+from flowctl.model.states import CallStatus
+from flowctl.text.formatting import duration, first_of, plural
+
+WITHDRAWAL_ODDS = 1000.0
+"""Multiplied by the number of sockets, since each is a chance of a false alarm."""
+PROMOTION_ODDS = 100.0
+SHORTEST = 30.0
+"""Seconds for which the new version runs before it can be promoted."""
+WARM_UP = 10.0
+"""Seconds after the first call of the new version in which durations are not compared."""
+OVERDUE, HUNG = (5.0, 3), (60.0, 10)
+"""A running call of the new version delays a promotion, or withdraws it, after these seconds and this multiple
+of the longest call of the old version."""
+
+_STAKES = (0.05, 0.2, 0.5, 0.85)
+"""The odds are the mean of those with each stake: small ones suit noisy values, large ones clear differences."""
+_SUSPICIOUS = log(1.3)
+"""Reached by one failure that the old version does not share."""
+_PAIRS, _RUNS = 16, 200
+"""The values that wait for a comparison, and the runs that a socket remembers."""
+_USUAL_CALLS = 50
+"""Successful calls of the old version that show its usual durations."""
+
+
+def _share_scores(test: Comparison, tolerated: float, refused: float) -> tuple[float, float]:
+    """Score values that are 1 for a good call, by the part of these that the new version may lose."""
+    old, new = sum(test.old) / len(test.old), sum(test.new) / len(test.new)
+    # Beside a version that fails often itself, a small difference would take hours to exclude.
+    refused = max(refused, min(0.8 * test.usual, 0.05))
+    test.usual += 0.01 * (1 - old - test.usual)
+    return (1 - tolerated) * old - new, new - (1 - refused) * old
+
+
+def _duration_scores(test: Comparison) -> tuple[float, float]:
+    """Score durations: up to 1.5 times is tolerated, twice is refused, and a millisecond is noise."""
+    worse = good = 0
+    for old in test.old:
+        for new in test.new:
+            worse += 1 if new > 1.5 * old and new > old + 0.001 else -1
+            good += -1 if new > 2 * old and new > old + 0.0015 else 1
+    pairs = len(test.old) * len(test.new)
+    return worse / pairs, good / pairs
+
+
+FIRST_ATTEMPTS, OUTCOMES, DURATIONS, SLOW_CALLS = "attempts", "outcomes", "durations", "slow"
+_MEASURES: dict[str, Callable[[Comparison], tuple[float, float]]] = {
+    FIRST_ATTEMPTS: lambda test: _share_scores(test, 0.0, 0.02),
+    OUTCOMES: lambda test: _share_scores(test, 0.0, 0.02),
+    DURATIONS: _duration_scores,
+    SLOW_CALLS: lambda test: _share_scores(test, 0.03, 0.06),
+}
+"""Each returns the scores of the claims that the new version is worse, and that it is good enough."""
+
+
+class RunningCall(NamedTuple):
+    """A call of a rollout that has not ended."""
+
+    socket: str
+    is_new: bool
+    seconds: float
+
+
+class Action(Enum):
+    """What to do with a canary."""
+
+    WAIT = auto()
+    PROMOTE = auto()
+    WITHDRAW = auto()
+
+
+class Decision(NamedTuple):
+    """An action with its reason; for `WAIT`, what is missing."""
+
+    action: Action
+    reason: str
+
+
+def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
+    """Add an attempt to the evidence, in the order in which attempts ended."""
+    if attempt.status not in (CallStatus.FINISHED, CallStatus.FAILED, CallStatus.RETRYING):
+        return
+    is_first, has_ended = attempt.attempt <= 1, attempt.status != CallStatus.RETRYING
+    succeeded = attempt.status == CallStatus.FINISHED
+    if (socket := evidence.sockets.get(attempt.socket)) is None:
+        socket = evidence.sockets[attempt.socket] = SocketEvidence(SideTotals(), SideTotals())
+    if is_first:
+        _count(socket, attempt, is_new)
+    if not (is_first or has_ended) or _is_repeated(socket, crc32(attempt.run.encode(), is_first)):
+        return
+    if is_first:
+        _compare(socket, FIRST_ATTEMPTS, succeeded, is_new)
+    if has_ended:
+        _compare(socket, OUTCOMES, succeeded, is_new)
+    if succeeded:
+        _compare_duration(socket, attempt, is_new)
+
+
+def _compare_duration(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:
+    if socket.first_start and attempt.started >= socket.first_start + WARM_UP * 1e6:
+        _compare(socket, DURATIONS, attempt.duration, is_new)
+        if socket.slow_above:
+            _compare(socket, SLOW_CALLS, attempt.duration <= socket.slow_above, is_new)
+
+
+def _count(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:
+    side = socket.new if is_new else socket.old
+    side.calls += 1
+    if is_new and not socket.first_start:
+        socket.first_start = attempt.started
+    if attempt.status != CallStatus.FINISHED:
+        side.failed += 1
+        return
+    bucket = bucket_of(attempt.duration)
+    side.durations[bucket] = side.durations.get(bucket, 0) + 1
+    if not is_new and (side.calls - side.failed) % _USUAL_CALLS == 0:
+        usual = side.percentile(95) or 0.0
+        socket.slow_above = max(2 * usual, usual + 0.01)
+
+
+def _is_repeated(socket: SocketEvidence, run: int) -> bool:
+    was_seen = socket.runs.pop(run, 0)
+    socket.runs[run] = 1
+    if len(socket.runs) > _RUNS:
+        del socket.runs[next(iter(socket.runs))]
+    return bool(was_seen)
+
+
+def _compare(socket: SocketEvidence, name: str, value: float, is_new: bool) -> None:
+    if (test := socket.comparisons.get(name)) is None:
+        test = socket.comparisons[name] = Comparison([0.0] * len(_STAKES), [0.0] * len(_STAKES))
+    waiting = test.new if is_new else test.old
+    waiting.append(float(value))
+    if test.old and test.new:
+        worse, good = _MEASURES[name](test)
+        for index, stake in enumerate(_STAKES):
+            test.worse[index] += log1p(stake * worse)
+            test.good[index] += log1p(stake * good)
+        test.old, test.new = [], []
+    elif len(waiting) > _PAIRS:
+        del waiting[0]
+
+
+def _log_odds(*parts: Sequence[float]) -> float:
+    """Return the logarithm of the odds from the evidence of one or more sockets."""
+    logs = [sum(values) for values in zip(*parts, strict=True)] or [0.0]
+    top = max(logs)
+    return top + log(sum(exp(value - top) for value in logs) / len(logs))
+
+
+def decide(
+    evidence: Evidence, processors: Sequence[str], running: Sequence[RunningCall], now: float
+) -> Decision:
+    """Return what follows for a rollout of these processors; `now` is in seconds since 1970.
+
+    One socket that is worse withdraws all processors, and each processor must be good enough for a promotion.
+    """
+    if fault := next(_faults(evidence, running), ""):
+        return Decision(Action.WITHDRAW, fault)
+    for call in _overdue(evidence, running, *OVERDUE):
+        return Decision(Action.WAIT, f"a call of {call.socket} runs unusually long")
+    for name in processors:
+        if doubt := _doubt(name, evidence.of_processor(name), now):
+            return Decision(Action.WAIT, doubt)
+    calls = sum(socket.new.calls for socket in evidence.sockets.values())
+    reason = f"as reliable and about as fast as the old version in {plural(calls, 'call')}"
+    if untried := sorted(name for name, own in evidence.sockets.items() if not own.new.calls):
+        reason += f"; no call reached {first_of(untried)}"
+    return Decision(Action.PROMOTE, reason)
+
+
+def _faults(evidence: Evidence, running: Sequence[RunningCall]) -> Iterator[str]:
+    limit = log(WITHDRAWAL_ODDS * max(1, len(evidence.sockets)))
+    for name, socket in evidence.sockets.items():
+        for measure in _MEASURES:
+            if (test := socket.comparisons.get(measure)) and _log_odds(test.worse) >= limit:
+                yield f"{name} {_difference(measure, socket.old, socket.new)}"
+    for call in _overdue(evidence, running, *HUNG):
+        # In an outage, calls of the old version are blocked as well.
+        peers = (other for other in running if other.socket == call.socket and not other.is_new)
+        own = evidence.sockets.get(call.socket)
+        is_known = own and own.old.calls - own.old.failed >= _USUAL_CALLS
+        if own and is_known and all(other.seconds * HUNG[1] < call.seconds for other in peers):
+            yield (
+                f"{call.socket} hangs: a call has run for {duration(int(call.seconds))}, "
+                f"the longest of the old version took {duration(own.old.percentile(100))}"
+            )
+
+
+def _overdue(
+    evidence: Evidence, running: Iterable[RunningCall], seconds: float, factor: int
+) -> Iterator[RunningCall]:
+    for call in running:
+        if call.is_new and call.seconds > seconds:
+            own = evidence.sockets.get(call.socket)
+            if call.seconds > factor * ((own and own.old.percentile(100)) or 0.0):
+                yield call
+
+
+def _difference(measure: str, old: SideTotals, new: SideTotals) -> str:
+    if measure == FIRST_ATTEMPTS:
+        return (
+            f"failed in {new.failed:,} of {plural(new.calls, 'call')}, "
+            f"the old version in {old.failed:,} of {old.calls:,}"
+        )
+    if measure == OUTCOMES:
+        return "fails more often than the old version after all retries"
+    rank, name = (50, "median") if measure == DURATIONS else (95, "95th percentile")
+    before, after = (duration(side.percentile(rank)) for side in (old, new))
+    return f"is slower: its {name} is {after}, that of the old version {before}"
+
+
+def _doubt(processor: str, sockets: Mapping[str, SocketEvidence], now: float) -> str:
+    """Return why a processor cannot be promoted yet; empty if it can."""
+    first = min((own.first_start for own in sockets.values() if own.first_start), default=0)
+    if not first:
+        return f"no call has ended on the new version of {processor}"
+    if progress(sockets.values()) < 1:
+        if all(2 * own.new.failed > own.new.calls for own in sockets.values() if own.new.calls):
+            return f"most calls of {processor} fail"
+        return f"too few runs of {processor} to compare the versions"
+    for name, own in sockets.items():
+        is_suspicious = any(_log_odds(t.worse) > _SUSPICIOUS for t in own.comparisons.values())
+        if is_suspicious and progress([own]) < 1:
+            return f"{name} may be worse, but has too few runs to be certain"
+    if now - first / 1e6 < SHORTEST:
+        return f"the new version of {processor} has run for less than {duration(SHORTEST)}"
+    return ""
+
+
+def progress(sockets: Iterable[SocketEvidence]) -> float:
+    """Return how much of the evidence for a promotion some sockets have together, from 0 to 1."""
+    sockets = list(sockets)
+    # A version that repairs a broken one has no durations to be compared with.
+    is_repair = 2 * sum(own.old.failed for own in sockets) > sum(own.old.calls for own in sockets)
+    least = min(
+        _log_odds(*(own.comparisons[name].good for own in sockets if name in own.comparisons))
+        for name in ((FIRST_ATTEMPTS, OUTCOMES) if is_repair else _MEASURES)
+    )
+    return min(1.0, max(0.0, least / log(PROMOTION_ODDS)))

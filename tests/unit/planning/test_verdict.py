@@ -1,0 +1,167 @@
+"""The verdict on a canary, with simulated traffic: 50 runs a second, of which a tenth takes the new version."""
+
+from __future__ import annotations
+
+from collections import Counter
+from itertools import islice
+from random import Random
+
+import msgspec
+import pytest
+
+from flowctl.model.calls.call_events import Attempt
+from flowctl.model.cluster.evidence import Evidence
+from flowctl.planning.verdict import Action, RunningCall, decide, observe
+from tests.releases import START, Code, Version, attempt, release, traffic
+
+SOUND = Code(failures=0)
+
+
+def actions(old: Version, new: Version, limit: float, seeds: int = 2) -> Counter[Action]:
+    return Counter(release(traffic(seed, old, new), limit)[0].action for seed in range(seeds))
+
+
+def evidence_of(runs: int, old: Version = SOUND, new: Version = SOUND) -> Evidence:
+    evidence = Evidence()
+    for _, is_new, attempts in islice(traffic(1, old, new), runs):
+        for one in attempts:
+            observe(evidence, one, is_new=is_new)
+    return evidence
+
+
+def test_equal_code_is_promoted_within_ten_minutes() -> None:
+    assert actions(Code(), Code(), 600, seeds=15) == {Action.PROMOTE: 15}
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "limit", "words"),
+    [
+        (Code(), Code(failures=1), 10, "price.total failed in"),
+        (Code(), Code(failures=0.05), 300, "price.total failed in"),
+        (SOUND, Code(failures=0.05), 300, "the old version in 0 of"),
+        (Code(), Code(median=0.15), 120, "is slower: its median is"),
+        (Code(median=0.002, sigma=0.1), Code(median=0.006, sigma=0.1), 120, "is slower"),
+    ],
+)
+def test_worse_code_is_withdrawn_in_time(old: Code, new: Code, limit: int, words: str) -> None:
+    for seed in range(5):
+        decision, _ = release(traffic(seed, old, new), limit)
+        assert decision.action is Action.WITHDRAW
+        assert words in decision.reason
+
+
+def test_a_repair_of_a_version_that_always_fails_is_promoted() -> None:
+    assert actions(Code(failures=1), SOUND, 40) == {Action.PROMOTE: 2}
+
+
+def test_three_times_some_microseconds_is_noise() -> None:
+    assert actions(Code(0, 20e-6), Code(0, 60e-6), 120) == {Action.PROMOTE: 2}
+
+
+def test_little_traffic_is_never_enough() -> None:
+    decision, _ = release(traffic(1, SOUND, SOUND, rate=1), 900)
+    assert decision == (Action.WAIT, "too few runs of price to compare the versions")
+
+
+def test_much_traffic_is_watched_for_half_a_minute() -> None:
+    decision, seconds = release(traffic(1, SOUND, SOUND, rate=400))
+    assert (decision.action, seconds) == (Action.PROMOTE, 32)
+
+
+def flaky(first: float, second: float) -> Version:
+    def version(random: Random, run: str, at: float) -> list[Attempt]:
+        if random.random() >= first:
+            return [attempt(run, at, "finished")]
+        last = "failed" if random.random() < second else "finished"
+        return [attempt(run, at, "retrying"), attempt(run, at, last, nth=2)]
+
+    return version
+
+
+def test_retries_hide_no_failures() -> None:
+    assert actions(flaky(0, 0), flaky(0.05, 0), 300) == {Action.WITHDRAW: 2}
+    decision, _ = release(traffic(1, flaky(0.1, 0), flaky(0.1, 1)))
+    assert decision.reason == "price.total fails more often than the old version after all retries"
+
+
+def test_a_run_with_many_calls_counts_once() -> None:
+    evidence = Evidence()
+    for number in range(100):
+        observe(evidence, attempt("bad input", 0, "failed"), is_new=True)
+        observe(evidence, attempt(str(number), 0, "finished"), is_new=False)
+    assert decide(evidence, ["price"], (), START).action is Action.WAIT
+    assert evidence.sides("price")[1].failed == 100
+
+
+def with_outage(code: Code, until: float) -> Version:
+    return lambda random, run, at: (Code(1) if 5 < at < until else code)(random, run, at)
+
+
+def test_an_outage_of_both_sides_decides_nothing() -> None:
+    down = with_outage(Code(), 1e9)
+    assert release(traffic(1, down, down), 120)[0] == (Action.WAIT, "most calls of price fail")
+    good, bad = with_outage(Code(), 40), with_outage(Code(0.05), 40)
+    assert actions(good, good, 600) == {Action.PROMOTE: 2}
+    assert actions(good, bad, 600) == {Action.WITHDRAW: 2}
+
+
+def test_slow_first_calls_of_new_executors_are_not_compared() -> None:
+    def cold(random: Random, run: str, at: float) -> list[Attempt]:
+        return (Code(0, 5.0, 0.1) if at < 9 else SOUND)(random, run, at)
+
+    assert actions(SOUND, cold, 200) == {Action.PROMOTE: 2}
+
+
+def test_a_slow_minority_of_calls_is_noticed() -> None:
+    def uneven(random: Random, run: str, at: float) -> list[Attempt]:
+        return (Code(0, 1.0) if random.random() < 0.2 else SOUND)(random, run, at)
+
+    assert "its 95th percentile is" in release(traffic(1, SOUND, uneven))[0].reason
+
+
+def with_second(socket: str, part: float, code: Code) -> Version:
+    def version(random: Random, run: str, at: float) -> list[Attempt]:
+        if random.random() >= part:
+            return SOUND(random, run, at)
+        return [msgspec.structs.replace(one, socket=socket) for one in code(random, run, at)]
+
+    return version
+
+
+def test_sockets_are_compared_separately() -> None:
+    slow, quick = (with_second("price.report", 0.2, Code(0, median)) for median in (3.0, 0.005))
+    assert actions(slow, slow, 200) == {Action.PROMOTE: 2}
+    slower = with_second("price.report", 0.2, Code(0, 0.015))
+    assert release(traffic(1, quick, slower))[0].reason.startswith("price.report is slower")
+
+
+def test_a_busy_socket_does_not_hide_a_rare_one_that_fails() -> None:
+    old, new = (with_second("price.refund", 0.01, code) for code in (SOUND, Code(1)))
+    assert actions(old, new, 900) == {Action.WITHDRAW: 2}
+
+
+def test_each_processor_needs_its_own_evidence() -> None:
+    decision, _ = release(traffic(1, SOUND, SOUND), 120, ("price", "mail"))
+    assert decision == (Action.WAIT, "no call has ended on the new version of mail")
+
+
+def test_a_call_that_does_not_end_delays_the_promotion_and_then_withdraws() -> None:
+    evidence = evidence_of(5000)
+
+    def action(*running: tuple[bool, float]) -> Action:
+        calls = [RunningCall("price.total", *call) for call in running]
+        return decide(evidence, ["price"], calls, START + 100).action
+
+    assert action() is action((True, 2)) is action((False, 500)) is Action.PROMOTE
+    assert action((True, 20)) is Action.WAIT
+    assert action((True, 61), (False, 1)) is Action.WITHDRAW
+    assert action((True, 61), (False, 55)) is Action.WAIT
+
+
+def test_stored_evidence_continues_as_if_it_had_stayed_in_memory() -> None:
+    evidence = Evidence()
+    for number, (_, is_new, (one,)) in enumerate(islice(traffic(1, Code(), Code()), 1500)):
+        observe(evidence, one, is_new=is_new)
+        if number % 97 == 0:
+            evidence = msgspec.json.decode(msgspec.json.encode(evidence), type=Evidence)
+    assert evidence == evidence_of(1500, Code(), Code())
