@@ -2,14 +2,17 @@
 
 Limits, joins, delays and webhooks name a field by such a path. A leading dot is optional; it distinguishes a
 field from a keyword (`.run`). A dot alone is the whole value, and `["a.b"]` a name with other characters.
+`walk` and `path_text` go the other way, from a value to the paths of its fields.
 """
 
 from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from functools import cache, lru_cache
+from typing import Any
 
 import msgspec
 
@@ -25,11 +28,14 @@ MAX_TEXT = 200
 """Characters of the text of a field; a longer one ends with its digest, so it remains distinct."""
 
 Steps = tuple[str, ...]
+FieldPlace = tuple[str | int, ...]
+"""The names and list indexes that lead to a field of a decoded value."""
 Scalar = str | int | float | bool
 _Level = dict[str, msgspec.Raw] | list[msgspec.Raw] | Scalar | None
 
 _STEP = lazy_compile(r'\.([\w@-]+)|\.?\[(-?[0-9]{1,9})\]|\.?\[("(?:[^"\\]|\\["\\])*")\]')
 _INDEX = lazy_compile(r"-?[0-9]{1,9}")
+_NAME = lazy_compile(r"[\w@-]+")
 _EXAMPLES = "write a path such as account, order.id or items[0].sku"
 
 
@@ -112,6 +118,46 @@ def canonical(field: Scalar) -> str:
     digest = hashlib.sha256(field.encode(errors="surrogatepass")).hexdigest()[:32]
     start = "".join(letter if letter.isprintable() else "?" for letter in field[:64])
     return f"{start}#{digest}"
+
+
+def children(field: Any) -> Iterable[tuple[str | int, Any]]:
+    """Return the names or indexes in a decoded value, with their values; a reference to a large value has none."""
+    if isinstance(field, dict):
+        return () if KEY in field else field.items()
+    return enumerate(field) if isinstance(field, list) else ()
+
+
+def walk(value: Any) -> Iterator[tuple[FieldPlace, Any]]:
+    """Yield a decoded value and all its fields, level by level: a caller that stops early has seen the outer ones.
+
+    >>> [place for place, _ in walk({"items": [{"sku": "a"}], "id": 7})]
+    [(), ('items',), ('id',), ('items', 0), ('items', 0, 'sku')]
+    """
+    yield (), value
+    pending = deque[tuple[FieldPlace, Any]]([((), value)])
+    while pending:
+        place, parent = pending.popleft()
+        for step, field in children(parent):
+            yield (found := (*place, step), field)
+            if isinstance(field, dict | list):
+                pending.append((found, field))
+
+
+def path_text(place: FieldPlace, *, any_index: bool = False) -> str:
+    """Return the printable path of a field; with `any_index`, all items of a list have the same one.
+
+    >>> path_text(("items", 0, "sku")), path_text(("items", 0, "a.b"), any_index=True), path_text(())
+    ('items[0].sku', 'items[]["a.b"]', '.')
+    """
+    parts = []
+    for step in place:
+        if isinstance(step, int):
+            parts.append("[]" if any_index else f"[{step}]")
+        elif _NAME.fullmatch(step):
+            parts.append(f".{step}")
+        else:
+            parts.append(f"[{json.dumps(step, ensure_ascii=not step.isprintable())}]")
+    return "".join(parts).removeprefix(".") or "."
 
 
 def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:

@@ -6,7 +6,15 @@ import json
 
 import pytest
 
-from flowctl.model.calls.field_paths import MAX_TEXT, canonical, find, parse, text_at
+from flowctl.model.calls.field_paths import (
+    MAX_TEXT,
+    canonical,
+    find,
+    parse,
+    path_text,
+    text_at,
+    walk,
+)
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import BYTES, Value
 
@@ -74,3 +82,15 @@ def test_long_and_unprintable_texts_remain_distinct() -> None:
     assert len(texts) == len(fields)
     assert all(text.isprintable() and len(text) <= MAX_TEXT for text in texts)
     assert canonical(7.0) == canonical("7") != canonical("07")
+
+
+def test_the_path_of_each_walked_field_finds_it() -> None:
+    fields = dict(walk(json.loads(ORDER.body)))
+    scalars = {key: field for key, field in fields.items() if not isinstance(field, dict | list)}
+    assert (len(fields), len(scalars)) == (14, 9)
+    assert {place: find(path_text(place), ORDER) for place in scalars} == scalars
+
+
+def test_a_walk_enters_no_reference_and_its_paths_are_printable() -> None:
+    value = {"\x1b[2J": {"$flowctl": "", "size": 3}}
+    assert [path_text(place) for place, _ in walk(value)] == [".", '["\\u001b[2J"]']
