@@ -18,6 +18,8 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     processor: str = ""
     socket: str = ""
     """`processor.socket`."""
+    version: int = 0
+    """The version of the processor that ran them; 0 for any."""
     status: tuple[CallStatus, ...] = ()
     run_id: str = ""
     parent: str = ""

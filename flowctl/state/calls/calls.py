@@ -436,6 +436,8 @@ def _conditions(call_filter: CallFilter) -> list[Any]:
         parent=call_filter.parent,
     )
     where += _statuses(call_filter.status)
+    if call_filter.version:
+        where.append(CallRow.version == call_filter.version)
     if call_filter.parent:
         where.append(SQL("parent <> ''"))
     if call_filter.since:
