@@ -18,7 +18,7 @@ from agentd.local.local_partitions import LocalPartitions
 from agentd.local.processor_runner import ProcessorRunner
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.joins import complete
-from agentd.worker.call.routing import CallEnd, running_record
+from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
 from agentd.worker.commit.streams import commit_values, end_stream
@@ -301,10 +301,7 @@ class LocalQueue:
     def _run(self, call: ActiveCall) -> CallEnd:
         if self._order.capture:  # the function may end this process
             now = self._control.clock.now()
-            records = [
-                running_record(own.route, own.message, received_at=own.received_at, started_at=now)
-                for own in call.members or [call]
-            ]
+            records = [own.running_record(now) for own in call.members or [call]]
             self._control.store.traffic.recorder.begin(records)
         return self._runners[call.route.queue].run(call)
 

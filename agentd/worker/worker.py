@@ -248,6 +248,11 @@ class Worker:
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
             self._executors.pool.replace_all()
+        # While the agent builds the new code, the executors keep their version.
+        generation = assignment.processor.generation
+        has_files = self._identity.generation in (-1, generation) or (is_new and before is not None)
+        if has_files and self._reporter.executor_generation == generation:
+            self._executors.pool.set_version(assignment.processor.network_version)
         self._executors.pool.resize(assignment.processor.spec, assignment.deployment.concurrency)
         self._tick()
 

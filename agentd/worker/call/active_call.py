@@ -12,10 +12,11 @@ from msgspec import Struct, field, structs
 
 from agentd.worker.call.emitted_events import EmittedEvents
 from agentd.worker.call.masking import NO_SECRETS, Mask
-from agentd.worker.call.routing import CallOutput, CallRoute
+from agentd.worker.call.routing import CallOutput, CallRoute, running_record
 from agentd.worker.call.streams import Stream
 from agentd.worker.call.transcript import Transcript
 from flowctl.broker.base import Delivery
+from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
@@ -103,6 +104,8 @@ class ActiveCall(Struct):
     """Events that it emitted on channels."""
     mask: Mask = NO_SECRETS
     """Hides the secrets of the executor that runs it."""
+    version: int = 0
+    """The `network_version` of the executor that runs it; until one has taken it, that of its route."""
     transcript: Transcript | None = None
     """What it printed; None if nothing."""
     redelivered: bool = False
@@ -220,6 +223,11 @@ class ActiveCall(Struct):
             given.append(self.tags.pop())
         return given
 
+    def running_record(self, now: datetime) -> Call:
+        """Return its record while it runs."""
+        started_at = self.started_at or now
+        return running_record(self.route, self.message, self.received_at, started_at, self.version)
+
     def stored_input(self) -> StoredInput:
         """Return the input of the call for its record."""
         if self.parts:
@@ -233,7 +241,7 @@ def active_call_of(delivery: Delivery, route: CallRoute, received_at: datetime) 
     if route.priority and not message.priority:
         message = structs.replace(message, priority=route.priority)
     item = ActiveCall([delivery.tag], message, route, received_at, input=message)
-    item.redelivered = delivery.redelivered
+    item.redelivered, item.version = delivery.redelivered, route.processor.network_version
     item.suspect = delivery.deliveries > DOUBTED_AFTER
     if route.socket.spec.stream and not message.canvas:  # a step has one result: the list of values
         item.stream = Stream()

@@ -89,6 +89,8 @@ class CallEnd(msgspec.Struct):
     """The failure that Celery has handled; if `failure` is another one, `entries` are void."""
     is_stream: bool = False
     """The outputs have left while the call ran."""
+    version: int = 0
+    """The version of the processor that decided the outcome."""
 
 
 @dataclass(frozen=True)
@@ -413,15 +415,20 @@ def _call(
         failure=outcome.failure if outcome else None,
         output=outcome.printed if outcome else "",
         size=full_size(outcome.result.body) if outcome and not outcome.failure else 0,
+        version=outcome.version if outcome else 0,
     )
 
 
 def running_record(
-    route: CallRoute, message: Message, *, received_at: datetime, started_at: datetime
+    route: CallRoute,
+    message: Message,
+    received_at: datetime,
+    started_at: datetime,
+    version: int = 0,
 ) -> Call:
     """Return the record of a running call."""
     call = _call(route, message, CallStatus.RUNNING, received_at, None)
-    return msgspec.structs.replace(call, started_at=started_at, finished_at=None)
+    return msgspec.structs.replace(call, started_at=started_at, finished_at=None, version=version)
 
 
 def waiting_record(route: CallRoute, message: Message, *, received_at: datetime) -> Call:

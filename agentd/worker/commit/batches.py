@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import datetime
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.approvals import LINK_MARK, hide_links
@@ -15,7 +15,7 @@ from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.celery_outcomes import add_entries, must_run_again
 from agentd.worker.call.django_entries import django_entries
 from agentd.worker.call.partitions import add_place
-from agentd.worker.call.routing import CallEnd, skip
+from agentd.worker.call.routing import EXPIRED, CallEnd, skip
 from agentd.worker.call.streams import Stream
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import TakenCall
@@ -35,6 +35,7 @@ class Commit(Struct):
 def commit_of(item: ActiveCall, outcome: CallEnd) -> Commit:
     """Return what to record and send for a call that has ended."""
     outcome.gathers, outcome.is_stream = item.gathers, item.stream is not None
+    outcome.version = item.version
     if outcome.failure and must_run_again(item, outcome):
         outcome.is_requeued = True
     jitter = random.random()  # jitter, not a secret
@@ -65,6 +66,8 @@ def unrun_commits(
 
 def _refusal(item: ActiveCall, failure: Failure, at: datetime) -> Commit:
     finished = reject(item.route, item.message, failure, at)
+    if failure.type != EXPIRED.type:  # such as an input that the schema of this version refuses
+        finished.call = structs.replace(finished.call, version=item.version)
     add_entries(item, finished, None)
     return _commit(item, finished)
 

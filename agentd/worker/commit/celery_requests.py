@@ -6,7 +6,6 @@ from typing import Any
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.django_entries import django_entries
-from agentd.worker.call.routing import running_record
 from agentd.worker.call.sent_calls import Sends, further_calls, sent_calls
 from flowctl import decoding
 from flowctl.errors import Refused, StateDenied
@@ -24,7 +23,7 @@ def commit_sends(control: Control, call: ActiveCall, head: Any) -> list[Outgoing
     for _, outgoing in found:
         check_size(outgoing.message)
     sender = Finished(
-        call=running_record(route, call.message, received_at=call.received_at, started_at=now),
+        call=call.running_record(now),
         sent=tuple(record for record, _ in found),
         outgoing=tuple(outgoing for _, outgoing in found),
         may_repeat=True,

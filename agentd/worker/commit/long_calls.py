@@ -12,7 +12,6 @@ from collections.abc import Sequence
 from agentd.execution.worker_timeouts import current
 from agentd.worker.assignment_watcher import CLAIM_LEASE
 from agentd.worker.call.active_call import ActiveCall, CallState
-from agentd.worker.call.routing import running_record
 from flowctl.clock import Clock
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.commits import Claim
@@ -42,10 +41,7 @@ class LongCalls:
     def _begin(self, item: ActiveCall) -> Call:
         item.move(CallState.SHOWN)
         item.is_recorded = True
-        started_at = item.started_at or self._clock.now()
-        return running_record(
-            item.route, item.message, received_at=item.received_at, started_at=started_at
-        )
+        return item.running_record(self._clock.now())
 
     def _claim(self, item: ActiveCall) -> Claim:
         item.move(CallState.CLAIMED)

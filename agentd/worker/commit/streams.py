@@ -12,7 +12,7 @@ from typing import NamedTuple
 from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.routing import CallOutput, call_event, running_record
+from agentd.worker.call.routing import CallOutput, call_event
 from agentd.worker.call.streams import Stream, StreamPlugs
 from agentd.worker.commit.batches import Commit
 from flowctl.errors import FlowError
@@ -122,12 +122,7 @@ def _begin(control: Control, calls: Sequence[ActiveCall], lengths: Mapping[CallI
     if not calls:
         return
     now = control.clock.now()
-    records = [
-        running_record(
-            c.route, c.message, received_at=c.received_at, started_at=c.started_at or now
-        )
-        for c in calls
-    ]
+    records = [call.running_record(now) for call in calls]
     control.store.traffic.recorder.begin(records)
     if events := [_resumed(call, lengths[call.id], now) for call in records if lengths[call.id]]:
         control.store.events.add(events)

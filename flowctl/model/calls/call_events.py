@@ -77,6 +77,8 @@ class Attempt(Struct, frozen=True, array_like=True):
     """The trace that the run belongs to, as in the W3C header of this name; empty if none was sent."""
     input_size: int = 0
     """In bytes; 0 if the worker is too old to report it."""
+    version: int = 0
+    """See `Call.version`."""
 
 
 class Attempts(Struct, frozen=True, array_like=True):

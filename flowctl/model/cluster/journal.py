@@ -111,7 +111,10 @@ class Entry(Struct, frozen=True, kw_only=True):
         """Whether this change can be undone and was not undone yet."""
         if self.undone_by or self.undoes or self.action == FOLLOW:
             return False
-        return bool(self.differences or self.shift)
+        # Edited code files are not stored.
+        return bool(self.shift) or any(
+            change.before != change.after or change.formerly for change in self.differences
+        )
 
 
 class Trash(Struct, frozen=True, kw_only=True):

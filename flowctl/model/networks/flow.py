@@ -457,6 +457,8 @@ class Processor(Record, frozen=True, kw_only=True):
     """Increases with changes that need new executors (source, requirements, env, container)."""
     restarts: int
     """Increases with every requested restart."""
+    network_version: int = 0
+    """The version of the network that last changed more than its concurrency; for a copy, that of its original."""
     requested_status: Desired
     status: ProcessorStatus
     error: str = ""

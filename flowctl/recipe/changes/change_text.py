@@ -37,7 +37,8 @@ def difference_text(difference: Difference) -> str:
     kind = {"requested": "processor", "serving": "agent"}.get(difference.kind, difference.kind)
     if difference.formerly:
         return f"processor {difference.formerly} renamed to {difference.name}"
-    if difference.kind in {"requested", "gate"} and None in (difference.before, difference.after):
+    sides = difference.before, difference.after  # equal if only code files were edited
+    if sides[0] == sides[1] or (difference.kind in {"requested", "gate"} and None in sides):
         return ""
     if difference.kind == "lock":
         return _lock(difference)
@@ -45,9 +46,7 @@ def difference_text(difference: Difference) -> str:
         return f"{kind} {difference.name} added"
     if difference.after is None:
         return f"{kind} {difference.name} removed"
-    values = (
-        msgspec.to_builtins(value, enc_hook=str) for value in (difference.before, difference.after)
-    )
+    values = (msgspec.to_builtins(value, enc_hook=str) for value in sides)
     return f"{kind} {difference.name} {_fields(kind, *values)}"
 
 

@@ -162,11 +162,18 @@ def differences(
     """Return what the change log stores about changes.
 
     `before` and `after` add the differences in what is no part of a recipe: requested status, gates,
-    replaced code and locks. Their networks are ignored.
+    replaced code and locks. Their networks are ignored. A processor whose code files were edited has a
+    difference with equal sides, which makes a version.
     """
+    parts = changes.changes if changes else ()
+    edited = {
+        (change.kind, change.name)
+        for change in parts
+        if change.edited and isinstance(change.after, ProcessorSpec) and not change.after.original
+    }
     found: dict[_Key, tuple[Any, Any]] = {
         (change.kind, change.name): (_alone(change.before), _alone(change.after))
-        for change in (changes.changes if changes else ())
+        for change in parts
     }
     old, new = _settings(before), _settings(after)
     found |= {key: (old.get(key), new.get(key)) for key in {**old, **new}}
@@ -181,7 +188,7 @@ def differences(
             formerly=formerly.get(key, ""),
         )
         for key in _in_order(found)
-        if found[key][0] != found[key][1] or key in formerly
+        if found[key][0] != found[key][1] or key in formerly or key in edited
     )
 
 

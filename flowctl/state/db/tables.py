@@ -193,6 +193,7 @@ class ProcessorRow(Table):
     spec = ProcessorSpecColumn(ProcessorSpec)
     generation = BigIntegerField()
     restarts = BigIntegerField()
+    network_version = BigIntegerField(default=0)
     requested_status = EnumColumn(Desired)
     status = EnumColumn(ProcessorStatus)
     error = TextColumn()

@@ -40,12 +40,15 @@ from flowctl.state.db.tables import (
     ProcessorRow,
     SocketRow,
 )
+from flowctl.state.db.traffic_tables import JournalRow
 from flowctl.state.networks import agent_requests
 from flowctl.state.networks.locks import remove_lock
 from flowctl.state.networks.project_files import ProjectFiles
 from flowctl.state.networks.removal import forget_sockets, retire
 
 _PAST = {"add": "added", "update": "updated", "remove": "removed"}
+_SCALING = frozenset({"cpus", "scale", "enabled"})
+"""Fields of a processor that only decide how many calls run."""
 
 
 def carry_out(database: Database, network: str, change: Change) -> None:
@@ -111,6 +114,7 @@ def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> Non
         "spec": structs.replace(spec, sockets=()),
         "generation": 1,
         "restarts": 0,
+        "network_version": new_version(database, network, spec),
         "requested_status": _first_request(database, network, spec),
         "status": ProcessorStatus.READY if spec.enabled else ProcessorStatus.STOPPED,
         "error": "",
@@ -119,6 +123,25 @@ def _add_processor(database: Database, network: str, spec: ProcessorSpec) -> Non
         "closed": False,
     }
     insert(database, ProcessorRow, [row])
+
+
+def last_version(database: Database, network: str) -> int:
+    """Return the number of the newest version of a network; 0 if it has none."""
+    order, inside = (JournalRow.version.desc(),), JournalRow.network == network
+    rows = select(database, [JournalRow.version], inside, order=order, limit=1)
+    return int(rows[0][0]) if rows else 0
+
+
+def new_version(database: Database, network: str, spec: ProcessorSpec) -> int:
+    """Return the `network_version` of a processor that this transaction changes.
+
+    It is the number that the entry in the journal will get. No recipe contains copies, so they make no versions.
+    """
+    if spec.original is None:
+        return last_version(database, network) + 1
+    original = exactly(ProcessorRow, network=spec.original.network, name=spec.original.name)
+    rows = select(database.unlimited, [ProcessorRow.network_version], *original)
+    return int(rows[0][0]) if rows else 0
 
 
 def _first_request(database: Database, network: str, spec: ProcessorSpec) -> Desired:
@@ -137,6 +160,8 @@ def _update_processor(database: Database, network: str, change: Change) -> None:
     values: dict[str, Any] = {"spec": structs.replace(spec, sockets=())}
     if change.restarts:
         values["generation"] = ProcessorRow.generation + 1
+    if change.edited or not _SCALING.issuperset(change.fields):
+        values["network_version"] = new_version(database, network, spec)
     update(
         database,
         ProcessorRow,

@@ -37,7 +37,7 @@ from flowctl.state.db.rows import (
 )
 from flowctl.state.db.tables import NetworkRow, ProcessorRow, TaskRow
 from flowctl.state.db.traffic_tables import JournalRow, TrashRow
-from flowctl.state.networks.apply_changes import request_processor
+from flowctl.state.networks.apply_changes import last_version, request_processor
 from flowctl.state.networks.locks import (
     locks,
     refuse,
@@ -77,13 +77,10 @@ def follow_network(database: Database, old: str, new: str) -> None:
     are_versions = [*inside, JournalRow.version > 0]
     update(database, JournalRow, are_versions, network=new, version=JournalRow.version + last)
     update(database, JournalRow, inside, network=new)
-
-
-def last_version(database: Database, network: str) -> int:
-    """Return the number of the newest version of a network; 0 if it has none."""
-    order, inside = (JournalRow.version.desc(),), JournalRow.network == network
-    rows = select(database, [JournalRow.version], inside, order=order, limit=1)
-    return int(rows[0][0]) if rows else 0
+    if last:
+        is_copy = ProcessorRow.spec.cast("TEXT").contains('"original":{')
+        own = [ProcessorRow.network == new, ProcessorRow.network_version > 0, ~is_copy]
+        update(database, ProcessorRow, own, network_version=ProcessorRow.network_version + last)
 
 
 def _is_version(entry: Entry) -> bool:

@@ -66,6 +66,7 @@ from flowctl.state.db.traffic_tables import (
     TaskEntryRow,
 )
 from flowctl.state.networks import embedded_networks, flow_queries
+from flowctl.state.networks.apply_changes import new_version
 from flowctl.state.networks.journal import follow_network
 from flowctl.state.networks.project_files import ProjectFiles
 from flowctl.state.renames import renamed_copies, renamed_links
@@ -161,6 +162,8 @@ class Renaming(Repository):
             values["generation"] = ProcessorRow.generation + 1
         if changed.name != spec.name:  # the database renames it in other tables, too
             values["name"] = changed.name
+            # Earlier versions have no processor of this name.
+            values["network_version"] = new_version(self.database, network, changed)
         where = exactly(ProcessorRow, network=network, name=spec.name)
         update(self.database, ProcessorRow, where, **values, **write_stamp(self.database))
 
