@@ -206,6 +206,8 @@ class BatchManager(ExecutorManager):
         # Never behind another call: a batch could not be returned to its queue from there.
         if not (self.has_room() and super().take(batch := batch_of(members))):
             return False
+        for member in members:
+            member.version = batch.version
         self._started[id(batch.message)] = batch
         return True
 

@@ -75,7 +75,7 @@ class ConcurrentExecutor:
             self._behind.append(call)
             return
         call.start(now, self._clock.now())
-        call.mask = self.process.mask
+        call.mask, call.version = self.process.mask, self.process.version
         self._calls[call_id] = self._by_limit[call.route.socket.spec.timeout][call_id] = call
         self.process.send(Kind.CALL, call_head(call), call.input.body)
 

@@ -51,6 +51,7 @@ class Pool:
         self.is_waiting = False
         """Whether an executor cannot start because its GPUs are still in use."""
         self._is_stopped = False
+        self._version = 0
 
     def __iter__(self) -> Iterator[Executor]:
         """Iterate over the living executors."""
@@ -68,6 +69,12 @@ class Pool:
         self.size = spec.executors_for(concurrency)
         self.limit = concurrency if spec.calls_per_executor > 1 else 0
         self._most_alive = 2 * self.size + (0 if spec.resources.memory else OVERLAP)
+
+    def set_version(self, version: int) -> None:
+        """Set the version of the executors that were not retired, and of future ones."""
+        self._version = version
+        for executor in self._in_phase(Phase.STARTING, Phase.READY):
+            executor.process.version = version
 
     def has_executors(self) -> bool:
         """Return whether any executor is alive, or calls wait for a new one."""
@@ -240,6 +247,7 @@ class Pool:
         if executor is None:
             return False
         process = executor.process
+        process.version = self._version
         self._executors[process.number] = executor
         self._selector.register(process.socket, selectors.EVENT_READ, (executor, None))
         for name, stream in (("stdout", process.stdout), ("stderr", process.stderr)):

@@ -54,6 +54,8 @@ class ExecutorProcess:
 
     gpus = AssignedGpus()
     """Its GPUs; none if its processor reserves none."""
+    version = 0
+    """The `network_version` of the processor whose code and settings it has."""
     is_full = False
     """Whether frames wait until its socket has room."""
     reads_short_calls = False

@@ -74,7 +74,7 @@ class SerialExecutor:
             call.move(_QUEUED)
         else:
             call.start(now, self._clock.now())
-        call.mask = process.mask
+        call.mask, call.version = process.mask, process.version
         self.calls.append(call)
         self._unpermitted += 1
         is_special = call.parts or call.members or call.stream or message.due or message.traceparent

@@ -307,4 +307,5 @@ def _attempt(outcome: Finished, row: Row) -> Attempt:
         outcome.is_reported,
         outcome.traceparent,
         outcome.input_size,
+        call.version,
     )
