@@ -16,6 +16,7 @@ SAMPLES: dict[object, Any] = {
     bytes: b"\x00\xff",
     datetime | None: datetime(2026, 7, 30, 12, 0, 0, 123456, UTC),
     tuple[Gather, ...]: (Gather("net.a.b", "c1", 2, 5, "g1"),),
+    tuple[str, ...]: ("order=4711", "city=Zürich"),
     dict[str, str]: {"tenant": "Größe"},
 }
 """A value of each type of field; any other field contains its name."""

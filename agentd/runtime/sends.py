@@ -92,7 +92,9 @@ class Sends(sending.Dispatcher):
                     "send batches to a task that sends their items"
                 )
             call["sent_bytes"] = total
-            call.setdefault("sends", []).append((socket, key, delay, body, priority, lifetime))
+            sent = socket, key, delay, body, priority, lifetime
+            tags = ("", False, request.tags) if request.tags else ()
+            call.setdefault("sends", []).append((*sent, *tags))
         return SentCall(sent_id(call["id"], index, f"{self._place['network']}.{socket}", key))
 
     def call(self, request: sending.Request) -> NoReturn:

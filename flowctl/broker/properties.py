@@ -22,6 +22,7 @@ from flowctl.errors import Malformed, TooLarge
 from flowctl.model.calls.messages import Gather, Message, Outgoing
 from flowctl.model.calls.values import JSON, Value, check_size
 from flowctl.model.ids import CallId, RunId, new_id
+from flowctl.portable.tags import to_tags
 
 T = TypeVar("T")
 MAX_HEADERS = 64 * 1024
@@ -287,6 +288,13 @@ def _read_gathers(name: str, value: object) -> tuple[Gather, ...]:
     return gathers
 
 
+def _read_tags(name: str, value: object) -> tuple[str, ...]:
+    try:
+        return to_tags(_read_json(_FIELDS[name], name, value))
+    except ValueError as error:
+        raise Malformed(f"{name}: {error}") from error
+
+
 def _read_flag(name: str, value: object) -> bool:
     if not isinstance(value, bool):
         raise Malformed(f"{name} is not true or false")
@@ -317,6 +325,7 @@ _BY_HEADER: dict[str, _Reader] = {
     **dict.fromkeys(_STORED, _read_stored),
     PREFIX + "attempt": partial(_read_number, 1),
     PREFIX + "gathers": _read_gathers,
+    PREFIX + "tags": _read_tags,
 }
 _READERS = {
     header: (

@@ -18,7 +18,7 @@ from __future__ import annotations
 import asyncio
 import json
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias
 
@@ -43,28 +43,34 @@ class PatternPart(ABC):
 
     _urgency: tuple[object, Duration | None] = ("", None)
     """The priority and the expiry that `options` got."""
+    _tags: tuple[str, ...] = ()
 
     def options(
         self,
         *,
         priority: Literal["high", "normal", "low"] | None = None,
         expires: Duration | None = None,
+        tags: Mapping[str, object] | None = None,
     ) -> Self:
         """Return a copy with options for its calls and sends.
 
         Later calls of the run inherit the `priority`. A call that has not started when it `expires` fails;
-        a pattern cannot expire.
+        a pattern cannot expire. `tags` such as `{"order": 4711}` are added to each run, for `flowctl find`.
+
+        Raises:
+            InvalidInput: a tag is invalid, or they are too many.
         """
         other, (was, until) = copy(self), self._urgency
         other._urgency = priority or was, until if expires is None else expires  # noqa: SLF001
+        other._tags = SendOptions(tags=self._tags).with_tags(tags).tags  # noqa: SLF001
         return other
 
     def _options(self, key: str = "", delay: Duration = 0.0) -> SendOptions:
-        options = SendOptions(key=key, delay=delay_seconds(delay))
+        options = SendOptions(key=key, delay=delay_seconds(delay), tags=self._tags)
         return options.with_urgency(*self._urgency)
 
     def _refuse_options(self) -> None:
-        if self._urgency != PatternPart._urgency:
+        if self._tags or self._urgency != PatternPart._urgency:
             remedy = "call options() on the whole pattern"
             raise InvalidInput(f"{self} is a step, and cannot have options", remedy=remedy)
 

@@ -20,6 +20,7 @@ from flowctl.portable.conversion import ANY
 from flowctl.portable.hooks import Hooks
 from flowctl.portable.scalar_types import Mismatch
 from flowctl.portable.signatures import Signature
+from flowctl.portable.tags import add_tags
 
 if TYPE_CHECKING:
     from typing import Concatenate, ParamSpec, Protocol, Unpack
@@ -82,13 +83,15 @@ class Sender(Generic[P, R]):
         priority: Literal["high", "normal", "low"] | None = None,
         expires: float | str | timedelta | datetime | None = None,
         parent: Context | None = None,
+        tags: Mapping[str, object] | None = None,
     ) -> Sender[P, R]:
         """Return a sender with options; the task itself is unchanged.
 
         `delay` holds the call back, for a duration or until a time. All sends with one `key` run the task once.
         `timeout` limits how long `call` waits, and `stream` for each value; the call itself continues.
         Later calls of the run inherit the `priority`. A call that has not started when it `expires` fails.
-        A batch function names with `parent` which of its calls sends.
+        A batch function names with `parent` which of its calls sends. `tags` such as `{"order": 4711}` are added to
+        the run, for `flowctl find`.
         """
         if not isinstance(key, (str, type(None))):
             raise TypeError(f"the key must be text, got {key!r}")
@@ -99,6 +102,8 @@ class Sender(Generic[P, R]):
             "parent": parent,
         }
         given |= {"priority": priority, "expires": expires}
+        if tags is not None:
+            given["tags"] = add_tags(self._options.get("tags", ()), tags)
         chosen = {name: value for name, value in given.items() if value is not None}
         return Sender(self._task, {**self._options, **chosen})
 

@@ -39,6 +39,7 @@ class Request(NamedTuple):
     """The time within which the call must start, in the same forms; None for no limit."""
     parent: Any = None
     """In a batch function: the context of the call that sends."""
+    tags: tuple[str, ...] = ()
 
 
 class Dispatcher(ABC):

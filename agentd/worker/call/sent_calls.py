@@ -20,6 +20,7 @@ from flowctl.model.states import CallStatus
 from flowctl.portable.celery.names import own_call_id, receiver_of
 from flowctl.portable.derived_ids import sent_id
 from flowctl.portable.durations import LONGEST_DELAY
+from flowctl.portable.tags import to_tags
 
 
 class Send(Struct, frozen=True, array_like=True):
@@ -37,6 +38,11 @@ class Send(Struct, frozen=True, array_like=True):
     """That of a Celery task, from which the ID of its call follows."""
     is_repeat: bool = False
     """This attempt has sent the task ID before."""
+    tags: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        if self.tags:
+            to_tags(self.tags)  # others would make the message unreadable
 
 
 Sends = tuple[Send, ...]
@@ -68,7 +74,8 @@ def sent_calls(
         if send.task_id and (send.is_repeat or call_id == parent.id or call_id in found):
             call_id = CallId(new_id())  # Celery runs a task as often as it is sent
         message = parent.child(call_id, Value(send.arguments.encode(), ARGUMENTS), sent_at=at)
-        message = structs.replace(message, keyed=True) if send.key else message
+        if send.key or send.tags:
+            message = structs.replace(message, keyed=bool(send.key), tags=send.tags)
         if send.task_id:  # no priority is inherited, and a task may send itself forever
             message = structs.replace(message, priority=send.priority, hops=parent.hops)
         elif send.priority or send.lifetime:

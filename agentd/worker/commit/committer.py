@@ -25,7 +25,7 @@ from agentd.worker.commit.batches import Commit, CommitterCallbacks, unrun_commi
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.held_calls import HeldCallFeed
 from agentd.worker.commit.outputs import OutputBatch, Outputs
-from agentd.worker.commit.recording import record
+from agentd.worker.commit.recording import record, record_tags
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
@@ -42,6 +42,7 @@ from flowctl.model.calls.commits import Claim, Committed
 from flowctl.model.calls.held_calls import HeldCall, HoldReason, Place
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.tags import TagRow
 from flowctl.services.calls import replies
 from flowctl.services.control import Control
 from flowctl.services.priority_broker import physical
@@ -93,6 +94,8 @@ class Committer:
             self._end_late,
         )
         self._queue = WorkQueue(control.clock, handlers)
+        self.tags: list[TagRow] = []
+        """Tags that are written at the start of the next round; a job would end the lingering of outcomes."""
         self._stopping = threading.Event()
         self._has_error = False
         self._thread = threading.Thread(target=self._run, name="keeper", daemon=True)
@@ -193,6 +196,8 @@ class Committer:
 
     def _run(self) -> None:
         while (work := self._queue.take(self._held.due)) is not None:
+            if self.tags:
+                self._retry(self._write_tags)
             for handler, items in work.jobs:
                 self._retry(partial(handler, items))
             if work.outcomes:
@@ -204,6 +209,11 @@ class Committer:
                 self._feed()
         self._retry(self._duplicates.close)
         self._retry(self._held.close)
+
+    def _write_tags(self) -> None:
+        rows = self.tags[:]  # the worker's thread may add others meanwhile
+        record_tags(self._control, rows)
+        del self.tags[: len(rows)]
 
     def _feed(self) -> None:
         now = self._control.clock.monotonic()

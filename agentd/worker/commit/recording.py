@@ -6,10 +6,12 @@ import logging
 
 import msgspec
 
+from agentd.worker.call.tags import sent_tags
 from agentd.worker.commit.batches import Commit
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.tags import TagRow
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
 
@@ -19,6 +21,8 @@ log = logging.getLogger(__name__)
 def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Committed:
     """Commit outcomes, one by one if the database refuses them together."""
     recorder = control.store.traffic.recorder
+    if tags := [row for item in commits if item.finished.sent for row in sent_tags(item.finished)]:
+        record_tags(control, tags)
     try:
         return recorder.commit([commit.finished for commit in commits], sent=sent)
     except Unavailable:
@@ -35,6 +39,16 @@ def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Com
         total.next_steps |= single.next_steps
         total.answers += single.answers
     return total
+
+
+def record_tags(control: Control, rows: list[TagRow]) -> None:
+    """Write tags, which the next commit makes durable; no call fails if the database refuses them."""
+    try:
+        control.store.tags.add_ahead(rows, control.clock.now())
+    except Unavailable:
+        raise
+    except FlowError as error:
+        log.error("tags cannot be recorded: %s", error)
 
 
 def _unrecordable(finished: Finished, error: FlowError) -> Finished:

@@ -23,6 +23,7 @@ from agentd.worker.call.canvas_steps import bind
 from agentd.worker.call.joins import arrival, is_join
 from agentd.worker.call.partitions import held_call_of
 from agentd.worker.call.routing import EXPIRED, MAX_HOPS, CallEnd
+from agentd.worker.call.tags import arriving_tags
 from agentd.worker.intake.cancellations import CANCELLED, Cancellations
 from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
@@ -34,6 +35,7 @@ from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import ABSENT
+from flowctl.model.calls.tags import TagRow, paths_checksum
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
@@ -41,6 +43,7 @@ from flowctl.portable.references import MARK, SIGN
 
 _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2
+_tags = attrgetter("message.tags")
 _SOON, _FETCHED_AHEAD = 1e-6, 8
 # To look up a member takes as long as a call of a function.
 _RECEIVED, _WAITING, _READY = CallState.RECEIVED, CallState.WAITING, CallState.READY
@@ -233,6 +236,8 @@ class Decisions(Struct):
     stale: list[ActiveCall] = []
     fetches: list[ActiveCall] = []
     """The first waiting call, if it needs its large values, and some behind it."""
+    tags: list[TagRow] = []
+    """To be recorded before anything else is written for the calls."""
 
     def add(self, call: ActiveCall, decision: Decision) -> None:
         """Add a call, and move it to the state that follows from the decision."""
@@ -302,6 +307,8 @@ class Admission:
         self.assignment: Assignment | None = None
         self.has_partitions = False
         self.tasks: tuple[Task, ...] = ()
+        self._tag_paths: dict[str, int] = {}
+        """The `paths_checksum` of each socket that takes tags from inputs."""
         self.cancellations = Cancellations()
         self.backlogs = Backlogs()
         self.builtin = BuiltinProcessors(clock)
@@ -314,6 +321,9 @@ class Admission:
         """Set the processor and its sockets; return whether its limits changed."""
         had_partitions, self.assignment = self.has_partitions, assignment
         self.has_partitions = any(socket.spec.has_partitions for socket in assignment.sockets)
+        self._tag_paths = {
+            own.name: paths_checksum(own.spec.tags) for own in assignment.sockets if own.spec.tags
+        }
         self.builtin.assign(assignment.processor.spec, assignment.sockets)
         before, workers = (self.rate, self.socket_rates), assignment.workers
         self.rate = _bucket(self.rate, assignment.processor.spec.rate, workers)
@@ -326,7 +336,7 @@ class Admission:
 
     def admit(self, calls: Collection[ActiveCall], now: float) -> Decisions:
         """Add calls that are new or return from the database, and start as many waiting ones as possible."""
-        self.now, decisions = now, Decisions()
+        self.now, decisions = now, Decisions(tags=self._unrecorded_tags(calls))
         for call in calls:
             if call.state is not _RECEIVED:
                 self._resume(call, decisions)
@@ -346,6 +356,16 @@ class Admission:
             self.waiting = deque(sorted(self.waiting, key=attrgetter("route.rank")))
         self._start_waiting(decisions)
         return decisions
+
+    def _unrecorded_tags(self, calls: Collection[ActiveCall]) -> list[TagRow]:
+        rows = []
+        for call in calls if self._tag_paths or any(map(_tags, calls)) else ():
+            message, paths = call.message, self._tag_paths.get(call.route.socket.name, 0)
+            # A message that is sent again may have an edited input.
+            is_missing = message.tags or (paths and (message.tagged != paths or message.again))
+            if is_missing and call.state is _RECEIVED and call.place is None:
+                rows += arriving_tags(call, self.arguments(call))
+        return rows
 
     def _resume(self, call: ActiveCall, decisions: Decisions) -> None:
         # In any other state it was cancelled or returned meanwhile.

@@ -15,6 +15,7 @@ from flowctl.model.ids import CallId, RunId
 from flowctl.portable.durations import to_lifetime
 from flowctl.portable.sending import PRIORITIES as PRIORITIES
 from flowctl.portable.sending import to_priority
+from flowctl.portable.tags import add_tags
 
 BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
 """The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
@@ -99,6 +100,18 @@ class SendOptions(RunAttributes, frozen=True, kw_only=True):
     replays: str = ""
     lifetime: float = 0.0
     """Seconds from the sending of each message until it expires; 0 for never."""
+    tags: tuple[str, ...] = ()
+
+    def with_tags(self, tags: object) -> SendOptions:
+        """Return these options with further tags as users give them: a mapping, or texts `NAME=VALUE`.
+
+        Raises:
+            InvalidInput: one is invalid, or they are too many.
+        """
+        try:
+            return self if tags is None else structs.replace(self, tags=add_tags(self.tags, tags))
+        except ValueError as error:
+            raise InvalidInput(str(error)) from error
 
     def with_urgency(self, priority: object, expires: object) -> SendOptions:
         """Return these options with a priority and a lifetime as users give them; "" and None for none.
@@ -163,6 +176,10 @@ class Message(Value, frozen=True, kw_only=True):
     """In a dead-letter queue: the original queue."""
     replays: str = ""
     """The call that this one repeats."""
+    tags: tuple[str, ...] = ()
+    """Tags for its run, such as `order=4711`, that may not be on record yet."""
+    tagged: int = 0
+    """The `paths_checksum` of the paths by which its sender has recorded the tags of the input."""
     extra: dict[str, str] = {}
     """String headers of other programs, unchanged."""
     delayed_until: datetime | None = None

@@ -29,12 +29,14 @@ from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import (
     DEFAULT_OPTIONS,
+    Message,
     Outgoing,
     Payload,
     SendOptions,
     run_attributes,
 )
-from flowctl.model.calls.values import Value
+from flowctl.model.calls.tags import TagRow, given_rows
+from flowctl.model.calls.values import NULL, Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, call_ids
 from flowctl.model.networks.embedding import EntrySocket
@@ -61,6 +63,7 @@ class Begun(Struct, frozen=True):
     """The sockets that they call."""
     expects_reply: bool = False
     """Whether the outcomes are sent to the caller."""
+    tags: Sequence[TagRow] = ()
 
     def ids(self) -> list[CallId]:
         """Return the calls that represent each canvas as a whole."""
@@ -78,7 +81,7 @@ def send(
 ) -> list[CallId]:
     """Send each payload through a canvas; return the calls that represent each canvas as a whole.
 
-    They are durable when this returns. Of the options, the key and the `RunAttributes` apply.
+    They are durable when this returns. Of the options, the key, the tags and the `RunAttributes` apply.
     `first` is the position of the first payload among all with that key.
 
     Raises:
@@ -137,12 +140,18 @@ def prepare(
     made = [
         _launch(canvas, payload, now) for canvas, payload in zip(canvases, payloads, strict=True)
     ]
-    return Begun(tuple(made), tuple(known), expects_reply=bool(reply_to))
+    roots = [Message.first(id_, NULL, options) for id_ in ids] if options.tags else []
+    tags = [row for root in roots for row in given_rows(root, home, name)]
+    return Begun(tuple(made), tuple(known), expects_reply=bool(reply_to), tags=tags)
 
 
 def start(control: Control, begun: Begun) -> Committed:
     """Send canvases; they are durable when this returns."""
     control.may_write(Right.SEND, *{item.call.network for item in begun.items})
+    if begun.tags:
+        control.store.tags.add_ahead(
+            begun.tags, control.clock.now()
+        )  # the commit waits for the disk
     committed = control.store.traffic.recorder.commit(begun.items)
     first_steps = [step for steps in committed.next_steps.values() for step in steps]
     _publish(control, first_steps, begun.sockets)

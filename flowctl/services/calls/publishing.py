@@ -51,14 +51,31 @@ def publish(
 ) -> None:
     """Send messages, and return when they are durable; `meanwhile` is called before waiting for that.
 
-    With a `delay` in seconds, they wait in the database. If a message `may_be_offered` to its consumer, this
-    also returns when its outcome is recorded.
+    `meanwhile` returns whether the reply has arrived. With a `delay` in seconds, they wait in the database. If a
+    message `may_be_offered` to its consumer, this also returns when its outcome is recorded.
 
     Raises:
         PublishFailed: the queue refused some; `accepted` names those that it took.
     """
     control.may_send(socket.network, socket.name)
     _prepare_urgency(control, socket, made)
+    if made and (made[0].tags or socket.spec.tags):
+        from flowctl.services.records import tags  # its imports take time
+
+        with tags.recording(control, socket, made, delay, meanwhile) as tagged:
+            _deliver(control, socket, tagged, delay, meanwhile, may_be_offered)
+    else:
+        _deliver(control, socket, made, delay, meanwhile, may_be_offered)
+
+
+def _deliver(
+    control: Control,
+    socket: Socket,
+    made: Sequence[Message],
+    delay: float,
+    meanwhile: Callable[[], object] | None,
+    may_be_offered: bool,
+) -> None:
     outgoing = [Outgoing(queue=socket.queue, message=message, delay=delay) for message in made]
     if delay:
         _set_timers(control, outgoing)

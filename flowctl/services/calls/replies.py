@@ -76,9 +76,9 @@ class PendingCall:
         for wake in list(self._wakes):
             wake()
 
-    def pause(self) -> None:
-        """Wait for the reply for as long as a short call takes."""
-        self._received.wait(_SHORT_CALL)
+    def pause(self) -> bool:
+        """Wait for the reply for as long as a short call takes; return whether it has arrived."""
+        return self._received.wait(_SHORT_CALL)
 
     def expect_no_reply(self) -> None:
         """Stop expecting a reply: it goes to the parent process after a fork."""

@@ -14,7 +14,8 @@ from flowctl.errors import BrokerUnavailable, InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.retention import AGES, OF_NETWORKS, VALUES, Age, Collected
-from flowctl.model.networks.naming import nearest
+from flowctl.model.networks.flow import Track
+from flowctl.model.networks.naming import nearest, socket_queue
 from flowctl.services import change_log
 from flowctl.services.control import Control
 from flowctl.services.queues import orphaned_queues, trash
@@ -206,4 +207,21 @@ def _remove_calls(
     while gone == BATCH and control.clock.monotonic() < deadline:
         gone = traffic.calls.expire(before, BATCH, network, with_cancellations=with_cancellations)
         total += gone
+    if gone < BATCH:
+        _remove_unused_tags(control, before, network)
     return total
+
+
+def _remove_unused_tags(control: Control, before: datetime, network: str) -> None:
+    """Delete the tags of runs that have left no record; other tags are deleted with the last call of their run."""
+    store = control.store
+    if not store.tags.has_older(before):
+        return
+    store.tags.expire(min(before, control.clock.now() - LONGEST_QUEUED), network)
+    if untracked := [
+        socket_queue(processor.network, processor.name, socket.name)
+        for processor in store.flows.processors(network)
+        if processor.spec.track is not Track.ALL
+        for socket in processor.spec.sockets
+    ]:
+        store.tags.expire(before, network, untracked)

@@ -96,6 +96,21 @@ class TaskEntryRow(Table):
         primary_key = CompositeKey("network", "id")
 
 
+class RunTagRow(Table):
+    """Tags of runs, with the socket that received them; either `value` or `input_value` is empty."""
+
+    run_id = TextField()
+    name = TextField()
+    value = TextField()
+    input_value = TextField()
+    network = TextField()
+    socket = TextField()
+    at = TimeColumn()
+
+    class Meta:
+        primary_key = False
+
+
 class OutboxRow(Table):
     """Committed messages that are not known to be sent."""
 

@@ -38,6 +38,7 @@ from flowctl.state.db.traffic_tables import (
     HeldCallRow,
     OutboxRow,
     ResultRow,
+    RunTagRow,
     SlotRow,
     StreamValueRow,
     TaskEntryRow,
@@ -129,6 +130,7 @@ def _purge(database: Database, network: str) -> dict[str, int]:
     results = delete(database, ResultRow, ResultRow.call_id.in_(calls))
     delete(database, StreamValueRow, StreamValueRow.call_id.in_(calls))
     delete(database, TaskEntryRow, TaskEntryRow.network == network)
+    delete(database, RunTagRow, RunTagRow.network == network)
     events = delete(database, EventRow, EventRow.network == network)
     # The calls of purged messages have just ended, and whoever waits for them reads these records.
     is_purged = SQL(IS_UNRUN) & CallRow.error.startswith(f"{PURGED}:")

@@ -1,0 +1,35 @@
+"""The tags that a call adds to its run. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from copy import copy
+
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.canvas_steps import bind
+from flowctl.model.calls.canvas import BOUND
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.tags import TagRow, given_rows, input_rows
+from flowctl.model.networks.flow import Argument
+
+
+def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRow]:
+    """Return the tags of a message and of its input; `arguments` are those of its task, if that is loaded."""
+    message, socket = call.message, call.route.socket
+    rows = given_rows(message, socket.network, socket.name) if message.tags else []
+    if not socket.spec.tags:
+        return rows
+    arguments = arguments or (socket.task.arguments if socket.task else ())
+    if call.input.content_type == BOUND:
+        bind(
+            call := copy(call), arguments
+        )  # its own input waits for the parameters of the loaded task
+    argument = arguments[0].name if arguments else ""
+    return rows + input_rows(socket, message, call.input, argument, named=call.named)
+
+
+def sent_tags(finished: Finished) -> list[TagRow]:
+    """Return the tags that a function gave to its sends, which may wait long for their workers."""
+    call = finished.call
+    sent = (item.message for item in finished.outgoing if item.message.tags)
+    return [row for message in sent for row in given_rows(message, call.network, call.socket)]

@@ -1,0 +1,123 @@
+"""Tags of runs, such as `order=4711`: what is recorded for a message, and the selectors that find runs.
+
+Tags belong to the run, so later messages do not carry them. A message has the tags of its sender only until they
+are on record.
+"""
+
+from __future__ import annotations
+
+import re
+import zlib
+from collections.abc import Iterable, Mapping
+from datetime import datetime
+from typing import NamedTuple
+
+from msgspec import Struct
+
+from flowctl.errors import InvalidInput
+from flowctl.model.calls.field_paths import canonical, text_at
+from flowctl.model.calls.messages import Message
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId, RunId
+from flowctl.model.networks.flow import Socket
+from flowctl.portable.tags import MAX_TAGS, NAME
+
+MAX_TERM = 1000
+"""Characters of a part of a selector."""
+Selector = tuple[str, ...]
+"""Texts that a run must all match: `order=4711`, or `4711` for the value of any tag or an idempotency key."""
+TagRow = tuple[str, str, str, str, str, str]
+"""Run, name, the value from the sender or else that from the input, and the network and socket of the message."""
+
+
+class Tag(Struct, frozen=True, order=True):
+    """A tag of a run."""
+
+    name: str
+    value: str
+    from_input: bool = False
+
+    @property
+    def text(self) -> str:
+        """The tag as in a selector."""
+        return f"{self.name}={self.value}"
+
+
+class Match(NamedTuple):
+    """A run that a selector has found; it may have no recorded call yet."""
+
+    run_id: RunId
+    network: str
+    socket: str
+    """The socket that received the tag or the key."""
+    at: datetime
+    """When that was, or the end of its delay."""
+    key: str = ""
+    """The idempotency key, if that has matched."""
+
+
+class KeyedCall(NamedTuple):
+    """The call that an idempotency key would have started."""
+
+    id: CallId
+    queue: str
+    """Empty for a canvas, which is recorded when it is sent."""
+
+
+def selector(texts: Iterable[object] | Mapping[str, object] | str | None) -> Selector:
+    """Return the selector for what a user has given.
+
+    >>> selector(["order=4711", 7]), selector({"order": 4711.0}), selector("4711")
+    (('order=4711', '7'), ('order=4711',), ('4711',))
+
+    Raises:
+        InvalidInput: a part is empty or too long, or they are too many.
+    """
+    if isinstance(texts, Mapping):
+        texts = [f"{name}={_text(value)}" for name, value in texts.items()]
+    terms = tuple(dict.fromkeys(map(_text, [texts] if isinstance(texts, str) else texts or ())))
+    if len(terms) > MAX_TAGS:
+        raise InvalidInput(f"a search has at most {MAX_TAGS} tags, got {len(terms):,}")
+    for term in terms:
+        if not 0 < len(term) <= MAX_TERM or re.search("[\ud800-\udfff]", term):
+            raise InvalidInput(
+                f"invalid tag: expected text of 1 to {MAX_TERM:,} characters",
+                remedy="write NAME=VALUE such as order=4711, or only the value",
+            )
+    return terms
+
+
+def _text(value: object) -> str:
+    return canonical(value) if isinstance(value, int | float) else str(value)
+
+
+def split_term(term: str) -> tuple[str, str]:
+    """Return the name, empty for any, and the stored value that a part of a selector matches.
+
+    >>> split_term("order=4711"), split_term("4711"), split_term("YQ=")
+    (('order', '4711'), ('', '4711'), ('', 'YQ='))
+    """
+    name, _, value = term.partition("=")
+    return (name, canonical(value)) if value and re.fullmatch(NAME, name) else ("", canonical(term))
+
+
+def given_rows(message: Message, network: str, socket: str) -> list[TagRow]:
+    """Return the rows for the tags of a sender."""
+    pairs = (tag.partition("=") for tag in message.tags)
+    return [(message.run_id, name, value, "", network, socket) for name, _, value in pairs]
+
+
+def input_rows(
+    socket: Socket, message: Message, value: Value, argument: str, *, named: bool = False
+) -> list[TagRow]:
+    """Return the rows for the paths of a socket; `argument` receives a value that names none."""
+    return [
+        (message.run_id, name, "", text, socket.network, socket.name)
+        for name, path in socket.spec.tags.items()
+        if (text := text_at(path, value, message.argument or argument, named=named))
+    ]
+
+
+def paths_checksum(paths: Mapping[str, str]) -> int:
+    """Return the `Message.tagged` for the paths of a socket; 0 without any."""
+    return zlib.crc32(repr(sorted(paths.items())).encode()) >> 1 | 1 if paths else 0

@@ -1,0 +1,130 @@
+"""Records the tags of sent messages, and finds the runs that match a selector."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from datetime import timedelta
+
+from msgspec import structs
+
+from flowctl.clock import within
+from flowctl.errors import BrokerDenied, Denied, PublishFailed, Unavailable
+from flowctl.model.calls.messages import Message
+from flowctl.model.calls.tags import (
+    Match,
+    Selector,
+    Tag,
+    TagRow,
+    given_rows,
+    input_rows,
+    paths_checksum,
+    split_term,
+)
+from flowctl.model.cluster.access import Role
+from flowctl.model.ids import RunId
+from flowctl.model.networks.flow import Socket
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope
+
+MOST_SHOWN = 50
+"""Tags of a run that are read; a scatter may add one for each value."""
+_WRITE_TIMEOUT = 1.0
+"""Seconds for which a sender waits for a database that is unavailable."""
+
+
+@contextmanager
+def recording(
+    control: Control,
+    socket: Socket,
+    made: Sequence[Message],
+    delay: float,
+    has_reply: Callable[[], object] | None,
+) -> Iterator[Sequence[Message]]:
+    """Record the tags of messages, so that their runs are found while they wait; yield the messages to send.
+
+    A single message keeps its tags for its worker, so that its sender need not wait for the disk a second time.
+    Several messages keep them only if the database is unavailable.
+    """
+    at, tags = control.clock.now() + timedelta(seconds=delay), control.store.tags
+    if len(made) == 1:
+        yield made
+        if not (has_reply and has_reply()):
+            with suppress(Unavailable, Denied), within(_WRITE_TIMEOUT):
+                tags.add_ahead(_rows(socket, made, _may_add_inputs(control)), at)
+        return
+    with suppress(Unavailable, Denied), within(_WRITE_TIMEOUT):
+        with_inputs = _may_add_inputs(control)
+        tags.add(_rows(socket, made, with_inputs), at)
+        checksum = paths_checksum(socket.spec.tags) if with_inputs else 0
+        made = [structs.replace(message, tags=(), tagged=checksum) for message in made]
+    try:
+        yield made
+    except (PublishFailed, BrokerDenied) as error:  # after other errors, they may have arrived
+        accepted = set(error.accepted if isinstance(error, PublishFailed) else ())
+        begun = {message.run_id for message in made if message.id in accepted}
+        with suppress(Unavailable, Denied):
+            tags.withdraw(sorted({message.run_id for message in made} - begun), at)
+        raise
+
+
+def _may_add_inputs(control: Control) -> bool:
+    account = control.store.accounts.cached
+    return not (account and (account.hides_payloads or account.role is Role.CALLER))
+
+
+def _rows(socket: Socket, made: Sequence[Message], with_inputs: bool) -> list[TagRow]:
+    rows: list[TagRow] = []
+    arguments = socket.task.arguments if socket.task else ()
+    argument = arguments[0].name if arguments else ""
+    for message in made:
+        if message.tags:
+            rows += given_rows(message, socket.network, socket.name)
+        if with_inputs and socket.spec.tags:
+            rows += input_rows(socket, message, message, argument)
+    return rows
+
+
+def of_run(control: Control, run_id: str) -> list[Tag]:
+    """Return the tags of a run that the user may see."""
+    with suppress(Denied):  # an account that may only call
+        return control.store.tags.of_run(run_id, MOST_SHOWN)
+    return []
+
+
+def runs(control: Control, selector: Selector, limit: int = 1000) -> list[RunId]:
+    """Return the newest runs that match a selector, also those without a recorded call."""
+    return [match.run_id for match in matches(control, selector, limit)]
+
+
+def matches(control: Control, selector: Selector, limit: int) -> list[Match]:
+    """Return the newest matches of a selector in the selected network, or in all.
+
+    If the database has none for a single value, the queues are searched for a message with that key.
+    """
+    if not selector:
+        return []
+    network = scope(control)
+    found = control.store.tags.matches(selector, network, limit)
+    if found or len(selector) > 1 or split_term(selector[0])[0]:
+        return found
+    with suppress(Denied, Unavailable):
+        found = list(_queued_keys(control, selector[0], network))
+    # A worker may have taken the message meanwhile.
+    return found[:limit] or control.store.tags.matches(selector, network, limit)
+
+
+def _queued_keys(control: Control, key: str, network: str) -> Iterator[Match]:
+    control.may_read_messages(*([network] if network else control.limits()))
+    calls = [
+        call
+        for call in control.store.tags.keyed_calls(key)
+        if call.queue and network in ("", call.queue.partition(".")[0])
+    ]
+    depths = control.broker.depth({call.queue for call in calls})
+    for call_id, queue in calls:
+        is_filled = queue in depths and depths[queue].total
+        if is_filled and (place := control.broker.locate(call_id, [queue])):
+            home, _, socket = queue.partition(".")
+            sent_at = place.message.sent_at or control.clock.now()
+            yield Match(place.message.run_id, home, socket, sent_at, key)

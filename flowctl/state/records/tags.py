@@ -1,0 +1,251 @@
+"""The tags of runs, and the search for runs by tags and idempotency keys.
+
+Keys are not stored: the ID of a call follows from its key and its socket, so the search derives the ID for each
+socket. No query for few runs names a table twice, since the scope of a token would then read all of it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from datetime import datetime, timedelta
+from operator import attrgetter
+from typing import Any
+
+from peewee import SQL, fn
+
+from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
+from flowctl.model.ids import keyed_call_id
+from flowctl.state.db.bulk_sql import chunks, insert_new
+from flowctl.state.db.database import (
+    Database,
+    Repository,
+    idempotent_writing,
+    reading,
+    telemetry_writing,
+    writing,
+)
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import delete, expire, select, update, within
+from flowctl.state.db.tables import SocketRow, TaskRow
+from flowctl.state.db.traffic_tables import CallRow, EventRow, HeldCallRow, RunTagRow, TimerRow
+
+FEW = 500
+"""Runs that a query of calls names one by one."""
+_COLUMNS = ("run_id", "name", "value", "input_value", "network", "socket", "at")
+_MATCH = (RunTagRow.run_id, RunTagRow.network, RunTagRow.socket, RunTagRow.at)
+_READS_INPUTS = "SELECT has_column_privilege('run_tag', 'input_value', 'SELECT')"
+_HAS_NO_CALL = ~fn.EXISTS(CallRow.select(SQL("1")).where(CallRow.run_id == RunTagRow.run_id))
+_RENAMED_WITHIN = timedelta(days=1)
+"""The age up to which tags of unrecorded runs follow a renamed network; to check all would take long."""
+
+
+class Tags(Repository):
+    """Tags of runs."""
+
+    @idempotent_writing
+    def add(self, rows: Sequence[TagRow], at: datetime) -> None:
+        """Record tags; those that a run has already are unchanged."""
+        _insert(self.database, rows, at)
+
+    @telemetry_writing
+    def add_ahead(self, rows: Sequence[TagRow], at: datetime) -> None:
+        """Do the same as `add` without waiting for the disk, for tags that a later commit makes durable."""
+        _insert(self.database, rows, at)
+
+    @writing
+    def withdraw(self, runs: Sequence[str], at: datetime) -> None:
+        """Delete the tags that were added at this time for runs that have not begun."""
+        for some in chunks(runs):
+            forget_tags(self.database, some, RunTagRow.at == at)
+
+    @writing
+    def copy(self, source: str, target: str, network: str, socket: str) -> None:
+        """Give a new run the tags that another has in a network."""
+        tags = _of_run(self.database, source, None, RunTagRow.network == network)
+        rows = [
+            (target, tag.name, *(("", tag.value) if tag.from_input else (tag.value, "")))
+            for tag in tags
+        ]
+        now = self.database.clock.now()
+        _insert(self.database, [(*row, network, socket) for row in rows], now)
+
+    @reading
+    def of_run(self, run_id: str, limit: int) -> list[Tag]:
+        """Return the tags of a run that this account may read, by name."""
+        return _of_run(self.database, run_id, limit)
+
+    @reading
+    def matches(self, selector: Selector, network: str, limit: int) -> list[Match]:
+        """Return the newest runs that match a selector in a network, or in any."""
+        return _Search(self.database, selector).newest(network, limit)
+
+    @reading
+    def keyed_calls(self, key: str) -> list[KeyedCall]:
+        """Return the calls that sends with a key would have started."""
+        return _keyed_calls(self.database, key, with_webhooks=_reads_inputs(self.database))
+
+    def expire(
+        self, before: datetime, network: str, sockets: Collection[str] | None = None
+    ) -> None:
+        """Delete the older tags of runs without a call; with `sockets`, only of these `network.processor.socket`."""
+        where = [_HAS_NO_CALL, *within(RunTagRow, network=network)]
+        if sockets is not None:
+            where.append(RunTagRow.network.concat(".").concat(RunTagRow.socket).in_(list(sockets)))
+        while not self._expire(before, where):
+            pass
+
+    @writing
+    def _expire(self, before: datetime, where: Sequence[Any]) -> bool:
+        return expire(self.database, RunTagRow, before, *where)[1]
+
+    @reading
+    def has_older(self, before: datetime) -> bool:
+        """Return whether any tag is older."""
+        at = RunTagRow.at
+        return bool(select(self.database, [at], at < before, order=[at], limit=1))
+
+
+def forget_tags(database: Database, runs: Collection[str], *where: Any) -> None:
+    """Delete the tags of those runs that have no recorded call."""
+    delete(database, RunTagRow, RunTagRow.run_id.in_(sorted(runs)), _HAS_NO_CALL, *where)
+
+
+def rename_network(database: Database, old: str, new: str) -> None:
+    """Move the tags of runs that will be recorded under the new name; others stay with their calls."""
+    is_recent = RunTagRow.at > database.clock.now() - _RENAMED_WITHIN
+    update(database, RunTagRow, [is_recent, RunTagRow.network == old, _HAS_NO_CALL], network=new)
+
+
+def calls_tagged(database: Database, selector: Selector) -> list[Any]:
+    """Return the conditions that a call belongs to a run that matches a selector."""
+    if not selector:
+        return []
+    search = _Search(database, selector)
+    if (few := search.few()) is not None:
+        return [CallRow.run_id.in_(sorted({match.run_id for match in few}))]
+    return [search.includes(term, CallRow.run_id) for term in selector]
+
+
+def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:
+    time = micros(at)
+    # Sorted, so that transactions lock the rows in the same order.
+    insert_new(database, "run_tag", _COLUMNS, [(*row, time) for row in sorted(rows)])
+
+
+def _reads_inputs(database: Database) -> bool:
+    return not database.driver.has_accounts or database.execute(_READS_INPUTS).fetchone()[0]
+
+
+def _of_run(database: Database, run_id: str, limit: int | None, *where: Any) -> list[Tag]:
+    fields = [RunTagRow.name, RunTagRow.value]
+    fields += [RunTagRow.input_value] if _reads_inputs(database) else []
+    rows = select(database, fields, RunTagRow.run_id == run_id, *where, order=fields, limit=limit)
+    # A tag that is both given and in the input counts as given: its row is the later one.
+    found = {(name, "".join(values)): not values[0] for name, *values in rows if any(values)}
+    return sorted(Tag(name, value, from_input) for (name, value), from_input in found.items())
+
+
+class _Search:
+    """The queries for one selector."""
+
+    def __init__(self, database: Database, selector: Selector) -> None:
+        self._database, self._selector = database, selector
+        reads_inputs = _reads_inputs(database)
+        self._columns = ("value", "input_value") if reads_inputs else ("value",)
+        self._keyed = {
+            term: list(_key_matches(database, term, with_webhooks=reads_inputs))
+            for term in selector
+        }
+
+    def newest(self, network: str, limit: int) -> list[Match]:
+        """Return the newest matches, one for each run."""
+        first, *others = self._selector
+        found = self.few() if others else None
+        if found is None:
+            where = [self.includes(term, RunTagRow.run_id) for term in others]
+            found = self._tagged(first, limit + FEW, *where, *within(RunTagRow, network=network))
+            found += [] if others else self._keyed[first]
+        found = [match for match in found if network in ("", match.network)]
+        by_run = {match.run_id: match for match in found}  # the match of a key comes later
+        return sorted(by_run.values(), key=attrgetter("at", "run_id"), reverse=True)[:limit]
+
+    def few(self) -> list[Match] | None:
+        """Return all matches; None if each part of the selector has more than `FEW`."""
+        parts = {term: self._tagged(term, FEW + 1) for term in self._selector}
+        rarest = min(parts, key=lambda term: len(parts[term]))
+        if len(parts[rarest]) > FEW:
+            return None
+        found = parts[rarest] + self._keyed[rarest]
+        for term in parts.keys() - {rarest}:
+            kept = self._among(term, sorted({match.run_id for match in found}))
+            found = [match for match in found if match.run_id in kept]
+        return found
+
+    def includes(self, term: str, run_id: Any) -> Any:
+        """Return the condition that the run in a column matches a part of the selector."""
+        row = RunTagRow.alias()
+        first, *other = (_has(row, column, term) for column in self._columns)
+        is_tagged = run_id.in_(row.select(row.run_id).where(first | other[0] if other else first))
+        keyed = [match.run_id for match in self._keyed[term]]
+        return is_tagged | run_id.in_(keyed) if keyed else is_tagged
+
+    def _tagged(self, term: str, limit: int, *where: Any) -> list[Match]:
+        found = []
+        for column in self._columns:
+            query = RunTagRow.select(*_MATCH).where(_has(RunTagRow, column, term), *where)
+            found += self._database.rows(query.order_by(RunTagRow.at.desc()).limit(limit))
+        return [Match(*row) for row in found]
+
+    def _among(self, term: str, runs: Sequence[str]) -> set[str]:
+        """Return those of few runs that match a part; by their own rows, since it may match millions."""
+        name, value = split_term(term)
+        fields = [RunTagRow.run_id, *(getattr(RunTagRow, column) for column in self._columns)]
+        where = RunTagRow.run_id.in_(runs), *within(RunTagRow, name=name)
+        rows = select(self._database, fields, *where)
+        tagged = {run_id for run_id, *values in rows if value in values}
+        return tagged | {match.run_id for match in self._keyed[term]}
+
+
+def _has(row: Any, column: str, term: str) -> Any:
+    name, value = split_term(term)
+    # SQLite uses a partial index only for queries that repeat its condition.
+    has_value = (getattr(row, column) == value) & SQL(f"{column} <> ''")
+    return has_value & (row.name == name) if name else has_value
+
+
+def _key_matches(database: Database, key: str, *, with_webhooks: bool) -> Iterator[Match]:
+    """Yield the runs of the calls with a key that are recorded, delayed or held."""
+    timer, held = TimerRow, HeldCallRow
+    ids = {call.id for call in _keyed_calls(database, key, with_webhooks=with_webhooks)}
+    for some in chunks(sorted(ids)):
+        delayed = [timer.run_id, timer.queue, timer.due_at]
+        rows = select(database, delayed, timer.message_id.in_(some), SQL("in_trash + 0 = 0"))
+        is_held = held.call_id.in_(some), SQL("reason <> 'ended'")
+        rows += select(database, [held.run_id, held.socket, held.since], *is_held)
+        for run_id, queue, at in rows:
+            network, _, socket = queue.partition(".")
+            yield Match(run_id, network, socket, at, key)
+        recorded = [CallRow.run_id, CallRow.network, CallRow.socket, CallRow.at]
+        for run_id, network, socket, at in select(database, recorded, CallRow.id.in_(some)):
+            yield Match(run_id, network, socket, at, key)
+
+
+def _keyed_calls(database: Database, key: str, *, with_webhooks: bool) -> list[KeyedCall]:
+    """Derive the calls of a key from all scopes of `call_ids`. The keys of webhooks may be fields of inputs."""
+    row, scopes = SocketRow, list[tuple[str, str]]()
+    tasks = select(database, [TaskRow.network, TaskRow.processor, TaskRow.name, TaskRow.module])
+    modules = {task[:3]: task[3] for task in tasks}
+    sockets = select(database, [row.network, row.processor, row.task, row.queue])
+    for network, processor, task, queue in sockets:
+        scopes += [(queue, queue), (f"{network}.canvas", "")]
+        if module := modules.get((network, processor, task)):
+            scopes += [(f"function/{place}/{module}.{task}", queue) for place in ("", network)]
+    if with_webhooks:
+        scopes += select(database, [row.id, row.queue], SQL("spec").contains('"webhook":{'))
+    is_renaming = EventRow.kind == "queue", SQL("kind <> 'call'"), EventRow.action == "renaming"
+    changes = select(database, [EventRow.object, EventRow.note], *is_renaming, order=[EventRow.id])
+    for old, new in reversed(changes):
+        scopes += {
+            (old + name[len(new) :], queue) for name, queue in scopes if name.startswith(new)
+        }
+    return [KeyedCall(keyed_call_id(scope, key), queue) for scope, queue in dict.fromkeys(scopes)]

@@ -1,0 +1,100 @@
+"""Tags of runs in both databases: the search by tags and keys, and their deletion."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.tags import Tag, TagRow
+from flowctl.model.ids import keyed_call_id
+from flowctl.state.records import tags as stored_tags
+from flowctl.state.store import Store
+from tests import stores
+
+SAVE = "store.save"
+
+
+def given(run: str, name: str, value: str, network: str = "shop") -> TagRow:
+    return run, name, value, "", network, SAVE
+
+
+def from_input(run: str, name: str, value: str) -> TagRow:
+    return run, name, "", value, "shop", SAVE
+
+
+def found(store: Store, *selector: str, network: str = "", limit: int = 10) -> list[str]:
+    return [match.run_id for match in store.tags.matches(selector, network, limit)]
+
+
+def record(store: Store, call_id: str, run: str) -> None:
+    store.traffic.recorder.commit([Finished(call=stores.call(call_id, run_id=run))])
+
+
+@pytest.mark.parametrize("few", [1, 500])
+def test_a_selector_finds_the_runs_that_match_all_its_parts(
+    store: Store, few: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(stored_tags, "FEW", few)
+    runs = {
+        "a": [given("a", "order", "1"), given("a", "shop", "ch")],
+        "b": [from_input("b", "order", "1"), given("b", "shop", "de")],
+        "c": [given("c", "user", "1"), from_input("c", "shop", "ch")],
+        "d": [given("d", "order", "1", "mail"), given("d", "shop", "ch", "mail")],
+    }
+    for minutes, (run, rows) in enumerate(runs.items()):
+        store.tags.add(rows * 2, stores.NOON + timedelta(minutes=minutes))
+        record(store, f"{run}2", run)
+    assert found(store, "1") == ["d", "c", "b", "a"]
+    assert found(store, "1", limit=2) == ["d", "c"]
+    assert found(store, "order=1", network="shop") == ["b", "a"]
+    assert found(store, "order=1", "shop=ch") == ["d", "a"]
+    assert found(store, "order=1", "shop=fr") == found(store, "order=01") == []
+    assert found(store.limit_to(["mail"]), "1") == ["d"]
+
+
+def test_a_tag_that_is_given_and_in_the_input_counts_as_given(store: Store) -> None:
+    rows = [
+        from_input("a", "order", "1"),
+        given("a", "order", "1"),
+        from_input("a", "city", "Bern"),
+    ]
+    store.tags.add(rows, stores.NOON)
+    store.tags.copy("a", "b", "shop", SAVE)
+    expected = [Tag("city", "Bern", from_input=True), Tag("order", "1")]
+    assert store.tags.of_run("a", 10) == store.tags.of_run("b", 10) == expected
+
+
+def test_a_key_finds_its_run_also_after_a_renaming(store: Store) -> None:
+    stores.apply(store, stores.shop())
+    record(store, keyed_call_id(f"shop.{SAVE}", "k-1"), "a")
+    store.tags.add([given("a", "order", "1"), given("b", "order", "1")], stores.NOON)
+    assert found(store, "k-1") == found(store, "order=1", "k-1") == ["a"]
+    assert found(store, "k-2") == []
+    store.renaming.network("shop", "mall", [])
+    assert [match.key for match in store.tags.matches(("k-1",), "", 10)] == ["k-1"]
+
+
+def test_tags_of_a_queued_run_follow_a_renamed_network(store: Store) -> None:
+    stores.apply(store, stores.shop())
+    record(store, "a", "a")
+    in_future = stores.NOON + timedelta(days=36500)
+    store.tags.add([given("a", "order", "1"), given("b", "order", "1")], in_future)
+    store.renaming.network("shop", "mall", [])
+    assert [found(store, "1", network=name) for name in ("shop", "mall")] == [["a"], ["b"]]
+
+
+def test_tags_are_deleted_with_the_last_call_of_their_run(store: Store) -> None:
+    store.tags.add([given(run, "order", "1") for run in "abc"], stores.NOON)
+    for call_id, run in ("a1", "a"), ("a2", "a"), ("b1", "b"):
+        record(store, call_id, run)
+    for call_id, left in ("a1", ["c", "b", "a"]), ("a2", ["c", "b"]):
+        assert store.traffic.calls.delete(CallFilter(text=call_id)) == 1
+        assert found(store, "1") == left
+    later = stores.NOON + timedelta(days=1)
+    store.tags.expire(later, "", ["shop.other.socket"])
+    assert found(store, "1") == ["c", "b"]
+    store.tags.expire(later, "", [f"shop.{SAVE}"])
+    assert found(store, "1") == ["b"]
