@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind
+from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind, Track
 from flowctl.model.networks.limits import Retry
 from flowctl.recipe.load.build import default_task
 from flowctl.recipe.load.nodes import check_nodes
@@ -49,6 +49,7 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
         _check_command(path, processor, notes)
     _check_packages(path, processor, notes)
     _check_scale(path, processor, notes)
+    _check_canary(path, processor, notes)
     _check_retry(path, processor.retry, notes)
     _check_container(path, processor, notes)
     is_code = not (notes.has(f"{path}.source") or source.application)
@@ -93,6 +94,12 @@ def _check_scale(path: str, processor: ProcessorSpec, notes: Notes) -> None:
     elif not scale.min <= concurrency <= scale.max:
         message = f"{concurrency} is outside the range of `scale`, {scale.min} to {scale.max}"
         notes.add(f"{path}.concurrency", message)
+
+
+def _check_canary(path: str, processor: ProcessorSpec, notes: Notes) -> None:
+    if processor.canary and processor.track is not Track.ALL:
+        message = f"compares recorded calls, but {processor.name} has track: {processor.track}"
+        notes.add(f"{path}.canary", message, "write `track: all`")
 
 
 def _check_retry(path: str, retry: Retry, notes: Notes) -> None:

@@ -27,7 +27,7 @@ from flowctl.model.networks.flow import (
     SocketSpec,
     SourceKind,
 )
-from flowctl.model.networks.limits import Rate, RateScope, Retry, Scale
+from flowctl.model.networks.limits import Canary, Rate, RateScope, Retry, Scale
 from flowctl.model.networks.naming import plug_name
 from flowctl.model.networks.nodes import Inline, InlineKind
 from flowctl.model.networks.secret import EnvFile
@@ -205,6 +205,7 @@ _SHORT: dict[type[Struct], Callable[[Any], Any]] = {
     Retry: lambda retry: _short(retry, max=retry.max),
     Join: lambda join: _short(join, mode=join.mode.value, **_unless_empty("by", join.by)),
     Delay: lambda delay: _record(delay) if delay.until else _short(delay),
+    Canary: _short,
     Rate: _rate,
     Webhook: _webhook,
     Container: lambda container: _short(container, image=container.image),

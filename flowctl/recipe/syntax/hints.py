@@ -115,6 +115,7 @@ _WORDS = {
         "concurrency": "limit max max_runs parallelism",
         "name": "scope group",
     },
+    "a canary": {"share": "percent percentage weight", "within": "timeout deadline duration"},
     "fairness by a field": {"by": "key partition field fairness_key"},
     "a debounce": {"by": "key partition field", "wait": "period delay", "max": "timeout max_delay"},
     "what each executor reserves": {

@@ -24,6 +24,7 @@ from flowctl.recipe.syntax.units import (
     number_text,
     parse_duration,
     parse_rate,
+    parse_share,
     parse_size,
     size_text,
 )
@@ -356,6 +357,8 @@ SPAN = Plain("a duration above zero such as 30s", _positive_duration, _NUMERIC, 
 SIZE = Plain("a size such as 512M", _plainly(parse_size), _NUMERIC, size_text)
 CALLS = Plain("a number above zero", _number, {"type": "number", "exclusiveMinimum": 0}, _shortest)
 RATE = Plain("a rate such as 100/s, 60/m or 1000/h", _rate)
+SHARE = Plain("a percentage from 0.1% to 99%", _plainly(parse_share), write="{:g}%".format)
+CANARY = Plain(SHARE.expects, lambda word: {"share": SHARE.convert(word)})
 CONCURRENCY = Plain(
     f"{_COUNT.expects}, or auto", _concurrency, {"oneOf": [_COUNT.json, {"const": "auto"}]}
 )

@@ -14,6 +14,7 @@ from flowctl.model.declarations import DeclaredField, declared_fields
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.limits import (
     Batch,
+    Canary,
     Debounce,
     Fairness,
     PartitionLimit,
@@ -36,6 +37,7 @@ _RECORDS: dict[Any, tuple[str, Plain | None]] = {
     Rate: ("a rate limit", scalars.RATE),
     Join: ("how values for several arguments are combined", scalars.JOIN),
     Batch: ("batches", None),
+    Canary: ("a canary", scalars.CANARY),
     Delay: ("the delay of a plug", scalars.DELAY),
     PartitionLimit: ("a limit by a field", None),
     Fairness: ("fairness by a field", None),

@@ -15,6 +15,7 @@ LONGEST = 10 * 365 * 86400.0
 
 _SIZES = {"": 1, "K": 2**10, "M": 2**20, "G": 2**30, "T": 2**40}
 _SIZE = lazy_compile(r"(\d{1,18}(?:\.\d{1,6})?)\s?([KMGT]?)(?:i?B)?", re.IGNORECASE)
+_SHARE = lazy_compile(r"([0-9]{1,3}(?:\.[0-9]{1,2})?)\s?%")
 _PERIODS = {"s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 _RATE = lazy_compile(r"(\d{1,12}(?:\.\d{1,17})?)\s?/\s?([smhd])")
 
@@ -92,6 +93,18 @@ def rate_text(calls: float, per: float) -> str:
         if seconds == per and _RATE.fullmatch(text) and parse_rate(text) == (calls, per):
             return text
     return ""
+
+
+def parse_share(text: str) -> float:
+    """Convert the share of a canary, such as `10%`, to percent.
+
+    Raises:
+        ValueError: the text is no percentage that leaves runs for both versions.
+    """
+    match = _SHARE.fullmatch(text)
+    if not match or not 0.1 <= float(match[1]) <= 99:
+        raise ValueError
+    return float(match[1])
 
 
 def number_text(number: float) -> str:

@@ -232,6 +232,7 @@ def processor_sheet(
         "container": spec.container.image,
         "calls per executor": str(spec.calls_per_executor) if spec.calls_per_executor > 1 else "",
         "idle after": duration(spec.idle_after) if spec.idle_after else "",
+        "canary": f"{spec.canary.share:g}% for new code" if spec.canary else "",
         "memory": size(spec.memory) if spec.memory else "",
         "reserved memory": size(spec.resources.memory) if spec.resources.memory else "",
         "reserved GPUs": str(spec.resources.gpu) if spec.resources.gpu else "",
