@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
+from flowctl.model.cluster.rollouts import CanarySide
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.secret import Secret
 
@@ -42,6 +43,13 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """Process ID of a worker that a user wants to kill; 0 for none."""
     commit: str = ""
     """For a git source without a commit: the one that other workers of this version run."""
+    canary: CanarySide | None = None
+    """During a rollout: the new version; `processor` then has the previous one."""
+
+    def of_canary(self) -> Assignment:
+        """Return the assignment by which the canary is built and run."""
+        assert self.canary is not None
+        return structs.replace(self, processor=self.canary.processor, commit="", canary=None)
 
     @property
     def executors(self) -> int:

@@ -49,6 +49,9 @@ class WorkerBeat(Struct, frozen=True, kw_only=True):
     status: WorkerStatus
     generation: int = -1
     requested_restarts: int = -1
+    canary: str = ""
+    """The rollout whose canary it has loaded, or cannot run because of `canary_error`."""
+    canary_error: str = ""
 
 
 class Confirmation(Struct, frozen=True, kw_only=True):

@@ -261,6 +261,8 @@ def _inputs_of_failures(tables: Iterable[TableExcerpt]) -> Iterator[str]:
 def clean(table: TableExcerpt, redactor: Redactor, *, payloads: bool) -> TableExcerpt:
     """Return an excerpt without secrets and, unless `payloads` is set, without data of calls."""
     omitted = dict(_EARLIER_VALUES) if table.table == "journal" else {}
+    if table.table == "processor":  # the secrets of the code before a rollout are unknown, too
+        omitted["stable"] = lambda _value: None
     if table.table == "call" and not payloads:
         omitted |= dict.fromkeys(("output", "input", "input_type"), lambda _value: "")
     cells: list[Callable[[Any], Any]] = []

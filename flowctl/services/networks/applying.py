@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from flowctl.clock import within
 from flowctl.errors import Denied
+from flowctl.model.cluster.rollouts import Rollout
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.webhooks import PATH
 from flowctl.recipe.changes.change_text import summary
@@ -23,6 +24,7 @@ from flowctl.services import change_log
 from flowctl.services.cluster import connections, health
 from flowctl.services.control import Control
 from flowctl.services.networks import (
+    canaries,
     comments,
     edited_files,
     outdated_copies,
@@ -43,6 +45,8 @@ class Applied(Struct, frozen=True, kw_only=True):
     sentence: str
     notes: tuple[str, ...]
     """What the user may have to act on."""
+    rollout: Rollout | None = None
+    """The rollout that it began."""
 
     @property
     def summary(self) -> str:
@@ -147,7 +151,10 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Applied:
     verb = "edited" if action == "edit" else "applied"
     sentence = f"network {changes.network} {verb}: {summary(changes, applied=True)}"
     notes = tuple(_notes(control, planned))
-    return Applied(plan=planned, is_changed=True, sentence=sentence, notes=notes)
+    rollout = canaries.await_start(control, changes.network) if planned.canary else None
+    if rollout:
+        sentence += f"; {canaries.start_text(rollout)}"
+    return Applied(plan=planned, is_changed=True, sentence=sentence, notes=notes, rollout=rollout)
 
 
 def _apply_with_new_names(control: Control, planned: Plan) -> None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
@@ -23,6 +24,7 @@ from flowctl.errors import (
     TooLarge,
 )
 from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.rollouts import PlannedRollout
 from flowctl.model.networks.flow import Network, NetworkSpec, PlugSpec, Source
 from flowctl.model.summaries import AffectedWork
 from flowctl.recipe.changes.diff import Changes, diff, with_edited
@@ -89,6 +91,7 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     """What is valid, but may not be what the user expects."""
     env_files: EnvFiles | None = None
+    canary: PlannedRollout | None = None
 
 
 class Saved(msgspec.Struct, frozen=True, kw_only=True):
@@ -395,9 +398,10 @@ def apply(control: Control, planned: Plan, action: str = "apply") -> Network:
 
     def act() -> Network:
         upload(control, planned)
-        network = control.store.flows.apply(
-            planned.changes, expect=planned.revision, recipe=planned.recipe.source
-        )
+        store: Callable[..., Network] = control.store.flows.apply
+        if planned.canary:
+            store = partial(control.store.rollouts.begin, planned=planned.canary, who=control.who)
+        network = store(planned.changes, expect=planned.revision, recipe=planned.recipe.source)
         store_env_files(control, planned)
         if planned.changes.is_empty and not planned.changes.new:
             apply_comments(control, planned, action)

@@ -167,9 +167,17 @@ RULES: dict[str, Rule] = {
             "operate": f"UPDATE (spec, restarts, requested_status, closed, {_STAMP})",
             "develop": _ALL,
             "agent": "DELETE",
-            "scheduler": f"UPDATE (spec, status, error, deployed_cpus, running_cpus, {_STAMP}), DELETE",
+            "scheduler": f"UPDATE (spec, status, error, deployed_cpus, running_cpus, generation,"
+            f" network_version, rollout, stable, {_STAMP}), DELETE",
         },
         checks=_mentions_none("(VALUES (spec::jsonb ->> 'canvas'))"),
+    ),
+    "rollout": Rule(
+        _in_networks("network"),
+        {"develop": _ALL, "scheduler": "UPDATE (state, reason, serving_at, ended_at, evidence)"},
+        limits={"UPDATE": "ended_at IS NULL"},
+        updated="TRUE",
+        author="who",
     ),
     "task": Rule(
         _in_networks("network"),
@@ -461,7 +469,13 @@ RULES: dict[str, Rule] = {
             "operate": "INSERT, UPDATE (result, shift, undone_by)",
             "develop": "INSERT, UPDATE (network, version, result, shift, undone_by)",
             "administer": "INSERT, UPDATE (result, shift, undone_by), DELETE",
-            "scheduler": "DELETE",
+            "scheduler": "INSERT, DELETE",
+        },
+        # The scheduler records only the end of a rollout.
+        limits={
+            "INSERT": "NOT (SELECT flowctl_may('scheduler')) OR EXISTS (SELECT 1 FROM rollout"
+            " WHERE rollout.network = journal.network AND ended_at = journal.at"
+            " AND rollout.xmin = pg_current_xact_id()::xid)"
         },
         author="who",
     ),

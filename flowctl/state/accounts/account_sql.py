@@ -17,6 +17,7 @@ import msgspec
 from flowctl.errors import Refused
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.cluster.access import DAEMONS, LIMITED, RIGHTS
+from flowctl.model.cluster.rollouts import CODE_FIELDS
 from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.state.accounts import (
     account_history,
@@ -326,6 +327,7 @@ def _fill_template(text: str, schema: str) -> str:
             for table, rule in RULES.items()
         ],
         "@defaults": _defaults(),
+        "@code": CODE_FIELDS,
         "@cancelled": BY_USER,
     }
     for name, value in values.items():

@@ -153,7 +153,13 @@ BEGIN
         IF OLD.requested_status = 'removed' THEN
             RETURN OLD;
         END IF;
-    ELSIF flowctl_unscaled(OLD.spec::jsonb) = flowctl_unscaled(NEW.spec::jsonb)
+    ELSIF (NEW.stable IS NULL OR NEW.stable = OLD.stable)
+        AND flowctl_unscaled(NEW.spec::jsonb) IN (
+            flowctl_unscaled(OLD.spec::jsonb),
+            -- The scheduler withdraws a canary.
+            (SELECT flowctl_unscaled(OLD.spec::jsonb || jsonb_object_agg(key, value))
+                FROM jsonb_each(OLD.stable::jsonb) WHERE '@code'::jsonb ? key AND flowctl_may('scheduler'))
+        )
         AND (NEW.requested_status <> 'removed' OR OLD.requested_status = 'removed')
     THEN
         RETURN NEW;
@@ -334,7 +340,7 @@ _TRIGGERS = {
         # Schedulers scale processors, too, and agents delete those that are to be removed.
         _Trigger(
             "processor",
-            "BEFORE UPDATE OF spec, requested_status OR DELETE",
+            "BEFORE UPDATE OF spec, stable, requested_status OR DELETE",
             "flowctl_check_processor()",
             "TRUE",
         ),

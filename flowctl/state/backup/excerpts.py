@@ -25,7 +25,7 @@ _INCLUDED = frozenset(
     {
         "counter", "network", "agent_spec", "object_lock", "processor", "task", "socket", "plug",
         "node", "agent", "deployment", "worker", "worker_report", "lease", "alert", "rulebook",
-        "retention", *_LIMITS,
+        "retention", "rollout", *_LIMITS,
     }
 )  # fmt: skip
 """All others contain accounts, secrets, payloads, or messages between programs."""

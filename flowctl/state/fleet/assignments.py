@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import groupby
 
+from msgspec.structs import replace
+
 from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
+from flowctl.model.cluster.rollouts import CanarySide, Rollout, with_code_of
 from flowctl.model.networks.flow import Plug, Processor, Socket, SourceKind
 from flowctl.model.networks.gather_paths import gathering_plugs, waiting_cycle
 from flowctl.model.networks.naming import leaves_network, target_place
@@ -19,6 +22,7 @@ from flowctl.state.db.tables import (
     DeploymentRow,
     PlugRow,
     ProcessorRow,
+    RolloutRow,
     SecretRow,
     SocketRow,
     WorkerRow,
@@ -56,9 +60,9 @@ def _of_network(
     generators = _generators(database, network, plugs)
     targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in mine])
     shares, to_kill = _shares(database, network, names), _pids_to_kill(database, network)
-    known = {processor.name: processor for processor in processors}
-    secrets = _secrets(database, network, processors)
-    commits = _running_commits(database, network, processors)
+    known, canaries = _sides(database, processors)
+    secrets = _secrets(database, network, [*processors, *known.values()])
+    commits = _running_commits(database, network, list(known.values()))
     queues = select(database, [SocketRow.name, SocketRow.queue], SocketRow.network == network)
     made, all_queues, divided = [], dict(queues), priorities(database)
     for deployment in deployments:
@@ -86,17 +90,34 @@ def _of_network(
                 generators={name: id_ for name, id_ in generators.items() if name in gathers},
                 queues=all_queues,
                 priorities={queue: divided[queue] for queue in consumed & divided.keys()},
-                secrets=tuple(
-                    secret
-                    for secret in secrets
-                    if secret.name in known[deployment.processor].spec.secrets()
-                ),
+                secrets=secrets.get(deployment.processor, ()),
+                canary=canaries.get(deployment.processor),
                 workers=max(1, shares[deployment.processor]),
                 doomed=to_kill.get(deployment.name, 0),
                 commit=commits.get(deployment.processor, ""),
             )
         )
     return made
+
+
+def _sides(
+    database: Database, processors: Sequence[Processor]
+) -> tuple[dict[str, Processor], dict[str, CanarySide]]:
+    """Return the stable side of each processor, and the canaries of those in a rollout, by name."""
+    stable, canaries = {processor.name: processor for processor in processors}, {}
+    for new in (processor for processor in processors if processor.rollout):
+        ((old,),) = select(database, [ProcessorRow.stable], ProcessorRow.id == new.id)
+        where = RolloutRow.id == new.rollout
+        (rollout,) = load(database, Rollout, RolloutRow, where, order=(RolloutRow.id,))
+        spec, version = with_code_of(new.spec, old), rollout.previous[new.name]
+        stable[new.name] = replace(new, spec=spec, network_version=version)
+        canaries[new.name] = CanarySide(
+            rollout=rollout.id,
+            share=rollout.share,
+            serving_at=rollout.serving_at,
+            processor=replace(new, generation=new.generation + 1, network_version=rollout.version),
+        )
+    return stable, canaries
 
 
 def _targets(database: Database, network: str, plugs: Sequence[Plug]) -> list[Socket]:
@@ -118,14 +139,18 @@ def _generators(database: Database, network: str, plugs: Sequence[Plug]) -> dict
     return dict(select(database, [SocketRow.name, SocketRow.id], *where))
 
 
-def _secrets(database: Database, network: str, processors: Sequence[Processor]) -> list[Secret]:
-    """Return the secrets that these processors use; most use none."""
-    names = sorted({name for processor in processors for name in processor.spec.secrets()})
-    if not names:
-        return []
-    return load(
-        database, Secret, SecretRow, SecretRow.network == network, SecretRow.name.in_(names)
-    )
+def _secrets(
+    database: Database, network: str, processors: Sequence[Processor]
+) -> dict[str, tuple[Secret, ...]]:
+    """Return the secrets that any side of these processors uses, by processor; most use none."""
+    used: dict[str, set[str]] = defaultdict(set)
+    for processor in processors:
+        used[processor.name] |= processor.spec.secrets()
+    if not (names := sorted(set().union(*used.values()))):
+        return {}
+    where = SecretRow.network == network, SecretRow.name.in_(names)
+    found = load(database, Secret, SecretRow, *where)
+    return {name: tuple(item for item in found if item.name in used[name]) for name in used}
 
 
 def _gathering_plugs(database: Database, network: str) -> frozenset[str]:

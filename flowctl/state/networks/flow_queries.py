@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Container
 from typing import Any
 
 from msgspec import Struct, structs
 
+from flowctl.errors import Refused
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import (
     AgentSpec,
@@ -146,6 +148,19 @@ def socket(database: Database, name: str, network: str = "") -> Socket:
 
 def _with_sockets(bare: Processor, found: list[SocketSpec]) -> Processor:
     return structs.replace(bare, spec=structs.replace(bare.spec, sockets=tuple(found)))
+
+
+def refuse_in_rollout(
+    database: Database, network: str, names: Container[str] | None = None
+) -> None:
+    """Raise `Refused` if one of these processors, or any of the network, runs in two versions."""
+    where = ProcessorRow.network == network, ProcessorRow.rollout != ""
+    for (name,) in select(database, [ProcessorRow.name], *where, order=(ProcessorRow.name,)):
+        if names is None or name in names:
+            raise Refused(
+                f"a rollout of {network}/{name} is in progress",
+                remedy=f"wait for its verdict, or end it: flowctl rollout promote|abort {network}",
+            )
 
 
 def with_locks(database: Database, found: Topology) -> Topology:

@@ -25,6 +25,7 @@ from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.networks.pages import Page
 from flowctl.model.states import Desired, may_request
 from flowctl.planning.health import Health
+from flowctl.recipe.changes.canary_changes import disturbed
 from flowctl.recipe.changes.diff import Changes, diff
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Repository, reading, snapshot, writing
@@ -151,6 +152,7 @@ class Flows(Repository):
         self._expect(changes, expect)
         if changes.is_empty:
             return self.network(changes.network)
+        self._protect_rollout(changes)
         changes = embedded_networks.with_copies(self.database, changes)
         for change in changes.changes:
             carry_out(self.database, changes.network, change)
@@ -267,6 +269,7 @@ class Flows(Repository):
         if changes.is_empty:
             return present
         self._check_plugs(network, changes)
+        self._protect_rollout(changes)
         for change in changes.changes:
             carry_out(self.database, network, change)
         network_links.check_links(self.database, changes)
@@ -398,6 +401,10 @@ class Flows(Repository):
                 f'processor "{name}" was changed by another user', remedy="read it again"
             )
         return present
+
+    def _protect_rollout(self, changes: Changes) -> None:
+        if names := disturbed(changes):
+            flow_queries.refuse_in_rollout(self.database, changes.network, names)
 
     def _check_plugs(self, network: str, changes: Changes) -> None:
         gone = [change.name for change in changes.of("socket", "remove")]

@@ -13,6 +13,7 @@ import msgspec
 from flowctl.errors import Refused
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.cluster.journal import Difference, Entry
+from flowctl.model.cluster.rollouts import SCHEDULER
 from flowctl.model.networks.locks import Lock
 from flowctl.model.networks.naming import DEAD, TRASH
 from flowctl.state.db.database import Database
@@ -57,6 +58,8 @@ def refuse_locked(
     """
     others = [lock for lock in held if lock.locked_by != entry.who]
     if not others or entry.action == "unlock":  # which compares the owner itself
+        return
+    if entry.interface == SCHEDULER:
         return
     concerned = _affected_processors(database, entry, changed)
     broken = [

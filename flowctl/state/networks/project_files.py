@@ -96,8 +96,9 @@ class ProjectFiles(Repository):
         return {digest for (digest,) in rows}
 
     def _used(self, network: str, stored: set[str]) -> set[str]:
+        specs = ProcessorRow.spec, ProcessorRow.stable
         users = (
-            select(self.database, [ProcessorRow.spec], ProcessorRow.network == network),
+            select(self.database, specs, ProcessorRow.network == network),
             select(self.database, [JournalRow.differences], JournalRow.network == network),
             select(self.database, [LibraryRow.recipe]),
         )

@@ -1,0 +1,86 @@
+"""Rollouts: a new version of processors runs beside the previous one, for a share of the runs.
+
+The stored network has the new version, the canary. The previous code of its processors, the stable side, is stored
+beside it until the rollout ends.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime
+from enum import StrEnum
+
+from msgspec import Struct, structs
+
+from flowctl.model.networks.flow import Processor, ProcessorSpec
+
+CODE_FIELDS = (
+    "source", "requirements", "env", "env_file", "python", "memory", "container", "typed",
+)  # fmt: skip
+"""The fields of a processor in which the two sides can differ."""
+CANARY_LEVEL = 3
+"""The `AGENT_LEVEL` from which agents run two sides."""
+DECIDE_WITHIN = 900.0
+"""Default seconds after which a rollout without a verdict is undecided."""
+SCHEDULER = "scheduler"
+"""The author and the interface of a verdict in the change log; locks do not stop it."""
+
+
+class RolloutState(StrEnum):
+    """The state of a rollout; in the first two, both sides run."""
+
+    RUNNING = "running"
+    UNDECIDED = "undecided"
+    PROMOTED = "promoted"
+    WITHDRAWN = "withdrawn"
+
+
+class PlannedRollout(Struct, frozen=True, kw_only=True):
+    """The rollout that a plan begins."""
+
+    processors: tuple[str, ...]
+    share: float
+    within: float = DECIDE_WITHIN
+
+
+class Rollout(Struct, frozen=True, kw_only=True):
+    """The record of a rollout; a network has at most one that is active."""
+
+    id: str
+    network: str
+    state: RolloutState = RolloutState.RUNNING
+    reason: str = ""
+    share: float
+    """Percentage of the runs that the canary gets."""
+    within: float = DECIDE_WITHIN
+    """Seconds after which it is undecided."""
+    version: int
+    """The version of the network that the canary runs."""
+    previous: dict[str, int]
+    """The version of the stable side, by processor."""
+    who: str = ""
+    started_at: datetime
+    serving_at: datetime | None = None
+    """From when new runs are divided; None until all workers have loaded the canary."""
+    ended_at: datetime | None = None
+    evidence: str = ""
+    """What the scheduler has counted, as JSON."""
+
+    @property
+    def is_active(self) -> bool:
+        """Whether both sides run."""
+        return self.ended_at is None
+
+
+class CanarySide(Struct, frozen=True, kw_only=True):
+    """What a deployment runs beside the stable side."""
+
+    rollout: str
+    share: float
+    serving_at: datetime | None
+    processor: Processor
+    """As it is after a promotion."""
+
+
+def with_code_of(spec: ProcessorSpec, other: ProcessorSpec) -> ProcessorSpec:
+    """Return a processor with the code and the environment of another."""
+    return structs.replace(spec, **{name: getattr(other, name) for name in CODE_FIELDS})

@@ -1,0 +1,159 @@
+"""Plans with a canary, and the two ends of a rollout."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from flowctl.errors import Refused, TimedOut
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.rollouts import (
+    DECIDE_WITHIN,
+    SCHEDULER,
+    PlannedRollout,
+    Rollout,
+    RolloutState,
+)
+from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.states import ProcessorStatus
+from flowctl.recipe.changes import canary_changes
+from flowctl.services import change_log, waiting
+from flowctl.services.cluster.health import first_line
+from flowctl.services.control import Control
+from flowctl.services.networks.recipes import Plan
+from flowctl.text.formatting import first_of
+
+START_SECONDS = 10.0
+"""How long `apply` waits for a canary to get its first runs."""
+_AT_ONCE = "give it all traffic at once with --canary 0"
+
+
+def with_canary(
+    control: Control,
+    planned: Plan,
+    share: float,
+    within: float = DECIDE_WITHIN,
+    names: Collection[str] | None = None,
+) -> Plan:
+    """Return a plan whose new code gets only `share` percent of the runs; with `names`, only that of these processors.
+
+    Raises:
+        Refused: the two versions cannot run side by side, or the network has a rollout already.
+    """
+    changes = planned.changes
+    if not share or changes.is_empty:
+        return planned
+    changed = (change.name for change in canary_changes.new_code(changes))
+    chosen = tuple(name for name in changed if names is None or name in names)
+    others = list(canary_changes.immediate(changes, chosen))
+    if not chosen:
+        return planned if names is not None else _without_code(planned, others)
+    control.store.rollouts.check(changes.network, chosen)
+    if reasons := [
+        *canary_changes.obstacles(changes, chosen),
+        *_obstacles(control, planned, chosen),
+    ]:
+        more = f"; and {len(reasons) - 3} more" * (len(reasons) > 3)
+        raise Refused(
+            f"network {changes.network} cannot have a canary: {'; '.join(reasons[:3])}{more}",
+            remedy=f"change that in a separate apply, or {_AT_ONCE}",
+        )
+    warnings = [f"not in the canary, and not undone with it: {first_of(others)}"] * bool(others)
+    return replace(
+        planned,
+        canary=PlannedRollout(processors=chosen, share=share, within=within),
+        warnings=(*planned.warnings, *warnings),
+    )
+
+
+def _without_code(planned: Plan, others: list[str]) -> Plan:
+    """Accept a plan that has no code for a canary, if it cannot make calls fail that succeed now."""
+    network, is_new = planned.changes.network, planned.changes.new
+    if others and not is_new:
+        raise Refused(
+            f"network {network} cannot have a canary: only code and its environment can have two "
+            f"versions, but {first_of(others)}",
+            remedy=_AT_ONCE,
+        )
+    warning = f"no canary: network {network} {'is new' if is_new else 'has no new code'}"
+    return replace(planned, warnings=(*planned.warnings, warning))
+
+
+def _obstacles(control: Control, planned: Plan, names: Collection[str]) -> Iterator[str]:
+    """Yield why the present versions of these processors could not keep running."""
+    if planned.changes.names:
+        yield "processors are renamed"
+    replaced = planned.env_files.changed if planned.env_files else {}
+    for processor in control.store.flows.processors(planned.changes.network):
+        if processor.name in names:
+            yield from _lost_variables(processor.spec, replaced)
+            if processor.status is ProcessorStatus.ERROR:
+                yield f"the present version of {processor.name} is in error"
+
+
+def _lost_variables(spec: ProcessorSpec, replaced: Collection[str]) -> Iterator[str]:
+    for file in spec.env_file:
+        if file.secret in replaced:
+            yield f"the values of {file.path or 'the shell'} changed, and are stored only once"
+
+
+def await_start(control: Control, network: str) -> Rollout:
+    """Return the newest rollout of a network when it divides new runs or has ended, or after some seconds."""
+    (rollout,) = control.store.rollouts.latest(network, 1)
+
+    def look() -> waiting.ConditionState:
+        nonlocal rollout
+        rollout = control.store.rollouts.find(rollout.id) or rollout
+        serves = rollout.serving_at is not None and rollout.serving_at <= control.clock.now()
+        return waiting.ConditionState(serves or not rollout.is_active, "")
+
+    if any(name.startswith(SCHEDULER) for name in control.store.fleet.running_daemons()):
+        with suppress(TimedOut):
+            waiting.until(look, control.clock, timeout=START_SECONDS)
+    return rollout
+
+
+def start_text(rollout: Rollout) -> str:
+    """Return what a canary gets, shortly after its start."""
+    name = f"canary {rollout.network}@{rollout.version} of {first_of(list(rollout.previous))}"
+    if not rollout.is_active:
+        return f"{name} was {rollout.state}: {first_line(rollout.reason)}"
+    later = "" if rollout.serving_at else ", when its hosts have loaded it"
+    return f"{name} gets {rollout.share:g}% of the new runs{later}"
+
+
+def promote(control: Control, rollout: Rollout, reason: str, term: int | None = None) -> bool:
+    """Give the canary all runs; return False if the rollout had ended.
+
+    Raises:
+        Refused: another person locked one of its processors; this does not stop the scheduler.
+        Conflict: another term has begun.
+    """
+    return _end(control, rollout, RolloutState.PROMOTED, reason, term)
+
+
+def withdraw(control: Control, rollout: Rollout, reason: str, term: int | None = None) -> bool:
+    """Restore the previous code as a new version; returns and raises as `promote` does."""
+    return _end(control, rollout, RolloutState.WITHDRAWN, reason, term)
+
+
+def _end(
+    control: Control, rollout: Rollout, state: RolloutState, reason: str, term: int | None
+) -> bool:
+    network, is_promotion = rollout.network, state is RolloutState.PROMOTED
+    if control.author is not None:
+        control.may_write(Right.DEVELOP, network)
+    action = "promote" if is_promotion else "withdraw"
+    command = f"flowctl rollout {'promote' if is_promotion else 'abort'} {network}"
+    entry = change_log.entry_of(control, action, command, network)
+    entry = replace(
+        entry,
+        who=entry.who or SCHEDULER,
+        interface=entry.interface or SCHEDULER,
+        objects=tuple(f"processor/{name}" for name in rollout.previous),
+        result=f"canary {network}@{rollout.version} {state}",
+        comment=entry.comment or reason.partition("\n")[0],
+    )
+    return control.store.rollouts.end(rollout, state, reason, entry, term=term)

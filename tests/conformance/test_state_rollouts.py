@@ -1,0 +1,198 @@
+"""The beginning and the ends of rollouts, on both databases and with accounts."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.config.settings import load
+from flowctl.errors import Denied, Refused
+from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources
+from flowctl.model.cluster.journal import Author
+from flowctl.model.cluster.placement import Assignment, Create
+from flowctl.model.cluster.reports import WorkerBeat
+from flowctl.model.cluster.rollouts import Rollout, RolloutState
+from flowctl.model.networks.locks import Lock
+from flowctl.model.states import WorkerStatus
+from flowctl.services.control import Control, open_control
+from flowctl.services.networks import applying, canaries, recipes, renaming, undo, versions
+from flowctl.state.store import Store
+from tests import stores
+from tests.accounts import Team
+from tests.servers.postgres import PostgresServer
+
+OLD, NEW = "def f(x): return x", "def f(x): return -x"
+
+
+def connect(url: str, home: Path) -> AbstractContextManager[Control]:
+    settings = load({"FLOWCTL_HOME": str(home), "FLOWCTL_STATE": url})
+    settings.paths.make()
+    return open_control(settings, name="test")
+
+
+@pytest.fixture
+def me(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
+    with connect(state_url, tmp_path) as control:
+        yield deployed(control.for_user("cli"))
+
+
+def deployed(control: Control) -> Control:
+    apply(control, OLD)
+    stores.beat(control.store, "h", resources=Resources(level=AGENT_LEVEL))
+    step = Create(network="n", processor="p", agent="h", deployment="p.deploy1", concurrency=1)
+    assert not control.store.fleet.place([step], term=None)
+    return control
+
+
+def apply(control: Control, code: str, share: float = 0.0, **keys: Any) -> Any:
+    values = {"source": {"code": code}, "sockets": {"f": {}}, **keys}
+    text = json.dumps({"network": "n", "processors": {"p": values}})
+    (planned,) = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+    return applying.apply(control, canaries.with_canary(control, planned, share)).rollout
+
+
+def assignment(control: Control) -> Assignment:
+    (found,) = control.store.fleet.assignments("h")
+    return found
+
+
+def sides(control: Control) -> list[tuple[str, int, int]]:
+    found = assignment(control)
+    both = [found.processor, *([found.canary.processor] if found.canary else [])]
+    return [(side.spec.source.code, side.generation, side.network_version) for side in both]
+
+
+def report(control: Control, rollout: Rollout, error: str = "") -> None:
+    beat = WorkerBeat(
+        name="w", deployment="p.deploy1", agent="h", network="n", processor="p", pid=1, executors=1,
+        busy=0, restarts=0, cpu_percent=0.0, memory=0, commit="", reason="",
+        status=WorkerStatus.RUNNING, canary=rollout.id, canary_error=error,
+    )  # fmt: skip
+    control.store.fleet.beat_worker(beat)
+
+
+def test_a_promotion_makes_the_canary_the_next_generation(me: Control) -> None:
+    rollout = apply(me, NEW, 10)
+    assert (rollout.version, rollout.previous, rollout.share) == (2, {"p": 1}, 10)
+    assert sides(me) == [(OLD, 1, 1), (NEW, 2, 2)]
+    assert canaries.promote(me, rollout, "as good")
+    assert not canaries.promote(me, rollout, "again")
+    assert not canaries.withdraw(me, rollout, "too late")
+    assert sides(me) == [(NEW, 2, 2)]
+    (ended,) = me.store.rollouts.latest("n")
+    assert (ended.state, ended.reason, ended.is_active) == (RolloutState.PROMOTED, "as good", False)
+
+
+def test_a_withdrawal_restores_only_the_code_and_needs_no_new_executors(me: Control) -> None:
+    rollout = apply(me, NEW, 10, env={"A": "1"}, timeout="5s")
+    me.store.journal.lock(
+        Lock(network="n", kind="processor", name="p", reason="", locked_by="ana", locked_at=stores.NOON)
+    )  # fmt: skip
+    with pytest.raises(Refused, match="locked"):
+        canaries.withdraw(me, rollout, "fails")
+    assert canaries.withdraw(dataclasses.replace(me, author=None), rollout, "fails")
+    assert sides(me) == [(OLD, 1, 3)]
+    spec = assignment(me).processor.spec
+    assert (spec.env, spec.timeout) == ({}, 5)
+    last = versions.list_versions(me, "n")[0]
+    assert (last.version, last.who, last.comment) == (3, "scheduler", "fails")
+    assert NEW in versions.export(me, "n@2")
+
+
+def test_runs_are_divided_when_all_workers_have_loaded_the_canary(me: Control) -> None:
+    rollout, rollouts = apply(me, NEW, 10), me.store.rollouts
+    report(me, replace(rollout, id="earlier"))
+    assert (rollouts.observe(rollout), rollouts.active()[0].serving_at) == ("", None)
+    report(me, rollout, "ImportError: x")
+    assert rollouts.observe(rollout) == "p.deploy1 on h: ImportError: x"
+    assert rollouts.active()[0].serving_at is None
+    report(me, rollout)
+    assert rollouts.observe(rollout) == ""
+    side = assignment(me).canary
+    assert side is not None
+    assert side.serving_at is not None
+    stores.beat(me.store, "h", resources=Resources(level=2))
+    assert "agent h has flowctl 0.1" in rollouts.observe(rollout)
+    canaries.withdraw(me, rollout, "")
+    with pytest.raises(Refused, match="agent h has flowctl"):
+        apply(me, NEW, 10)
+
+
+def test_only_settings_change_during_a_rollout(me: Control) -> None:
+    apply(me, NEW, 10)
+    for change in (
+        lambda: apply(me, OLD),
+        lambda: apply(me, f"{NEW} + 1", 10),
+        lambda: apply(me, NEW, calls_per_executor=4),
+        lambda: undo.undo(me),
+        lambda: versions.restore(me, "n/p@1"),
+        lambda: renaming.rename_processor(me, "n/p", "q"),
+        lambda: renaming.rename_network(me, "n", "m"),
+    ):
+        with pytest.raises(Refused, match="a rollout of n/p is in progress"):
+            change()
+    assert apply(me, NEW, 10, concurrency=3) is None
+    assert sides(me) == [(OLD, 1, 1), (NEW, 2, 2)]
+    me.store.flows.delete_network("n")
+    assert me.store.rollouts.latest() == []
+
+
+@pytest.mark.parametrize(
+    ("code", "keys", "reason"),
+    [
+        (f"{NEW}\ng = f", {"sockets": {"f": {}, "g": {}}}, "socket p.g is added"),
+        (NEW, {"sockets": {"f": {"batch": {"size": 5}}}}, r"socket p.f is changed \(batch\)"),
+        (NEW, {"track": "errors"}, "does not record all its calls"),
+        (NEW, {"resources": {"gpu": 1}}, "reserves memory or GPUs"),
+        (NEW, {"container": "python:3"}, "only one version of p has a container"),
+        (OLD, {"timeout": "1s"}, r"but processor p is changed \(timeout\)"),
+    ],
+)
+def test_what_cannot_have_two_sides_is_refused(
+    me: Control, code: str, keys: dict[str, Any], reason: str
+) -> None:
+    with pytest.raises(Refused, match=reason):
+        apply(me, code, 10, **keys)
+    assert (sides(me), me.store.rollouts.latest()) == ([(OLD, 1, 1)], [])
+
+
+def test_the_scheduler_may_only_return_to_the_previous_code(
+    shared_postgres: PostgresServer, tmp_path: Path
+) -> None:
+    with closing(Team(shared_postgres)) as team, connect(team.url("flowowner"), tmp_path) as owner:
+        deployed(owner.for_user("cli"))
+        team.add("dev", Role.DEVELOPER, networks=("n",))
+        team.add("ops", Role.OPERATOR)
+        team.add("boss", Role.SCHEDULER)
+        forged = [
+            "UPDATE processor SET spec = replace(spec, 'return', 'return 1 +')",
+            "UPDATE processor SET stable = replace(stable, 'return', 'return 1 +')",
+            (
+                "INSERT INTO journal (at, who, face, command, batch, action, network, objects, result,"
+                " differences, shift, undoes, undone_by) VALUES (0, '', '', '', '', 'withdraw', 'n',"
+                " '[]', '', '[]', 'null', 0, 0)"
+            ),
+        ]
+        for end, code in ((canaries.withdraw, OLD), (canaries.promote, NEW)):
+            with connect(team.url("dev"), tmp_path) as developer:
+                rollout = apply(developer.for_user("cli"), NEW, 10)
+            assert list(team.refusals("boss", forged)) == forged
+            with connect(team.url("ops"), tmp_path) as operator, pytest.raises(Denied):
+                end(
+                    dataclasses.replace(operator, author=Author(who="o", interface="cli")),
+                    rollout,
+                    "",
+                )
+            with connect(team.url("boss"), tmp_path) as scheduler:
+                report(owner, rollout)
+                assert scheduler.store.rollouts.observe(rollout) == ""
+                assert end(scheduler, rollout, "verdict")
+            assert [side[0] for side in sides(owner)] == [code]
