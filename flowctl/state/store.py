@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from flowctl.state.networks.library import Library
     from flowctl.state.networks.project_files import ProjectFiles
     from flowctl.state.networks.queue_traits import QueueTraits
+    from flowctl.state.networks.rollouts import Rollouts
     from flowctl.state.networks.secret import Secrets
     from flowctl.state.records.alerts import Alerts
     from flowctl.state.records.call_totals import CallTotals
@@ -175,6 +176,8 @@ class Store:
 
     flows: Flows = _repository("networks.flows", "Flows")
     """The desired state: networks, processors, sockets, plugs."""
+    rollouts: Rollouts = _repository("networks.rollouts", "Rollouts")
+    """New versions that run beside the previous ones."""
     fleet: Fleets = _repository("fleet.fleet", "Fleets")
     """Hosts, agents, deployments, workers."""
     worker_reports: WorkerReports = _repository("fleet.worker_reports", "WorkerReports")

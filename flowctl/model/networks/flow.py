@@ -466,6 +466,8 @@ class Processor(Record, frozen=True, kw_only=True):
     """Sum of the concurrency of its deployments."""
     running_concurrency: int = msgspec.field(default=0, name="running_cpus")
     """Calls that its ready executors can run at once."""
+    rollout: str = ""
+    """The ID of the rollout in which `spec` is the canary; empty if it has one version."""
     closed: bool = False
     """gate: closed by a user; messages wait in its queues."""
     lock: Lock | None = None

@@ -21,6 +21,7 @@ from peewee import (
 
 from flowctl.model.cluster.access import Right, Role
 from flowctl.model.cluster.fleet import Resources
+from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.flow import (
     AgentSpec,
@@ -200,6 +201,26 @@ class ProcessorRow(Table):
     deployed_concurrency = BigIntegerField(column_name="deployed_cpus")
     running_concurrency = BigIntegerField(column_name="running_cpus")
     closed = BooleanField()
+    rollout = TextField(default="")
+    stable = ProcessorSpecColumn(ProcessorSpec, null=True)
+
+
+class RolloutRow(Table):
+    """Rollouts."""
+
+    id = TextField(primary_key=True)
+    network = TextField()
+    state = EnumColumn(RolloutState)
+    reason = TextColumn()
+    share = DoubleField()
+    within = DoubleField()
+    version = BigIntegerField()
+    previous = JsonColumn(dict[str, int])
+    who = TextColumn()
+    started_at = TimeColumn()
+    serving_at = TimeColumn(null=True)
+    ended_at = TimeColumn(null=True)
+    evidence = TextField()
 
 
 class TaskRow(Table):
@@ -303,6 +324,8 @@ class WorkerRow(Table):
     doomed = BigIntegerField(default=0)
     generation = BigIntegerField(default=-1)
     requested_restarts = BigIntegerField(default=-1)
+    canary = TextField(default="")
+    canary_error = TextColumn(default="")
 
 
 def table_name(table: type[Table]) -> str:

@@ -93,6 +93,7 @@ class Renaming(Repository):
             Refused: it is a copy, or a network that the user cannot see uses it.
         """
         lock_desired_state(self.database)
+        flow_queries.refuse_in_rollout(self.database, network, [old])
         copies = renamed_copies.copies(self.database, network, old, new)
         renamed_copies.check(self.database, network, old, copies)
         self._rename(network, old, new)
@@ -193,6 +194,7 @@ class Renaming(Repository):
         lock_desired_state(self.database)
         names = {name for (name,) in select(self.database, [NetworkRow.name])}
         _check_names(names, "network", old, new)
+        flow_queries.refuse_in_rollout(self.database, old)
         renamed_links.rename(self.database, f"{old}/", f"{new}/")
         renamed_copies.rename_network(self.database, old, new)
         embedded_networks.follow_renaming(self.database, f"{old}/", f"{new}/")
