@@ -18,6 +18,7 @@ from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.limits import (
     Batch,
+    Canary,
     Debounce,
     Fairness,
     PartitionLimit,
@@ -336,6 +337,13 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         RecipeKey("Convert and check arguments and results by the annotations of the functions."),
     ] = False
     track: Annotated[Track, RecipeKey("Calls to record.")] = Track.ALL
+    canary: Annotated[
+        Canary | None,
+        RecipeKey(
+            "Let `apply` run new code beside the old for a share of the runs, and keep it only if it is as good.",
+            default="new code gets all runs at once",
+        ),
+    ] = None
     enabled: Annotated[bool, RecipeKey("Deploy the processor.")] = True
     description: Annotated[str, RecipeKey("Description of the processor."), CommandOption()] = ""
     group: Annotated[

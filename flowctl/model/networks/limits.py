@@ -62,6 +62,16 @@ class Rate(Struct, frozen=True, kw_only=True):
     ] = RateScope.PROCESSOR
 
 
+class Canary(Struct, frozen=True, kw_only=True):
+    """How `apply` releases new code."""
+
+    share: Annotated[float, RecipeKey("Part of the runs that new code gets at first.", "share")]
+    """In percent."""
+    within: Annotated[
+        float, RecipeKey("Time after which a rollout without a verdict is undecided.", "span")
+    ] = 900.0
+
+
 class Batch(Struct, frozen=True, kw_only=True):
     """How calls are collected for one run of their function."""
 
