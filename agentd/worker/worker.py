@@ -354,6 +354,7 @@ class Worker:
     def _admit(self, calls: Collection[ActiveCall]) -> None:
         """Pass calls through the admission, which is the only way to an executor."""
         decisions = self._admission.admit(calls, self._clock.monotonic())
+        self._committer.tags += decisions.tags
         has_started = self._executors.flush()
         self._carry_out(decisions)
         if self._admission.backlogs.is_used:

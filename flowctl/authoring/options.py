@@ -119,6 +119,8 @@ class TaskOptions(TypedDict, total=False):
     limit: Mapping[str, Json]
     fair: Mapping[str, Json]
     debounce: Mapping[str, Json]
+    tags: Mapping[str, str]
+    """The path into the input for each tag of the run."""
     priority: Literal["high", "normal", "low"]
     cron: str
     every: str | float | timedelta

@@ -56,6 +56,7 @@ if TYPE_CHECKING:
     from flowctl.state.records.learned_sends import LearnedSends
     from flowctl.state.records.retention import Retention
     from flowctl.state.records.stored_values import StoredValues
+    from flowctl.state.records.tags import Tags
     from flowctl.state.renames.renaming import Renaming
     from flowctl.state.requests.requests import Requests
     from flowctl.state.requests.sent_messages import SentMessages
@@ -188,6 +189,8 @@ class Store:
     """The priorities and expiries that senders have used in each queue."""
     events: Events = _repository("records.events", "Events")
     """Recorded events."""
+    tags: Tags = _repository("records.tags", "Tags")
+    """Tags of runs."""
     call_totals: CallTotals = _repository("records.call_totals", "CallTotals")
     """Numbers of ended calls by processor."""
     learned_sends: LearnedSends = _repository("records.learned_sends", "LearnedSends")

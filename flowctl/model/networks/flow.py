@@ -153,6 +153,13 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             "normal",
         ),
     ] = ""
+    tags: Annotated[
+        dict[str, str],
+        RecipeKey(
+            "Tags of the run, each with a path into the input, for `flowctl find` and --tag.",
+            "tag field",
+        ),
+    ] = {}
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -161,6 +168,8 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
+        if self.tags:
+            return 3
         if self.batch or self.stream or self.priority or self.join.field or self.has_partitions:
             return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))

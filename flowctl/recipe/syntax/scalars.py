@@ -16,6 +16,7 @@ from typing import Any
 from flowctl.errors import InvalidInput
 from flowctl.model.calls import field_paths
 from flowctl.model.calls.canvas import Node
+from flowctl.portable import tags
 from flowctl.recipe.syntax import expression, safe_arguments
 from flowctl.recipe.syntax.document import Scalar
 from flowctl.recipe.syntax.kinds import Anything, Forms, ListOf, Plain
@@ -349,6 +350,7 @@ FUNCTION = Plain("the name of a function", _some_text)  # `check` knows which na
 APPLICATION = _name(r"\w+(?:\.\w+)*(?::\w+(?:\.\w+)*)?", "a name such as proj or proj.celery:app")
 ARGUMENT = Plain("the name of an argument", _identifier)
 FIELD = Plain("a path into the input such as account or order.id", _field)
+TAG = _name(tags.NAME, f"the name of a tag: {tags.NAME_RULE}")
 EXCEPTION = Plain("the name of an exception", _dotted_name)
 DURATION = Plain(
     "a duration such as 30s or 1h30m", _plainly(parse_duration), _NUMERIC, duration_text

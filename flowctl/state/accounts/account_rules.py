@@ -283,6 +283,19 @@ RULES: dict[str, Rule] = {
         | {"send": _ALL, "agent": _ALL, "develop": "UPDATE (network), DELETE"},
         payloads=("body",),
     ),
+    # Without access to payloads, a conflict with an existing row would reveal a value from an input.
+    "run_tag": Rule(
+        _in_networks("network"),
+        dict.fromkeys(("operate", "administer", "scheduler"), "DELETE")
+        | {"send": "INSERT, DELETE", "agent": "INSERT", "develop": "UPDATE (network), DELETE"},
+        payloads=("input_value",),
+        limits={
+            "INSERT": "input_value = '' OR (SELECT flowctl_may('agent')"
+            " OR NOT flowctl_hides_payloads() AND flowctl_sockets() IS NULL)",
+            "DELETE": "(SELECT flowctl_may('develop') OR flowctl_may('administer'))"
+            " OR NOT EXISTS (SELECT 1 FROM call WHERE call.run_id = run_tag.run_id)",
+        },
+    ),
     "outbox": Rule(
         _begins("queue"),
         {
@@ -567,6 +580,7 @@ _allow_callers(
 _allow_callers("value_chunk", privileges="SELECT, INSERT, DELETE")
 _allow_callers("value_store")
 _allow_callers("dropped")
+_allow_callers("run_tag", f"network || '/' || socket = ANY ({_SOCKETS})", "INSERT")
 _allow_callers("queue_trait", f"regexp_replace(queue, '[.]', '/') = ANY ({_SOCKETS})")
 _allow_callers(
     "timer",

@@ -35,6 +35,7 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
     StreamValueRow,
 )
+from flowctl.state.records.tags import forget_tags
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _AT_REST = [*sorted(TERMINAL), CallStatus.WAITING]
@@ -377,10 +378,10 @@ class Calls(Repository):
 
         Return None if it could only delete a part of the values of their streams.
         """
-        query = CallRow.select(CallRow.id, CallRow.network, CallRow.status, SQL(IS_UNRUN)).where(
-            *where
+        query = CallRow.select(
+            CallRow.id, CallRow.network, CallRow.status, SQL(IS_UNRUN), CallRow.run_id
         )
-        rows = self.database.rows(query.order_by(CallRow.at).limit(limit))
+        rows = self.database.rows(query.where(*where).order_by(CallRow.at).limit(limit))
         ids = [id_ for id_, *_ in rows]
         if shorten(self.database, ids):
             return None
@@ -392,7 +393,9 @@ class Calls(Repository):
         for table in (ResultRow, StreamValueRow, SlotRow, FiringRow, CancelRow):
             delete(self.database, table, table.call_id.in_(ids))
         delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
-        return delete(self.database, CallRow, CallRow.id.in_(ids))
+        gone = delete(self.database, CallRow, CallRow.id.in_(ids))
+        forget_tags(self.database, {row[4] for row in rows})
+        return gone
 
 
 def _sort_column(call_filter: CallFilter) -> tuple[Any, bool]:

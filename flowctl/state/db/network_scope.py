@@ -69,7 +69,8 @@ CONDITIONS: Mapping[str, Condition] = {
     **dict.fromkeys(
         (
             "agent_spec", "call", "deployment", "journal", "object_lock", "plug",
-            "processor", "project_blob", "rollout", "secret", "socket", "task", "task_entry", "worker",
+            "processor", "project_blob", "rollout", "run_tag", "secret", "socket", "task", "task_entry",
+            "worker",
         ),
         _equals("network"),
     ),

@@ -69,6 +69,7 @@ from flowctl.state.networks import embedded_networks, flow_queries
 from flowctl.state.networks.apply_changes import new_version
 from flowctl.state.networks.journal import follow_network
 from flowctl.state.networks.project_files import ProjectFiles
+from flowctl.state.records import tags
 from flowctl.state.renames import renamed_copies, renamed_links
 
 RENAMING = "renaming"
@@ -210,6 +211,7 @@ class Renaming(Repository):
         _rename_values(self.database, old, new)
         delete(self.database, TaskEntryRow, TaskEntryRow.network == new)  # of a deleted network
         update(self.database, TaskEntryRow, [TaskEntryRow.network == old], network=new)
+        tags.rename_network(self.database, old, new)
         for secret in secrets:
             place = exactly(SecretRow, network=new, name=secret.name)
             place.append(SecretRow.version == secret.version)
