@@ -88,6 +88,14 @@ class Refused(FlowError):
     """The operation is not allowed in the current state of the object."""
 
 
+class Withdrawn(FlowError):
+    """A canary was withdrawn: the previous version gets all runs again."""
+
+
+class Undecided(FlowError):
+    """A canary got no verdict within its time limit, and keeps its share of the runs."""
+
+
 class Denied(FlowError):
     """The user or component lacks permission."""
 

@@ -15,6 +15,8 @@ UNREACHABLE = 7
 UNHEALTHY = 8
 CHANGES = 9
 BAD_INPUT = 10
+WITHDRAWN = 11
+UNDECIDED = 12
 TIMEOUT = 124
 INTERRUPTED = 130
 CLOSED_PIPE = 141
@@ -31,6 +33,8 @@ MEANINGS = {
     UNHEALTHY: "status, doctor or alerts --exit-code found a problem",
     CHANGES: "plan --exit-code or diff --exit-code: there are changes",
     BAD_INPUT: "invalid recipe or other input",
+    WITHDRAWN: "--wait: the canary was withdrawn",
+    UNDECIDED: "--wait: the canary is undecided",
     TIMEOUT: "timeout",
     INTERRUPTED: "interrupted with Ctrl-C",
     CLOSED_PIPE: "the reader of stdout closed the pipe",
@@ -50,6 +54,8 @@ _CODES: tuple[tuple[type[errors.FlowError], int], ...] = (
     (errors.TooLarge, BAD_INPUT),
     (errors.Unavailable, UNREACHABLE),
     (errors.PublishFailed, PARTIAL),
+    (errors.Withdrawn, WITHDRAWN),
+    (errors.Undecided, UNDECIDED),
     (errors.TimedOut, TIMEOUT),
     (errors.CallFailed, FAILED),
 )

@@ -59,6 +59,14 @@ class _Body(msgspec.Struct, forbid_unknown_fields=True):
     comment: str = ""
 
 
+async def comment_of(request: Request) -> str:
+    """Return the comment in the optional body of a decision."""
+    try:
+        return decoding.decode(await body_of(request, _FORM_LIMITS) or b"{}", _Body).comment
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise InvalidInput(f"invalid body: {error}", remedy='send {"comment": "..."}') from None
+
+
 class ApprovalHandlers:
     """Handlers that decide."""
 
@@ -71,12 +79,9 @@ class ApprovalHandlers:
         # First: the refusals of `decide` name the socket, and who has decided with which comment.
         check(token, Right.APPROVE, next(iter(token.networks), ""))
         call_id, verdict = call_id_of(request), _VERDICTS[request.url.path.rpartition("/")[2]]
-        try:
-            given = decoding.decode(await body_of(request, _FORM_LIMITS) or b"{}", _Body)
-        except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise InvalidInput(f"invalid body: {error}", remedy='send {"comment": "..."}') from None
+        comment = await comment_of(request)
         control = self._session.control.limit_to(token).for_user("api")
-        await asyncio.to_thread(approvals.decide, control, call_id, verdict, given.comment)
+        await asyncio.to_thread(approvals.decide, control, call_id, verdict, comment)
         return Response(status_code=204)
 
     async def link(self, request: Request) -> Response:

@@ -15,6 +15,8 @@ from flowctl.graph.labels import amount, cut, first_fit, rate, span
 from flowctl.graph.live import SILENT, ProcessorLive
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import JOIN, Wait
+from flowctl.model.cluster.evidence import Side, Sides
+from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.text.braille import DOTS_BELOW
 from flowctl.text.formatting import duration
 
@@ -101,6 +103,8 @@ def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
     yield from _count("✗", numbers.dead_letters, Role.BAD, letters, "dead")
     if not numbers.dead_letters:
         yield from _count("✗", numbers.failures, Role.BAD, "just failed", "failed")
+    if numbers.sides:
+        yield _canary(numbers.sides)
     if numbers.limiting and state(numbers).sign in "●▲" and not numbers.is_rate_limited:
         yield Fact("▲", ("bottleneck", "slow"), Role.WARN)
     if numbers.is_rate_limited:
@@ -114,6 +118,38 @@ def troubles(numbers: ProcessorLive) -> Iterator[Fact]:
     yield from _count("◇", numbers.delayed, Role.PLAIN, "delayed", "later")
     if numbers.lock:
         yield Fact("◆", ("locked",), Role.PLAIN)
+
+
+def _canary(sides: Sides) -> Fact:
+    if sides.status == RolloutState.UNDECIDED:
+        return Fact("▲", ("canary undecided", "undecided"), Role.WARN)
+    share = f"{sides.new.share:g}%"
+    return Fact("◇", (f"canary at {share}", f"canary {share}", "canary"), Role.WAITING)
+
+
+def _side_rows(sides: Sides, width: int) -> list[Row]:
+    """Return a line for each version with its share, failures and median duration, as far as they fit."""
+    both = sides.old, sides.new
+    is_worse = sides.new.failed * sides.old.calls > sides.old.failed * sides.new.calls
+    names, shares = [f"@{side.version}" for side in both], [f"{side.share:g}%" for side in both]
+    failures, times = [*map(_failures, both)], [_mean(side.median) for side in both]
+    roles = [
+        (Role.PLAIN, Role.WAITING), (Role.DIM, Role.DIM),
+        (Role.DIM, Role.BAD if is_worse else Role.DIM), (Role.TIME, Role.TIME),
+    ]  # fmt: skip
+    columns = list(zip((names, shares, failures, times), roles, strict=True))
+    widths = [max(map(len, texts)) + bool(index) for index, (texts, _) in enumerate(columns)]
+    choices = (0, 1, 2, 3), (0, 2, 3), (0, 2), (0,)
+    shown = next((some for some in choices if sum(widths[i] for i in some) <= width), ())
+    return [
+        tuple((columns[i][0][row].rjust(widths[i]), columns[i][1][row]) for i in shown)
+        for row in (0, 1)
+    ]
+
+
+def _failures(side: Side) -> str:
+    part = 100 * side.failed / side.calls if side.calls else None
+    return "-" if part is None else f"✗{part:.{int(0 < part < 9.95)}f}%"
 
 
 def _wait(wait: Wait, now: datetime | None) -> Fact:
@@ -161,6 +197,10 @@ def headline(numbers: ProcessorLive) -> Fact:
 
 def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     """Return two or more lines: the state, the recent calls, and the troubles or else the load."""
+    if numbers.sides and (height > 2 or state(numbers).sign in "●▲"):
+        first = [state(numbers), _canary(numbers.sides)][state(numbers).sign in "●▲"]
+        above = [first.row(width), *_activity(numbers, width, max(0, height - 3))]
+        return [*above, *_side_rows(numbers.sides, width)][-height:]
     facts = list(troubles(numbers))
     shown = facts[: max(1, min(height - 1, 2), height - 2)]
     last = [fact.row(width) for fact in shown]

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct, structs
 
 from flowctl.model.calls.waits import Wait
+from flowctl.model.cluster.evidence import Sides
 from flowctl.model.summaries import Trend
 from flowctl.planning import rates
 
@@ -98,6 +99,8 @@ class ProcessorLive(Struct, frozen=True, kw_only=True):
     """Its held calls, and the values in its joins by a field: they are meant to wait."""
     measured_at: datetime | None = None
     """Set if there are `waits`, for their ages."""
+    sides: Sides | None = None
+    """Its two versions, during a rollout."""
 
     @property
     def concurrency(self) -> str:

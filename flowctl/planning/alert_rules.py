@@ -44,6 +44,8 @@ DEFAULTS = (
     Rule(name="broker-blocked", kind="broker", metric="blocked", above=0, severity="critical"),
     Rule(name="adaptor-failing", kind="adaptor", metric="failing", above=30),
     Rule(name="certificate-expiring", kind="certificate", metric="expires", below=14 * 86_400),
+    Rule(name="canary-undecided", kind="rollout", metric="undecided", above=0),
+    Rule(name="canary-withdrawn", kind="rollout", metric="withdrawn", above=0),
 )  # fmt: skip
 """The default rules."""
 
@@ -153,7 +155,9 @@ MEASUREMENTS = {
     "failing": "{1} has accepted no events for {0}",
 }
 """The text for the value and the object of each metric that only the scheduler measures."""
-CHECKED_RULES = frozenset({"dead-letters", "no-worker", "failing", "host-silent", "broker-blocked"})
+CHECKED_RULES = frozenset(
+    {"dead-letters", "no-worker", "failing", "host-silent", "broker-blocked", "canary-undecided"}
+)
 """The default rules whose conditions the checks of `flowctl status` find themselves, without a delay."""
 
 

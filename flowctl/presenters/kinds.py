@@ -15,6 +15,7 @@ _MODULES = {
     "queues": ("queue",),
     "waits": ("wait",),
     "approvals": ("approval",),
+    "rollouts": ("rollout",),
     "hosts": ("node", "agent", "scheduler", "deployment", "worker"),
     "records": ("call", "run", "event"),
     "history": ("change", "version", "alert"),

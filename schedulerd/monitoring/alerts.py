@@ -20,7 +20,7 @@ from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.schedule import Catchup
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.planning import findings
+from flowctl.planning import findings, rollout_reports
 from flowctl.planning.alert_rules import MEASUREMENTS, sentence
 from flowctl.planning.alerts import (
     Key,
@@ -73,10 +73,13 @@ class AlertMonitor:
         raised = {_key(alert): alert for alert in self._control.store.alerts.list()}
         moment = self._control.clock.monotonic()
         seen, failures = self._snapshots.current(), checks.recent_failures(self._control)
+        canaries = dict(self._canaries(seen, now))
         readings = self._readings(seen, failures, now, moment)
+        readings |= {subject: seconds for subject, (seconds, _) in canaries.items()}
         verdict = judge(rules.values(), readings, frozenset(raised), self._since, moment)
         self._since = verdict.since
         texts = self._texts(seen, failures, now) if raised or verdict.raised else {}
+        texts = {**texts, **{subject: text for subject, (_, text) in canaries.items()}}
         new = [_alert(rules[key[0]], key, value, now, texts) for key, value in verdict.raised]
         over = [raised.pop(key) for key in verdict.cleared]
         if new or over:
@@ -123,6 +126,16 @@ class AlertMonitor:
                 for place, _, why in self._adaptors.statuses()
             },
         }
+
+    def _canaries(
+        self, seen: Snapshot, now: datetime
+    ) -> Iterator[tuple[Subject, tuple[float, str]]]:
+        """Yield the age and the text of each verdict that people should know."""
+        rollouts = self._control.store.rollouts
+        active = rollouts.active() if any(item.rollout for item in seen.fleet.processors) else []
+        for rollout, seconds in rollout_reports.needing_attention(active + rollouts.latest(), now):
+            text = rollout_reports.findings(rollout)[0].sentence
+            yield ("rollout", rollout.network, rollout.name, rollout.state), (seconds, text)
 
     def _seconds_blocked(self, is_blocked: bool, moment: float) -> float:
         """Return for how many seconds the broker has refused messages; 0 if it accepts them."""

@@ -7,12 +7,13 @@ without missing a call or counting one twice.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
 from flowctl.errors import StateDenied
 from flowctl.model.calls.call_events import BATCH, Mark, unpack
 from flowctl.model.calls.call_totals import Totals, totals_of
+from flowctl.model.calls.calls import Event
 from flowctl.services.control import Control
 from schedulerd.monitoring.send_learner import SendLearner
 from schedulerd.monitoring.traffic import TrafficMeter
@@ -21,6 +22,26 @@ PAGE = 100
 """Events read at once; each contains all calls of a commit."""
 LONGEST = 1.0
 """Seconds for which one run reads events: other tasks wait in the same thread."""
+
+
+def batches_after(
+    control: Control, mark: Mark, network: str = ""
+) -> Iterator[tuple[Mark, Event | None]]:
+    """Yield the commits after a position, each with its own, for `LONGEST` seconds at most.
+
+    If no further ones exist, the last item is the position to continue from, without an event.
+    """
+    clock, events = control.clock, control.store.events
+    newest, until = events.mark(), clock.monotonic() + LONGEST
+    while newest > mark:
+        found = events.stream(mark, network=network, kind=BATCH, limit=PAGE)
+        yield from found
+        mark = found[-1][0] if found else mark
+        if len(found) < PAGE:
+            break
+        if clock.monotonic() >= until:
+            return
+    yield max(mark, newest), None  # events of other kinds would be searched again each time
 
 
 class CallCounter:
@@ -47,7 +68,7 @@ class CallCounter:
         """
         if self._mark is None:
             self._mark = self._begin()
-        self._mark = self._read(self._mark)
+        self._read(self._mark)
         if self._changed:
             totals = {place: self._totals[place] for place in self._changed}
             self._control.store.call_totals.record(totals, self._mark, term=self._term)
@@ -78,26 +99,14 @@ class CallCounter:
                 del self._totals[place]
         self._revision = revision
 
-    def _read(self, mark: Mark) -> Mark:
-        """Add the calls after a position to the totals; return the position to continue from."""
-        clock, events = self._control.clock, self._control.store.events
-        newest = events.mark()
-        if newest <= mark:
-            return mark
-        until = clock.monotonic() + LONGEST
-        while True:
-            found = events.stream(mark, kind=BATCH, limit=PAGE)
-            for place_after, event in found:
+    def _read(self, mark: Mark) -> None:
+        """Add the calls after a position to the totals."""
+        for place_after, event in batches_after(self._control, mark):
+            if event:
                 place = event.network, event.object
                 attempts = unpack(event.note).attempts
                 self._totals.setdefault(place, Counter()).update(totals_of(attempts))
                 for meter in self._meters:
                     meter.count(event.network, attempts)
                 self._changed.add(place)
-                # At once: the next page may not be readable
-                self._mark = mark = place_after
-            if len(found) < PAGE:
-                # Events of other kinds would be searched again each time
-                return max(mark, newest)
-            if clock.monotonic() >= until:
-                return mark
+            self._mark = place_after  # at once: the next page may not be readable

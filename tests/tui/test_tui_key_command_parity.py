@@ -26,6 +26,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.inputs import keep
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import Value
+from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.model.states import AgentStatus, CallStatus, Desired
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
@@ -36,7 +37,7 @@ from flowctl.services import change_log
 from flowctl.services.calls import cancellations, failures
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
-from flowctl.services.networks import undo
+from flowctl.services.networks import applying, recipes, rollouts, undo
 from flowctl.services.queues import queues, trash
 from flowctl.tui.core.actions import Action
 from flowctl.tui.core.targets import Target
@@ -101,6 +102,24 @@ def _more(control: Control) -> None:
     control.store.traffic.recorder.commit(ended)
     cancellations.cancel_run(control, "d" * 32)
     control.store.traffic.approvals.arrive([approvals.request("1" * 32)])
+    _rollouts(control.for_user("cli", "flowctl apply"))
+
+
+def _rollouts(control: Control) -> None:
+    """Add a withdrawn canary with a failed call, and an active one."""
+    for number in range(3):
+        source = f"{{code: 'def f(x): return {number}'}}"
+        text = f"{{network: trial, processors: {{p: {{source: {source}, sockets: {{f: f}}}}}}}}"
+        plans = applying.plan(control, [recipes.parse_recipe(text, "trial.yaml", Path("/"))])
+        recipes.apply(control, rollouts.with_canaries(control, plans, "10%")[0])
+        if number == 1:
+            rollouts.end(control, "trial", RolloutState.WITHDRAWN)
+    failed = stores.finished_commit(
+        "2" * 32, network="trial", socket="p.f", run_id="2" * 32, version=2, status=CallStatus.FAILED,
+        failure=Failure(type="KeyError", message="x"),
+    )  # fmt: skip
+    failed.given = keep(Value(b"1"))
+    control.store.traffic.recorder.commit([failed])
 
 
 Opened = Callable[[str], contextlib.AbstractContextManager[Control]]

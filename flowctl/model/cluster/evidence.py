@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 
-from msgspec import Struct
+from msgspec import Struct, json
 
+from flowctl import decoding
 from flowctl.model.cluster.charts import percentiles
 
 
@@ -70,14 +71,40 @@ class Evidence(Struct):
     """The text of a `Mark`; empty before the first look."""
     sockets: dict[str, SocketEvidence] = {}
     """By `processor.socket`."""
-    missing: str = ""
-    """What prevented a promotion at the last look."""
+
+    def text(self) -> str:
+        """Return the JSON that `evidence_of` reads."""
+        return json.encode(self).decode()
 
     def of_processor(self, name: str) -> dict[str, SocketEvidence]:
         """Return the evidence of the sockets of a processor that were called."""
         return {key: found for key, found in self.sockets.items() if key.startswith(f"{name}.")}
 
-    def sides(self, processor: str) -> tuple[SideTotals, SideTotals]:
-        """Return the totals of the old and the new version of a processor."""
-        sockets = self.of_processor(processor).values()
-        return sum_of(own.old for own in sockets), sum_of(own.new for own in sockets)
+
+def evidence_of(text: str) -> Evidence:
+    """Return the evidence that the row of a rollout contains."""
+    return decoding.decode(text, Evidence) if text else Evidence()
+
+
+class Side(Struct, frozen=True):
+    """What one version of a processor has done, by the first attempts of its calls."""
+
+    version: int
+    share: float
+    """Percentage of the runs."""
+    calls: int
+    failed: int
+    median: float | None
+    """Seconds, of the successful calls; so is `p95`."""
+    p95: float | None
+
+
+class Sides(Struct, frozen=True):
+    """Both versions of a processor in a rollout."""
+
+    processor: str
+    status: str
+    old: Side
+    new: Side
+    progress: float
+    """How much of the evidence for a promotion there is, from 0 to 1."""

@@ -28,6 +28,7 @@ KINDS: dict[str, tuple[str, ...]] = {
     "schedule": ("schedules", "sc"),
     "change": ("changes",),
     "version": ("versions",),
+    "rollout": ("rollouts",),
     "alert": ("alerts",),
 }
 """Each kind's singular to its other words; the first of them is the plural."""

@@ -39,12 +39,13 @@ class Tone(StrEnum):
 
 
 STATUS_TONES: dict[str, Tone] = {
-    **dict.fromkeys(("running", "finished", "leader", "done", "ok"), Tone.GOOD),
+    **dict.fromkeys(("running", "finished", "leader", "done", "ok", "promoted"), Tone.GOOD),
     **dict.fromkeys(
         ("pending", "starting", "building", "updating", "stopping", "draining", "retrying"),
         Tone.WARN,
     ),
     **dict.fromkeys(("paused", "suspect", "waiting", "received", "cancelled", "warn"), Tone.WARN),
+    **dict.fromkeys(("undecided", "withdrawn"), Tone.WARN),
     **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable"), Tone.BAD),
     **dict.fromkeys(("stopped", "ready", "joined", "superseded", "removed"), Tone.DIM),
 }

@@ -11,9 +11,11 @@ from msgspec import structs
 from flowctl.graph.live import SILENT, Overlay, PlugLive, ProcessorLive, with_sum
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import DELAY, JOIN, Wait
+from flowctl.model.cluster.evidence import Sides
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.networks.flow import Socket, Topology
 from flowctl.model.networks.naming import dead_queue, with_queue
+from flowctl.planning import rollout_reports
 from flowctl.planning.findings import BRIEF_JOIN, silent_agent
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
@@ -63,7 +65,14 @@ class CardMeter:
         dead = [dead_queue(socket.queue) for socket in topology.sockets]
         meter = flow_graphs.read_meter(control, topology, stored.depths, dead)
         reading = meter.read()
-        return replace(reading, overlay=_overlay(meter, reading, stored))
+        return replace(reading, overlay=_overlay(meter, reading, stored, _sides(control, topology)))
+
+
+def _sides(control: Control, topology: Topology) -> list[Sides]:
+    if not any(processor.rollout for processor in topology.processors):
+        return []
+    active = control.store.rollouts.active(topology.network.name)
+    return [sides for rollout in active for sides in rollout_reports.sides(rollout)]
 
 
 def _read_stored(control: Control, topology: Topology) -> _Stored:
@@ -111,9 +120,13 @@ def _history(control: Control, queues: Sequence[str], now: datetime) -> dict[str
     return found
 
 
-def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored) -> Overlay:
+def _overlay(meter: FlowMeter, reading: Reading, stored: _Stored, canaries: list[Sides]) -> Overlay:
     topology, known = meter.topology, reading.overlay
-    processors = dict(known.processors)
+    sides = {both.processor: both for both in canaries}
+    processors = {
+        name: structs.replace(numbers, sides=sides[name]) if name in sides else numbers
+        for name, numbers in known.processors.items()
+    }
     for name, workers in group_by(meter.workers, lambda worker: worker.processor).items():
         # Their last report may be long out of date.
         if name in processors and all(worker.agent in stored.silent for worker in workers):

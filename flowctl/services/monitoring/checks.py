@@ -23,7 +23,7 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings
+from flowctl.planning import findings, rollout_reports
 from flowctl.planning.alert_rules import CHECKED_RULES
 from flowctl.services.cluster import fleet, health, obstacles
 from flowctl.services.control import Control
@@ -127,6 +127,12 @@ def _deployments(seen: Observation) -> Iterator[Finding]:
     for deployment in fleet.deployments(seen.control, seen.network):
         if deployment.status is DeploymentStatus.LOST:
             yield findings.failed_deployment(deployment)
+
+
+def _rollouts(seen: Observation) -> Iterator[Finding]:
+    if any(processor.rollout for processor in seen.processors):
+        for rollout in seen.control.store.rollouts.active(seen.network):
+            yield from rollout_reports.findings(rollout)
 
 
 def _queues(seen: Observation) -> Iterator[Finding]:
@@ -257,6 +263,7 @@ CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _daemons,
     _processors,
     _deployments,
+    _rollouts,
     _queues,
     _calls,
     _joins,

@@ -46,6 +46,7 @@ def message_lines(notice: Notice, width: int) -> list[Line]:
 
 _HINTED = {
     "approval.approve": "approve", "approval.reject": "reject",
+    "rollout.promote": "promote", "rollout.retry": "retry",
     "failure.retry": "retry", "call.retry": "retry", "message.requeue": "retry",
     "queue.requeue": "retry", "processor.retry": "retry", "version.restore": "restore",
     "library.insert": "add to the network", "source.run": "run this commit",

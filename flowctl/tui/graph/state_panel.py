@@ -15,6 +15,8 @@ from flowctl.graph.labels import rate, span
 from flowctl.graph.live import SILENT, PlugLive, ProcessorLive
 from flowctl.model.calls.held_calls import HoldReason
 from flowctl.model.calls.waits import Wait
+from flowctl.model.cluster.evidence import Side, Sides
+from flowctl.model.cluster.rollouts import RolloutState
 from flowctl.model.networks.flow import (
     Plug,
     Processor,
@@ -94,6 +96,8 @@ class Selected:
             notes.append(
                 Note("◌", text, Tone.WAITING, "", self._keys(("graph.next", "next problem")))
             )
+        if numbers.sides:
+            notes.insert(0, _canary(numbers.sides))
         notes += map(self._wait, numbers.waits)
         if not notes:
             state = cards.state(numbers)
@@ -175,6 +179,8 @@ class Selected:
         yield "concurrency", Span(f"{running} of {numbers.desired}{busy}")
         yield "calls", Span(f"{rate(numbers.rate)}/s" if numbers.rate else "", Tone.OUT)
         yield "duration", Span(_durations(activity), Tone.TIME)
+        if sides := numbers.sides:
+            yield from (("old version", _side(sides.old)), ("new version", _side(sides.new)))
         for label in ("waiting", "retrying", "delayed"):
             yield label, Span(f"{getattr(numbers, label) or '':}", Tone.WAITING)
         yield "hosts", Span(", ".join(activity.agents) if activity else "", Tone.NAME)
@@ -200,6 +206,19 @@ class Selected:
                 yield "join", Span(join_text(socket.spec))
         yield "from", Span(", ".join(plug.source for plug in inbound), Tone.NAME)
         yield "to", Span(", ".join(p.target for p in plugs if p.source in names), Tone.NAME)
+
+
+def _canary(sides: Sides) -> Note:
+    text = f"Canary @{sides.new.version} gets {sides.new.share:g}% of the runs"
+    if sides.status == RolloutState.UNDECIDED:
+        return Note("▲", f"{text} and is undecided", Tone.WARN, "", [(":rollouts", "decide")])
+    text += f"; {sides.progress:.0%} of the evidence for a promotion"
+    return Note("◇", text, Tone.WAITING, "", [(":rollouts", "promote or abort")])
+
+
+def _side(side: Side) -> Span:
+    median = "" if side.median is None else f", p50 {duration(side.median)}"
+    return Span(f"@{side.version}: {side.failed:,} of {side.calls:,} failed{median}")
 
 
 def retry_hint(target: Target, key: Keys) -> list[tuple[str, str]]:

@@ -28,7 +28,7 @@ from flowctl.tui.views.schedules import Schedules
 from flowctl.tui.views.source import SourceView
 from flowctl.tui.views.stats import Stats
 from flowctl.tui.views.tree import Tree, Users
-from flowctl.tui.views.versions import Versions
+from flowctl.tui.views.versions import Rollouts, Versions
 from flowctl.tui.views.workers import Workers
 
 VIEWS: tuple[type[View], ...] = (
@@ -44,6 +44,7 @@ VIEWS: tuple[type[View], ...] = (
     Events,
     History,
     Versions,
+    Rollouts,
     LibraryView,
     SourceView,
     Schedules,

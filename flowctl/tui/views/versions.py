@@ -1,11 +1,22 @@
-"""The versions of a network; Enter shows the differences, and R restores one."""
+"""The versions of a network, to compare and restore, and their rollouts, to promote or abort."""
 
 from __future__ import annotations
 
-from flowctl.tui.core.actions import Action, Group
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.cluster.rollouts import RolloutState
+from flowctl.planning.rollout_reports import sentence
+from flowctl.services.calls import replays
+from flowctl.services.calls.replays import Choice
+from flowctl.services.control import Control
+from flowctl.services.networks import rollouts
+from flowctl.services.operations import Danger
+from flowctl.text.formatting import plural
+from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.listview import ListView
-from flowctl.tui.core.targets import line
+from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import opens
+
+_MOST_RETRIED = 100_000
 
 
 class Versions(ListView):
@@ -33,3 +44,47 @@ class Versions(ListView):
         """Return the same as a command."""
         about = self.place.about
         return line("flowctl", "versions", about.address) if about else super().command()
+
+
+def _decision(verb: str, key: str, words: str, state: RolloutState) -> Action:
+    def decide(control: Control, target: Target, _argument: str) -> str:
+        return sentence(rollouts.end(control, target.name, state))
+
+    effect = Effect(command(f"rollout {verb}"), decide, verb, whole=True)
+    return change(f"rollout.{verb}", key, words, Danger.MODERATE, effect, _is_active)
+
+
+def _retry(control: Control, target: Target, _argument: str) -> str:
+    rollout = rollouts.find(control, target.name)
+    ran_by = CallFilter(network=rollout.network, version=rollout.version, limit=_MOST_RETRIED)
+    failed, _ = replays.by_cancelled_run(control, replays.failures(control, Choice(filter=ran_by)))
+    return f"{target.name}: {plural(len(replays.retry(control, failed)), 'call')} retried"
+
+
+def _is_withdrawn(target: Target) -> bool:
+    return target.document.get("status") == RolloutState.WITHDRAWN
+
+
+def _is_active(target: Target) -> bool:
+    return not target.document.get("ended_at")
+
+
+class Rollouts(ListView):
+    """A row for each rollout, newest first."""
+
+    word, also = "rollouts", ("canaries",)
+    words = "Rollouts of canaries: both versions, and the verdict"
+    none = "no rollouts; `flowctl apply --canary 10%` begins one"
+    kind = "rollout"
+
+    @staticmethod
+    def actions() -> tuple[Action, ...]:
+        """Return its actions."""
+        return (
+            _decision("promote", "P", "promote: the new version gets all runs", RolloutState.PROMOTED),
+            _decision("abort", "K", "abort: the old version gets all runs", RolloutState.WITHDRAWN),
+            change(
+                "rollout.retry", "Q", "retry the calls that failed on the withdrawn version", Danger.MODERATE,
+                Effect(command("errors retry --ran-by"), _retry, "retry"), _is_withdrawn,
+            ),
+        )  # fmt: skip

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from flowctl.model.calls.call_events import Attempt
-from flowctl.model.cluster.evidence import Evidence
+from flowctl.model.cluster.evidence import Evidence, evidence_of
 from flowctl.planning.verdict import Action, RunningCall, decide, observe
 from tests.releases import START, Code, Version, attempt, release, traffic
 
@@ -21,7 +21,7 @@ def actions(old: Version, new: Version, limit: float, seeds: int = 2) -> Counter
     return Counter(release(traffic(seed, old, new), limit)[0].action for seed in range(seeds))
 
 
-def evidence_of(runs: int, old: Version = SOUND, new: Version = SOUND) -> Evidence:
+def observed(runs: int, old: Version = SOUND, new: Version = SOUND) -> Evidence:
     evidence = Evidence()
     for _, is_new, attempts in islice(traffic(1, old, new), runs):
         for one in attempts:
@@ -90,7 +90,7 @@ def test_a_run_with_many_calls_counts_once() -> None:
         observe(evidence, attempt("bad input", 0, "failed"), is_new=True)
         observe(evidence, attempt(str(number), 0, "finished"), is_new=False)
     assert decide(evidence, ["price"], (), START).action is Action.WAIT
-    assert evidence.sides("price")[1].failed == 100
+    assert evidence.sockets["price.total"].new.failed == 100
 
 
 def with_outage(code: Code, until: float) -> Version:
@@ -146,7 +146,7 @@ def test_each_processor_needs_its_own_evidence() -> None:
 
 
 def test_a_call_that_does_not_end_delays_the_promotion_and_then_withdraws() -> None:
-    evidence = evidence_of(5000)
+    evidence = observed(5000)
 
     def action(*running: tuple[bool, float]) -> Action:
         calls = [RunningCall("price.total", *call) for call in running]
@@ -163,5 +163,5 @@ def test_stored_evidence_continues_as_if_it_had_stayed_in_memory() -> None:
     for number, (_, is_new, (one,)) in enumerate(islice(traffic(1, Code(), Code()), 1500)):
         observe(evidence, one, is_new=is_new)
         if number % 97 == 0:
-            evidence = msgspec.json.decode(msgspec.json.encode(evidence), type=Evidence)
-    assert evidence == evidence_of(1500, Code(), Code())
+            evidence = evidence_of(evidence.text())
+    assert evidence == observed(1500, Code(), Code())

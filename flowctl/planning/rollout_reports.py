@@ -1,0 +1,80 @@
+"""The state of a rollout in numbers and words, the same for commands, alerts and the cockpit."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from datetime import datetime
+
+from flowctl.model.cluster.evidence import Side, Sides, SideTotals, evidence_of, sum_of
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.rollouts import Rollout, RolloutState
+from flowctl.planning.verdict import progress
+from flowctl.text.formatting import first_of, one_line, printable
+
+BY_HAND = "decided by "
+"""The beginning of the reason if a person has ended the rollout."""
+_RECENT = 900.0
+"""Seconds for which a withdrawal is an alert."""
+
+
+def sides(rollout: Rollout) -> list[Sides]:
+    """Return what both versions of each processor have done."""
+    evidence, found = evidence_of(rollout.evidence), []
+    for name, previous in sorted(rollout.previous.items()):
+        sockets = evidence.of_processor(name).values()
+        old = _side(previous, 100 - rollout.share, sum_of(own.old for own in sockets))
+        new = _side(rollout.version, rollout.share, sum_of(own.new for own in sockets))
+        found.append(Sides(name, rollout.state, old, new, round(progress(sockets), 2)))
+    return found
+
+
+def _side(version: int, share: float, totals: SideTotals) -> Side:
+    return Side(version, share, totals.calls, totals.failed, *map(totals.percentile, (50, 95)))
+
+
+def sentence(rollout: Rollout) -> str:
+    """Return the state of a rollout with its reason, in one line."""
+    state = {
+        RolloutState.RUNNING: f"gets {rollout.share:g}% of the runs",
+        RolloutState.UNDECIDED: f"is undecided and keeps {rollout.share:g}% of the runs",
+    }.get(rollout.state, f"was {rollout.state}")
+    if rollout.state is RolloutState.RUNNING and rollout.serving_at is None:
+        state = "is starting"
+    reason = rollout.reason and f": {printable(one_line(rollout.reason, 300))}"
+    return f"canary {rollout.name} of {first_of(sorted(rollout.previous))} {state}{reason}"
+
+
+def remedy(rollout: Rollout) -> str:
+    """Return what a person can do next; empty if there is nothing."""
+    if rollout.state is RolloutState.UNDECIDED:
+        return f"flowctl rollout promote {rollout.name}, or flowctl rollout abort {rollout.name}"
+    if rollout.state is RolloutState.WITHDRAWN and rollout.serving_at:
+        return f"to retry its failed calls on the old version: flowctl errors retry --ran-by {rollout.name}"
+    return f"flowctl rollout status {rollout.name}" if rollout.is_active else ""
+
+
+def needing_attention(
+    newest_first: Iterable[Rollout], now: datetime
+) -> Iterator[tuple[Rollout, float]]:
+    """Yield the undecided rollouts, and those that the scheduler has just withdrawn, with the seconds since then."""
+    networks = set()
+    for rollout in newest_first:
+        seconds = max(1.0, (now - (rollout.ended_at or rollout.deadline)).total_seconds())
+        is_news = seconds < _RECENT and not rollout.reason.startswith(BY_HAND)
+        if rollout.network not in networks and (
+            rollout.state is RolloutState.UNDECIDED
+            or (rollout.state is RolloutState.WITHDRAWN and is_news)
+        ):
+            yield rollout, seconds
+        networks.add(rollout.network)
+
+
+def findings(rollout: Rollout) -> list[Finding]:
+    """Return a finding for each processor of a rollout."""
+    return [
+        Finding(
+            "rollouts", Severity.NOTICE, sentence(rollout), remedy(rollout), kind="rollout",
+            name=rollout.name, network=rollout.network, processor=name,
+        )
+        for name in sorted(rollout.previous)
+    ]  # fmt: skip

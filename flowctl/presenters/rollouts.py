@@ -1,0 +1,20 @@
+"""Listings and details of rollouts."""
+
+from __future__ import annotations
+
+from flowctl.presenters.selection import Page, Selection
+from flowctl.render.basics.table import Sheet, Table
+from flowctl.render.networks.rollouts import rollout_sheet, rollouts
+from flowctl.services.control import Control
+from flowctl.services.networks.rollouts import find, list_rollouts
+
+
+def _rollouts(control: Control, which: Selection) -> Table:
+    return rollouts(list_rollouts(control, which.network, which.processor), control.clock.now())
+
+
+def _rollout(control: Control, name: str) -> Sheet:
+    return rollout_sheet(find(control, name), control.clock.now())
+
+
+PAGES = {"rollout": Page(_rollouts, _rollout)}

@@ -1,0 +1,93 @@
+"""Rollouts: their table, and both sides of one."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from operator import attrgetter
+from typing import NamedTuple
+
+from flowctl.model.cluster.evidence import Side, Sides
+from flowctl.model.cluster.rollouts import Rollout, RolloutState
+from flowctl.planning import rollout_reports
+from flowctl.render.basics.table import Field, Sheet, Table, build, builtin, short
+from flowctl.render.networks.flow_tables import properties
+from flowctl.text.formatting import NOTHING, age, duration
+
+
+def _percent(value: float, _now: datetime) -> str:
+    return f"{value:g}%"
+
+
+def _seconds(value: float | None, _now: datetime) -> str:
+    return duration(value)
+
+
+_FIELDS = (
+    Field("name"),
+    Field("status", attrgetter("state")),
+    Field("processors", lambda rollout: sorted(rollout.previous)),
+    Field("share", show=_percent, right=True),
+    Field("started_at", show=age, title="AGE"),
+    Field("note", attrgetter("reason"), short(120)),
+    Field("who", wide=True),
+    Field("ended_at", show=age, title="ENDED", wide=True),
+    Field("within", show=_seconds, wide=True),
+    Field("network", wide=True),
+    Field("version", right=True, wide=True),
+)
+
+
+def rollouts(found: Sequence[Rollout], now: datetime) -> Table:
+    """Return the table of rollouts."""
+    return build("rollouts", _FIELDS, found, now)
+
+
+class _Row(NamedTuple):
+    name: str
+    role: str
+    side: Side
+
+
+def _failed(side: Side) -> str:
+    return f"{side.failed:,} ({side.failed / side.calls:.1%})" if side.calls else NOTHING
+
+
+_SIDES = (
+    Field("name", title="VERSION"),
+    Field("role", title="SIDE"),
+    Field("share", attrgetter("side.share"), _percent, right=True),
+    Field("calls", lambda row: f"{row.side.calls:,}", right=True),
+    Field("failed", lambda row: _failed(row.side), right=True),
+    Field("median", attrgetter("side.median"), _seconds, right=True),
+    Field("p95", attrgetter("side.p95"), _seconds, right=True),
+)
+
+
+def _sides(network: str, found: Sequence[Sides], now: datetime) -> Table:
+    rows = [
+        _Row(f"{network}/{both.processor}@{side.version}", role, side)
+        for both in found
+        for role, side in (("old", both.old), ("new", both.new))
+    ]
+    return build("sides", _SIDES, rows, now)
+
+
+def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
+    """Return everything about a rollout."""
+    sides, reason = rollout_reports.sides(rollout), rollout.reason
+    pairs = dict(properties(_FIELDS[:-3], rollout, now))
+    if reason:
+        pairs["note"] = reason.partition("\n")[0]
+    if rollout.state is RolloutState.RUNNING:
+        left = max(0, round((rollout.deadline - now).total_seconds()))
+        pairs["evidence"] = f"{min(both.progress for both in sides):.0%} of what a promotion needs"
+        pairs["undecided"] = f"in {duration(left)}"
+    elif remedy := rollout_reports.remedy(rollout):
+        pairs["next"] = remedy
+    document = rollouts([rollout], now).items[0] | {"sides": builtin(sides)}
+    return Sheet(
+        "rollout", rollout.name, tuple(pairs.items()), document,
+        tables=(("First attempts", _sides(rollout.network, sides, now)),),
+        texts=(("Error", reason),) if "\n" in reason else (),
+    )  # fmt: skip

@@ -1,0 +1,157 @@
+"""Rollouts for people: the defaults of recipes, finding one, deciding about it, and waiting for its verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from flowctl.errors import InvalidInput, NotFound, Refused, Undecided, Withdrawn
+from flowctl.model.cluster.rollouts import DECIDE_WITHIN, Rollout, RolloutState
+from flowctl.planning import findings
+from flowctl.planning.rollout_reports import BY_HAND, remedy, sentence
+from flowctl.recipe.syntax import scalars
+from flowctl.recipe.syntax.units import parse_share
+from flowctl.services import waiting
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+from flowctl.services.networks import canaries
+from flowctl.services.networks.recipes import Plan
+from flowctl.services.object_names import refuse_unknown, scope
+from flowctl.text.formatting import first_of
+
+_LISTED = 200
+_LATE = 60.0
+"""Seconds after the time limit of a rollout at which waiting for a scheduler ends."""
+
+
+def with_canaries(
+    control: Control, plans: Sequence[Plan], share: str = "", within: float = 0.0
+) -> list[Plan]:
+    """Return plans with a canary of a share such as `10%`, none for `0`, and by default those of their recipes.
+
+    Processors with different defaults get the smallest share and the longest time.
+
+    Raises:
+        InvalidInput: the share is invalid, or `within` is given for no canary.
+        Refused: two versions cannot run side by side.
+    """
+    percent = _percent(share) if share else None
+    has_default = any(spec.canary for plan in plans for spec in plan.recipe.spec.processors)
+    if within and not (has_default if percent is None else percent):
+        raise InvalidInput("a time to decide requires a canary", remedy="add --canary 10%")
+    if percent is None:
+        return [_with_default(control, planned, within) for planned in plans]
+    return [
+        canaries.with_canary(control, planned, percent, within or _longest(planned))
+        for planned in plans
+    ]
+
+
+def _percent(share: str) -> float:
+    try:
+        return 0.0 if share in ("0", "0%") else parse_share(share)
+    except ValueError:
+        expected = f"expected {scalars.SHARE.expects}, or 0 for no canary"
+        raise InvalidInput(f'invalid share "{share}"', remedy=expected) from None
+
+
+def _with_default(control: Control, planned: Plan, within: float) -> Plan:
+    if not (defaults := canaries.defaults(planned)):
+        return planned
+    share = min(canary.share for canary in defaults.values())
+    return canaries.with_canary(control, planned, share, within or _longest(planned), defaults)
+
+
+def _longest(planned: Plan) -> float:
+    return max((own.within for own in canaries.defaults(planned).values()), default=DECIDE_WITHIN)
+
+
+def list_rollouts(control: Control, network: str = "", processor: str = "") -> list[Rollout]:
+    """Return the latest rollouts, newest first."""
+    found = control.store.rollouts.latest(scope(control, network), _LISTED)
+    return [rollout for rollout in found if processor in ("", *rollout.previous)]
+
+
+def find(control: Control, name: str = "") -> Rollout:
+    """Return the latest rollout of `shop`, or the rollout `shop@8`; without a name the only active one, or the latest.
+
+    Raises:
+        NotFound: there is none.
+        InvalidInput: several are active, and no name is given.
+    """
+    place, at, version = name.removeprefix("rollout/").partition("@")
+    network, _, processor = place.partition("/")
+    found = [
+        rollout
+        for rollout in list_rollouts(control, network, processor)
+        if not at or version == str(rollout.version)
+    ]
+    if not found:
+        refuse_unknown(control, network)
+        message = f"{name or scope(control) or 'this cluster'} has no rollout"
+        raise NotFound("rollout", name, message=message, remedy="flowctl ls rollouts lists them")
+    active = [rollout.name for rollout in found if rollout.is_active]
+    if len(active) > 1:
+        raise InvalidInput(f"several rollouts are active: {first_of(active)}", remedy="name one")
+    return next((rollout for rollout in found if rollout.is_active), found[0])
+
+
+def end(control: Control, name: str, state: RolloutState) -> Rollout:
+    """Promote or withdraw a canary on behalf of a user, and return its rollout; repeating it changes nothing.
+
+    Raises:
+        Refused: the rollout has ended the other way, or another user has locked a processor of it.
+    """
+    rollout = find(control, name)
+    act = canaries.promote if state is RolloutState.PROMOTED else canaries.withdraw
+    comment = control.author.comment if control.author else ""
+    act(control, rollout, f"{BY_HAND}{control.who}" + (comment and f": {comment}"))
+    rollout = _read(control, rollout)
+    if rollout.state is not state:
+        name, previous = min(rollout.previous.items())
+        version = rollout.version if state is RolloutState.PROMOTED else previous
+        restore = f"flowctl restore {rollout.network}/{name}@{version}"
+        raise Refused(sentence(rollout), remedy=f"{restore} gives that code all runs")
+    return rollout
+
+
+def _read(control: Control, rollout: Rollout) -> Rollout:
+    if found := control.store.rollouts.find(rollout.id):
+        return found
+    raise NotFound("rollout", rollout.name, message=f"network {rollout.network} was deleted")
+
+
+def await_verdict(
+    control: Control,
+    rollout: Rollout,
+    timeout: float = 0.0,
+    on_change: Callable[[str], None] = lambda _sentence: None,
+) -> Rollout:
+    """Return a rollout when it is promoted, withdrawn or undecided; a restart of the scheduler is waited out.
+
+    Raises:
+        TimedOut: the time is up; the rollout continues.
+        Refused: its time limit has passed, and no scheduler runs.
+    """
+
+    def look() -> waiting.ConditionState:
+        nonlocal rollout
+        rollout = _read(control, rollout)
+        text, is_done = sentence(rollout), rollout.state is not RolloutState.RUNNING
+        if is_done or fleet.leader(control):
+            return waiting.ConditionState(is_done, text, "it continues: flowctl rollout status")
+        text = f"canary {rollout.name} waits for a scheduler"
+        state = waiting.ConditionState(False, text, findings.NO_SCHEDULER.remedy)
+        if (control.clock.now() - rollout.deadline).total_seconds() > _LATE:
+            raise Refused(text, remedy=state.remedy)
+        return state
+
+    waiting.until(look, control.clock, timeout=timeout, on_change=on_change, longest=0.5)
+    return rollout
+
+
+def require_promotion(rollouts: Iterable[Rollout]) -> None:
+    """Raise `Withdrawn` if one of these rollouts was withdrawn, or else `Undecided` if one is undecided."""
+    by_state = {rollout.state: rollout for rollout in rollouts}
+    for state, error in (RolloutState.WITHDRAWN, Withdrawn), (RolloutState.UNDECIDED, Undecided):
+        if rollout := by_state.get(state):
+            raise error(sentence(rollout), remedy=remedy(rollout))

@@ -1,0 +1,74 @@
+"""Verdicts on canaries, with real daemons."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from flowctl import CallFailed, Flow, exit_codes
+from flowctl.errors import Refused
+from tests.cluster import Cluster, until
+
+RECIPE = """
+network: shop
+processors:
+  price:
+    source: {{code: "def total(x): return {result}"}}
+    sockets: {{total: total}}
+    {more}
+"""
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    started = Cluster(tmp_path, env={"FLOWCTL_ALERTS_EVERY": "0.5"}).start()
+    yield started
+    started.stop()
+
+
+def test_a_bad_canary_is_withdrawn_and_one_without_traffic_waits_for_a_person(
+    cluster: Cluster,
+) -> None:
+    def apply(result: str, *options: str, more: str = "") -> int:
+        recipe = RECIPE.format(result=result, more=more)
+        return cluster.invoke("apply", "-", *options, stdin=recipe).returncode
+
+    def calls(status: str) -> int:
+        return len(
+            cluster.flowctl("ls", "calls", "--status", status, "--all", "-o", "name").split()
+        )
+
+    def alerts() -> str:
+        return cluster.flowctl("alerts", "-o", "name")
+
+    settings = cluster.settings
+    assert apply("x", "--wait") == 0
+    with Flow("shop", state=settings.state, broker=settings.broker) as flow:
+        assert apply("1 / 0", more="canary: 50%") == 0
+        sent = 0
+        while flow.rollout().status == "running":
+            assert sent < 100_000, "no verdict"
+            with suppress(CallFailed):
+                flow.price.total(sent := sent + 1)
+        done = cluster.invoke("rollout", "status", "--wait", "-o", "json")
+        assert done.returncode == exit_codes.WITHDRAWN
+        (sides,) = json.loads(done.stdout)["sides"]
+        assert (sides["old"]["failed"], sides["new"]["failed"]) == (0, sides["new"]["calls"])
+        until(lambda: "canary-withdrawn:shop@2" in alerts(), "the alert")
+        cluster.flowctl(*done.stderr.rpartition(": flowctl ")[2].split())
+        until(lambda: calls("finished") == sent, "the failed calls succeed on the old version")
+
+        options = "--canary", "10%", "--decide-within", "1s", "--wait"
+        assert apply("2 * x", *options) == exit_codes.UNDECIDED
+        assert apply("2 * x", "--wait") == exit_codes.UNDECIDED
+        until(lambda: "canary-undecided" in alerts(), "the alert")
+        cluster.flowctl("rollout", "promote", "-m", "checked by hand")
+        with pytest.raises(Refused, match=r"was promoted: decided by .*: checked by hand"):
+            flow.rollout().abort()
+        assert apply("2 * x", "--wait") == 0
+        assert flow.price.total(4) == 8
+        until(lambda: "canary" not in alerts(), "the alerts end")

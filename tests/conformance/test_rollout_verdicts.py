@@ -1,0 +1,161 @@
+"""The scheduler's verdicts from recorded calls, on both databases and with its account."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import timedelta
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from flowctl.errors import Conflict, InvalidInput
+from flowctl.model.calls.messages import Failure
+from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.rollouts import Rollout
+from flowctl.model.states import CallStatus
+from flowctl.planning import rollout_reports, verdict
+from flowctl.services.control import Control
+from flowctl.services.networks import applying, recipes, rollouts
+from flowctl.state.store import Store
+from schedulerd.monitoring import call_counter
+from schedulerd.monitoring.rollouts import judge_all
+from tests import stores
+from tests.accounts import Team
+from tests.cluster import until
+from tests.conformance.test_state_rollouts import NEW, OLD, apply, connect, deployed, report
+from tests.servers.postgres import PostgresServer
+
+_IDS = count()
+
+
+@dataclass
+class Release:
+    """A canary of processor `p` that its worker has loaded."""
+
+    owner: Control
+    scheduler: Control
+    began: Rollout
+
+    @classmethod
+    def begin(cls, owner: Control, scheduler: Control) -> Release:
+        release = cls(owner, scheduler, apply(owner, NEW, 10))
+        report(owner, release.began)
+        assert release.look().serving_at
+        return release
+
+    def look(self, calls: int = 0) -> Rollout:
+        """Judge until so many calls of the canary are counted; open transactions hold back events."""
+
+        def counted() -> Rollout | None:
+            judge_all(self.scheduler, None)
+            found = rollouts.find(self.owner, "n")
+            return found if rollout_reports.sides(found)[0].new.calls >= calls else None
+
+        found = until(counted, "the calls are counted")
+        assert found
+        return found
+
+    def record(self, pairs: int, **new: Any) -> None:
+        """Record calls of both versions in turn; the first pair is before the end of the warm-up."""
+        now = self.owner.clock.now()
+        commits = [
+            stores.finished_commit(
+                name := f"{next(_IDS):032}", run_id=name, network="n", socket="p.f",
+                started_at=now + timedelta(seconds=30 if number else 2), **fields,
+            )
+            for number in range(pairs)
+            for fields in ({"version": 1}, {"version": 2, **new})
+        ]  # fmt: skip
+        self.owner.store.traffic.recorder.commit(commits)
+
+
+@pytest.fixture
+def release(store: Store, state_url: str, tmp_path: Path) -> Iterator[Release]:
+    with connect(state_url, tmp_path) as control:
+        yield Release.begin(deployed(control.for_user("cli")), control)
+
+
+def failing(kind: str = "ValueError") -> dict[str, Any]:
+    return {"status": CallStatus.RETRYING, "failure": Failure(type=kind, message="no")}
+
+
+def test_each_call_counts_once_until_the_canary_is_withdrawn(
+    release: Release, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(call_counter, "PAGE", 1)
+    monkeypatch.setattr(call_counter, "LONGEST", 0.0)
+    release.record(30, **failing("interrupted"))
+    release.record(30, **failing("expired"), duration=0.0)
+    release.record(5, **failing())
+    assert release.look(5).state == release.look().state == "running"
+    release.record(15, **failing())
+    ended = release.look(20)
+    assert ended.reason == "p.f failed in 20 of 20 calls, the old version in 0 of 80"
+    assert release.owner.store.flows.processor("p", "n").spec.source.code == OLD
+    attention = rollout_reports.needing_attention([ended], release.owner.clock.now())
+    assert [rollout.state for rollout, _ in attention] == ["withdrawn"]
+
+
+def test_a_good_canary_is_promoted_only_by_the_leader_and_in_time(
+    release: Release, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    release.record(400)
+    assert "has run for less than 30s" in release.look(400).reason
+    monkeypatch.setattr(verdict, "SHORTEST", -60.0)
+    with pytest.raises(Conflict):
+        judge_all(release.scheduler, 99)
+    release.owner.store.rollouts.note(release.began, state="undecided")
+    assert release.look().state == "undecided"
+    release.owner.store.rollouts.note(release.began, state="running")
+    assert release.look().state == "promoted"
+
+
+def test_a_canary_that_hangs_is_withdrawn(release: Release) -> None:
+    release.record(60)
+    release.look(60)
+    hung = stores.call(
+        "h" * 32, network="n", socket="p.f", status=CallStatus.RUNNING, finished_at=None, version=2,
+        started_at=release.owner.clock.now() - timedelta(seconds=90),
+    )  # fmt: skip
+    release.owner.store.traffic.recorder.begin([hung])
+    ended = release.look()
+    assert (ended.state, ended.reason[:9]) == ("withdrawn", "p.f hangs")
+
+
+def test_the_account_of_a_scheduler_can_judge(
+    shared_postgres: PostgresServer, tmp_path: Path
+) -> None:
+    with closing(Team(shared_postgres)) as team, connect(team.url("flowowner"), tmp_path) as owner:
+        team.add("boss", Role.SCHEDULER)
+        with connect(team.url("boss"), tmp_path) as scheduler:
+            release = Release.begin(deployed(owner.for_user("cli")), scheduler)
+            owner.store.rollouts.note(release.began, within=-5.0)
+            assert release.look().state == "undecided"
+            assert owner.store.events.list("rollout")[-1].action == "undecided"
+            release.record(20, **failing())
+            assert release.look(20).state == "withdrawn"
+
+
+def test_the_canary_of_a_recipe_is_the_default(tmp_path: Path) -> None:
+    text = (
+        f"network: n\nprocessors:\n  p: {{source: {{code: '{NEW}'}}, sockets: {{f: f}},"
+        " canary: {share: 5%, within: 1h}}"
+    )
+    with connect(f"sqlite:///{tmp_path}/state.db", tmp_path) as control:
+        stores.migrate(control.store)
+        deployed(control.for_user("cli"))
+        plans = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+
+        def planned(share: str = "", within: float = 0.0) -> tuple[float, float] | None:
+            canary = rollouts.with_canaries(control, plans, share, within)[0].canary
+            return (canary.share, canary.within) if canary else None
+
+        assert [planned(), planned("20%"), planned("", 60)] == [(5, 3600), (20, 3600), (5, 60)]
+        assert planned("0") is None
+        for wrong in ("10",), ("100%",), ("0", 60):
+            with pytest.raises(InvalidInput):
+                planned(*wrong)
