@@ -28,6 +28,7 @@ POINTS = (
     "scheduler.fired",  # a scheduled call is in the outbox, not published
     "scheduler.placed",  # a placement is stored, agents are not notified
     "scheduler.answering",  # a request for messages is carried out, not answered
+    "scheduler.alerted",  # a channel has accepted a message, its position is not stored
     "scheduler.expired",  # values have left their join, their failures are in the outbox
     "approval.released",  # a decided call is in the outbox, not published
     "timer.fired",  # a due message is in the outbox, not published

@@ -25,6 +25,7 @@ from schedulerd.election.leader_sign import LeaderSign
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner, PlannerRun
 from schedulerd.flow_cache import FlowCache
+from schedulerd.monitoring import channel_trials
 from schedulerd.monitoring.alerts import AlertMonitor
 from schedulerd.monitoring.event_adaptors import Adaptors
 from schedulerd.monitoring.retention import CautiousClock, ValueCollector, retire
@@ -113,6 +114,7 @@ class Daemon:
             self._timer.alarm(self._fire_schedules, thread=SCHEDULES),
             self._timer.alarm(self._declare_queues, thread=QUEUES),
             self._timer.alarm(self._fire_timers, thread=TIMERS),
+            self._timer.alarm(self._try_channels, thread="channels"),
         )
         """Threads to wake when the desired state changes."""
         self._requests = self._timer.alarm(self._answer_requests, thread=REQUESTS)
@@ -165,6 +167,7 @@ class Daemon:
         self._stopping = True
         if self._tasks is not None:
             self._tasks.queue_requests.finish(LAST_ANSWERS)
+            self._tasks.adaptors.finish(LAST_ANSWERS)
         self.leadership.close()
         self._timer.stop()
         self._sign.close()
@@ -318,6 +321,14 @@ class Daemon:
         tasks = self._act(REQUESTS, lambda leader: leader.queue_requests.run(leader.term))
         is_done = tasks is not None and not tasks.queue_requests.is_late
         return REQUESTS_INTERVAL if is_done and self._is_notified else RETRY_DELAY
+
+    def _try_channels(self) -> float:
+        """Accept tests of the channels for alerts, each of which changes the revision."""
+        tasks = self._act(
+            "channels",
+            lambda leader: channel_trials.accept(self._control, leader.adaptors, leader.term),
+        )
+        return RETRY_DELAY if tasks is None and self.leadership.term() is not None else NEVER
 
     def _renew_lease(self) -> float:
         """Acquire or renew the lease; return the seconds until the next step."""

@@ -73,6 +73,7 @@ EVERYWHERE = {
         agent drain a1; agent resume a1
         agent stop {old}
         agent rm {old} -y
+        alerts test
     """,
     Right.DEVELOP: """
         add network {new}; copy network {new} {new}2; rename network {new} {new}3; delete network {new}3 -y
@@ -124,7 +125,7 @@ sed -i -e "s/description: .*/description: edited $$/" -e "s/return value.*/retur
 """Changes a recipe, or the code of a function, each time in another way."""
 UNRECORDED = frozenset(
     {"call", "send", "replay", "data emit", "schedule fire", "queue peek", "token ls", "gc", "db json",
-     "db dump", "secret reencrypt", "library update"}
+     "db dump", "secret reencrypt", "library update", "alerts test"}
 )  # fmt: skip
 """Commands that need a right, but only send or read, or find nothing to change here: the history has all others."""
 UNLOCKED = UNRECORDED - {"library update"} | {

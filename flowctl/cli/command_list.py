@@ -45,7 +45,7 @@ COMMANDS = {
         ("top", "top", "Show resource usage of hosts, processors and queues."),
         ("graph", "graph", "Draw a network as a graph."),
         ("tree", "tree", "Show networks, processors and workers as a tree."),
-        ("alerts", "alerts", "List active alerts and manage the alert rules."),
+        ("alerts", "alerts", "List active alerts, manage their rules and test their channels."),
         ("events", "events:events_app", "Show recent events, or follow new ones."),
         ("history", "history:history_app", "Show who changed what, and when."),
     ),

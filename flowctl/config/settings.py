@@ -82,7 +82,7 @@ class Settings:
     readonly: bool = False
     """Refuse changes."""
     adaptors: tuple[str, ...] = ()
-    """URLs to which the leading scheduler sends events."""
+    """URLs to which the leading scheduler sends events or alerts."""
     allowed_sources: tuple[str, ...] = ()
     """Patterns of the only sources that the agent takes code from. Default: all."""
     allowed_users: tuple[str, ...] = ()
@@ -374,7 +374,7 @@ def _secret_keys(file: str, paths: Paths) -> Path:
 
 
 def _holds_password(value: str) -> bool:
-    return "://" in value and redact(value) != value
+    return "slack+http" in value or ("://" in value and redact(value) != value)
 
 
 def _check_private(config: Path) -> None:

@@ -2,7 +2,7 @@
 
 Each has a cursor in the state database and a separate thread, so a failing or hanging adaptor
 affects neither the scheduler nor other adaptors. If an adaptor is too slow, old events are dropped
-and counted.
+and counted. Adaptors for alerts follow only the changes of alerts, and drop none.
 """
 
 from __future__ import annotations
@@ -12,19 +12,25 @@ import threading
 from collections.abc import Callable, Sequence
 from functools import partial
 from importlib.metadata import entry_points
-from typing import Any
-from urllib.parse import urldefrag, urlsplit
+from math import inf
+from typing import TYPE_CHECKING, Any
 
-from flowctl.config.settings import redact
-from flowctl.errors import Conflict, FlowError, Misconfigured
+from flowctl.config.adaptor_urls import redact_url, secrets_in
+from flowctl.errors import Conflict, FlowError, Misconfigured, Unavailable
+from flowctl.failpoints import reach
 from flowctl.model.calls.call_events import Mark
 from flowctl.model.calls.calls import Event
-from flowctl.model.ids import derived_id
+from flowctl.model.cluster.alerts import AlertChange
+from flowctl.model.ids import derived_id, new_id
 from flowctl.services.control import Control
 from flowctl.services.monitoring import stream
 from flowctl.services.monitoring.stream import EventFilter
 from flowctl.system.backoff import Backoff
+from flowctl.text.formatting import one_line, printable
 from schedulerd.monitoring import event_sinks, otlp
+
+if TYPE_CHECKING:
+    from schedulerd.monitoring.alert_channels import Channel
 
 log = logging.getLogger(__name__)
 
@@ -33,10 +39,14 @@ GROUP = "flowctl.adaptors"
 BUILT_IN = {"file": event_sinks.to_file, "otlp": otlp.export, "webhook": event_sinks.to_webhook}
 BATCH = 100
 """Events read at once; one event covers all calls of a commit."""
+MOST_CHANGES = 500
+"""Begins and ends of alerts in one message."""
 MAX_BACKLOG = 100_000
 """Maximum events that wait for an adaptor; older ones are dropped."""
-_MAX_RETRY_DELAY = 300.0
-"""Maximum seconds between attempts of a failing adaptor."""
+FOR_ALERTS = frozenset({"slack", "smtp", "smtps", "socket"})
+"""The names of the adaptors in `alert_channels.py`, which takes time to import."""
+_MAX_RETRY_AFTER = 3600.0
+"""Maximum seconds of a pause that a server requests."""
 
 Deliver = Callable[[Sequence[dict[str, Any]]], None]
 
@@ -44,26 +54,34 @@ Deliver = Callable[[Sequence[dict[str, Any]]], None]
 class Adaptor:
     """One adaptor, in one term."""
 
+    _PAUSES = Backoff(2.0, 300.0)
+
     def __init__(self, control: Control, url: str, term: int) -> None:
-        bare, channels = urldefrag(url)
+        bare, _, channels = url.partition("#")
         self._control = control
         self._term = term
-        self._url, self.place = bare, redact_url(bare)
+        self._url, self.place = bare, redact_url(url)
+        self._secrets = [*secrets_in(url)]
         self._name = derived_id("adaptor", url)
         self._filter = EventFilter(channels=tuple(filter(None, channels.split(","))))
         self._deliver: Deliver | None = None
         self._thread: threading.Thread | None = None
         self._failures = 0
-        self._next = float("-inf")
+        self._next = -inf
         self._since = 0.0
         self.error = ""
 
     def turn(self) -> None:
         """Deliver pending events in a separate thread, unless it is still running."""
-        busy = self._thread is not None and self._thread.is_alive()
-        if not busy and self._control.clock.monotonic() >= self._next:
+        now = self._control.clock.monotonic()
+        if not self._is_busy() and now >= self._next:
+            if not self.error:
+                self._since = now
             self._thread = threading.Thread(target=self._try, name="adaptor", daemon=True)
             self._thread.start()
+
+    def _is_busy(self) -> bool:
+        return self._thread is not None and self._thread.is_alive()
 
     def _try(self) -> None:
         try:
@@ -76,22 +94,30 @@ class Adaptor:
             self._failures, self.error = 0, ""
 
     def _put_off(self, error: Exception) -> None:
-        now = self._control.clock.monotonic()
-        if not self.error:
-            self._since = now
         self._failures += 1
-        pause = Backoff(2.0, _MAX_RETRY_DELAY).delay(self._failures)
-        self._next = now + pause
-        reason = (
-            error.message if isinstance(error, FlowError) else f"{type(error).__name__}: {error}"
-        )
-        self.error = reason
-        log.warning("%s: %s; retry in %.0f s", self.place, reason, pause)
+        requested = min(getattr(error, "retry_after", None) or 0.0, _MAX_RETRY_AFTER)
+        pause = max(self._PAUSES.delay(self._failures), requested)
+        self._next = self._control.clock.monotonic() + pause
+        self.error = self._without_secrets(self._reason(error))
+        log.warning("%s: %s; retry in %.0f s", self.place, self.error, pause)
+
+    def _reason(self, error: Exception) -> str:
+        return error.message if isinstance(error, FlowError) else f"{type(error).__name__}: {error}"
+
+    def _without_secrets(self, text: str) -> str:
+        from flowctl.services.maintenance.redaction import Redactor
+
+        return one_line(printable(" ".join(Redactor(self._secrets).text(text).split())), 600)
 
     def status(self) -> tuple[str, float, str]:
         """Return its URL, for how many seconds it has accepted nothing, and why."""
-        why = self.error
+        why = self.error or ("it does not respond" if self._is_busy() else "")
         return self.place, self._control.clock.monotonic() - self._since if why else 0.0, why
+
+    def finish(self, timeout: float) -> None:
+        """Wait for a running delivery, unless the adaptor fails: the next leader would repeat it."""
+        if self._thread is not None and not self.error:
+            self._thread.join(timeout)
 
     def _work(self) -> None:
         if self._deliver is None:
@@ -121,6 +147,7 @@ class Adaptor:
 
     def _advance(self, mark: Mark) -> None:
         self._control.store.events.advance(self._name, mark, term=self._term)
+        self._since = self._control.clock.monotonic()
 
     def _record_dropped(self, count: int) -> None:
         now, place = self._control.clock.now(), self.place
@@ -130,11 +157,99 @@ class Adaptor:
         self._control.store.events.add([event])
 
 
+class AlertAdaptor(Adaptor):
+    """Sends the begins and ends of alerts to a channel, in groups.
+
+    The end of a group is stored before it is sent. So a message that may have arrived is repeated unchanged
+    and with the same key, also by another leader.
+    """
+
+    _PAUSES = Backoff(2.0, 60.0)
+
+    def __init__(self, control: Control, url: str, term: int) -> None:
+        super().__init__(control, url, term)
+        self._full_url = url
+        self._channel: Channel | None = None
+        self._due = -inf  # what an earlier leader has left does not wait again
+        self._sent_at = -inf
+        self._delivered = 0
+        """The ID of the last change that was sent, in case it could not be stored."""
+
+    def send_test(self, requester: str) -> str:
+        """Send a test message; return why it did not reach everybody, or nothing."""
+        from schedulerd.monitoring.alert_messages import compose_test
+
+        try:
+            channel = self._open()
+            message = compose_test(requester, channel.options.name, self._control.clock.now())
+            return self._without_secrets(channel.confirm(message, new_id()))
+        except Exception as error:  # noqa: BLE001 - the user needs the cause, whatever it is
+            return self._without_secrets(self._reason(error))
+
+    def _open(self) -> Channel:
+        from schedulerd.monitoring.alert_channels import open_channel
+
+        if self._channel is None:
+            self._channel = open_channel(self._control, _name_of(self._url), self._full_url)
+        return self._channel
+
+    def _reason(self, error: Exception) -> str:
+        is_worded = isinstance(error, ValueError | OSError | RuntimeError)
+        return str(error) if is_worded else super()._reason(error)
+
+    def _work(self) -> None:
+        channel, alerts, term = self._open(), self._control.store.alerts, self._term
+        name, options = channel.identity, channel.options
+        sent, sending = alerts.position(name) or alerts.add_channel(name, term=term)
+        if self._delivered > sent:
+            sent = sending = self._delivered
+            alerts.advance(name, sent, sending, term=term)
+        is_repeated = sending > sent
+        changes = alerts.changes(name, sent, MOST_CHANGES)
+        if changes and not is_repeated and self._control.clock.monotonic() < self._due:
+            return
+        end = sending if is_repeated or not changes else changes[-1].id
+        group = [item for item in changes if item.id <= end and channel.accepts(item.alert)]
+        if group:
+            alerts.advance(name, sent, end, term=term)
+            self._send(channel, group, None if is_repeated else sent)
+            self._delivered, self._sent_at = end, self._control.clock.monotonic()
+            reach("scheduler.alerted")
+        if len(changes) < MOST_CHANGES:  # otherwise the rest of a storm follows at once
+            now = self._control.clock.monotonic()
+            self._due = max(now + options.wait, self._sent_at + options.every)
+        if end > sent:
+            alerts.advance(name, end, end, term=term)
+
+    def _send(self, channel: Channel, group: Sequence[AlertChange], start: int | None) -> None:
+        """Send a group; one that is new and has not arrived is reopened from `start`, to take later changes."""
+        from schedulerd.monitoring.alert_messages import compose
+
+        message = compose(group, channel.options.name)
+        key = derived_id(channel.identity, str(group[-1].id), group[-1].at.isoformat())
+        try:
+            refused = channel.send(message, key)
+        except Exception as error:
+            if start is not None and not isinstance(error, RuntimeError | Unavailable):
+                self._control.store.alerts.advance(channel.identity, start, start, term=self._term)
+            raise
+        log.info("%s: sent %s", self.place, message.subject)
+        if refused:
+            log.warning("%s: %s", self.place, self._without_secrets(refused))
+
+
 class Adaptors:
     """All adaptors of the settings, in one term."""
 
     def __init__(self, control: Control, term: int) -> None:
-        self._all = [Adaptor(control, url, term) for url in control.settings.adaptors]
+        self._clock = control.clock
+        self._all = [
+            _adaptor(control, url, term) for url in dict.fromkeys(control.settings.adaptors)
+        ]
+        places = [adaptor.place for adaptor in self._all]
+        for index, adaptor in enumerate(self._all):
+            if earlier := places[:index].count(adaptor.place):  # they differ only in what is hidden
+                adaptor.place += f"({earlier + 1})"
 
     def run(self) -> int:
         """Deliver to all adaptors; return their number.
@@ -150,21 +265,31 @@ class Adaptors:
             raise Misconfigured("; ".join(troubles))
         return len(self._all)
 
+    def channels(self) -> list[AlertAdaptor]:
+        """Return the adaptors for alerts."""
+        return [adaptor for adaptor in self._all if isinstance(adaptor, AlertAdaptor)]
+
+    def finish(self, timeout: float) -> None:
+        """Wait for running deliveries of alerts, at most `timeout` seconds."""
+        deadline = self._clock.monotonic() + timeout
+        for adaptor in self.channels():
+            adaptor.finish(max(0.0, deadline - self._clock.monotonic()))
+
     def statuses(self) -> list[tuple[str, float, str]]:
         """Return for each adaptor its URL, for how many seconds it has accepted nothing, and why."""
         return sorted(adaptor.status() for adaptor in self._all)
 
 
-def redact_url(url: str) -> str:
-    """Return a URL for messages: the path of a webhook is often a secret.
+def _name_of(url: str) -> str:
+    """Return the name of the adaptor; a URL without a scheme may be a part of a secret."""
+    return redact_url(url).partition(":")[0].partition("+")[0]
 
-    >>> redact_url("webhook+https://me:secret@example.org/services/secret"), redact_url("file:///events")
-    ('webhook+https://example.org/***', 'file:///events')
-    """
-    parts = urlsplit(url)
-    if not parts.netloc:
-        return redact(url)
-    return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}/***"
+
+def _adaptor(control: Control, url: str, term: int) -> Adaptor:
+    name = _name_of(url)
+    # An installed adaptor of such a name was there first.
+    is_for_alerts = name in FOR_ALERTS and not entry_points(group=GROUP, name=name)
+    return (AlertAdaptor if is_for_alerts else Adaptor)(control, url, term)
 
 
 def adaptor_for(url: str) -> Deliver:
@@ -173,11 +298,12 @@ def adaptor_for(url: str) -> Deliver:
     Raises:
         Misconfigured: there is no adaptor of this name.
     """
-    name = url.partition(":")[0].partition("+")[0]
+    name = _name_of(url)
     if name in BUILT_IN:
         return partial(BUILT_IN[name], url)
     for point in entry_points(group=GROUP, name=name):
         found: Deliver = point.load()(url)
         return found
-    known = ", ".join(sorted({*BUILT_IN, *(point.name for point in entry_points(group=GROUP))}))
+    installed = (point.name for point in entry_points(group=GROUP))
+    known = ", ".join(sorted({*BUILT_IN, *FOR_ALERTS, *installed}))
     raise Misconfigured(f'there is no adaptor "{name}"', remedy=f"one of {known}")

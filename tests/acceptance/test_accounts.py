@@ -64,7 +64,7 @@ def cluster(
 ) -> Iterator[Cluster]:
     made = Cluster(
         tmp_path_factory.mktemp("accounts"), state=postgres_module_url, broker=shared_rabbit.url, slots=16,
-        env={"FLOWCTL_MANAGEMENT": shared_rabbit.manage()},
+        env={"FLOWCTL_MANAGEMENT": shared_rabbit.manage(), "FLOWCTL_ADAPTORS": "socket:orders/price.echo#wait=1d"},
     )  # fmt: skip
     try:
         made.start()

@@ -142,6 +142,7 @@ OTHER = {
     "alerts", "errors",  # the same as their `ls`
     "ui", "demo", "dev", "edit", "task edit",  # need a terminal
     "approve", "reject",  # need a waiting call
+    "alerts test",  # needs a channel
     "serve", "backup", "recover", "db dump", "db load", "token rm",
     "graph", "help", "completion", "config path", "task code", "update task", "db json", "export",
     "events", "listen",  # have no end

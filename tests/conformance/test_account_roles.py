@@ -11,11 +11,12 @@ from msgspec import structs
 from msgspec.structs import replace
 
 from flowctl.errors import Denied
+from flowctl.model.calls.calls import Event
 from flowctl.model.calls.canvas import Canvas, Launch, Pipeline, Step
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right, Role, Token
-from flowctl.model.cluster.alerts import Alert
+from flowctl.model.cluster.alerts import CHANGE, Alert
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.reports import Fire, Sample, WorkerBeat
 from flowctl.model.cluster.requests import RequestKind
@@ -193,6 +194,10 @@ ACTS: dict[Callable[[Store], object], str] = {
     lambda store: store.fleet.snapshot(): EVERYONE,
     lambda store: store.traffic.calls.result("seen"): EVERYONE,
     read_logs: EVERYONE,
+    lambda store: stores.add_request(store, RequestKind.CHANNEL_TEST): OPERATORS,
+    lambda store: store.events.add(
+        [Event(id=0, at=stores.NOON, kind=CHANGE, object="none", action="raised", note="")]
+    ): "scheduler",
     send_canvas: OPERATORS,
     lambda store: store.traffic.cancels.cancel_run(RunId(fresh())): OPERATORS,
     lambda store: store.traffic.retries.reopen(["failed"]): f"{OPERATORS} agent scheduler",

@@ -1,4 +1,4 @@
-"""`alerts`: active alerts and the alert rules."""
+"""`alerts`: active alerts, the alert rules, and tests of the channels."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from flowctl.cli.frame.parameters import Watch
 from flowctl.cli.frame.session import read_text, session_of
 from flowctl.cli.frame.watch import watch
 from flowctl.presenters import kinds
+from flowctl.render.cluster.alerts import channel_results
 from flowctl.render.cluster.alerts import rules as rules_view
 from flowctl.services.monitoring import alerts as service
 from flowctl.services.object_names import refuse_unknown
@@ -74,3 +75,25 @@ def set_(
     show_done(session.flags, "rules", "alerts", summary, {"rules": [rule.name for rule in watched]})
     if not watched:
         print_message(session.flags, "all alert rules are disabled")
+
+
+@app.command(name="test", epilog="flowctl alerts test\nflowctl alerts test slack")
+def try_channels(
+    ctx: typer.Context,
+    channel: Annotated[
+        str, typer.Argument(help="Part of the address of the channels to test. Default: all.")
+    ] = "",
+) -> None:
+    """Send a test message to the channels for alerts, and show why any of them fails.
+
+    The leading scheduler sends it, as it sends alerts. Channels are URLs in its setting `adaptors` (FLOWCTL_ADAPTORS):
+    `smtp://USER:PASSWORD@HOST:587?to=ADDRESS`, `slack+https://HOST/PATH` or `socket:NETWORK/PROCESSOR.SOCKET`.
+    The exit code is 1 if all channels fail, and 3 if some do.
+    """
+    session = session_of(ctx)
+    with session.control() as control:
+        print_message(session.flags, "waiting for the scheduler to send test messages")
+        results = service.try_channels(control, channel)
+        show_table(channel_results(results, control.clock.now()), session.flags)
+    if failed := sum(bool(result.error) for result in results):
+        raise typer.Exit(exit_codes.FAILED if failed == len(results) else exit_codes.PARTIAL)

@@ -12,6 +12,7 @@ import flowctl
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, is_for_programs, show_object, show_table
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.config.adaptor_urls import redact_url
 from flowctl.config.settings import DEFAULTS, redact
 from flowctl.render.basics.table import values_table
 
@@ -48,7 +49,7 @@ def path(ctx: typer.Context) -> None:
 def _value(session: Session, name: str) -> str:
     value = getattr(session.settings, name)
     if isinstance(value, tuple):
-        return " ".join(map(redact, value))
+        return " ".join(map(redact_url if name == "adaptors" else redact, value))
     return redact(str(value)) if name in ("state", "broker") else str(value)
 
 

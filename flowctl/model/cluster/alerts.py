@@ -71,6 +71,41 @@ class Alert(Struct, frozen=True, kw_only=True):
         return f"{self.rule}:{self.object}"
 
 
+CHANGE = "alert_change"
+"""The kind of the events that contain a whole alert, for channels; listings and the stream omit them."""
+
+
+class AlertChange(Struct, frozen=True, kw_only=True):
+    """The begin or the end of an alert."""
+
+    id: int
+    """Its position among all changes."""
+    at: datetime
+    has_ended: bool
+    alert: Alert
+
+
+class ChannelQuery(Struct, frozen=True):
+    """Which channels get a test message: those whose address contains `pattern`."""
+
+    pattern: str = ""
+
+
+class ChannelResult(Struct, frozen=True):
+    """The outcome of a test message."""
+
+    channel: str
+    error: str = ""
+
+
+class ChannelReport(Struct, frozen=True):
+    """The response to a `ChannelQuery`."""
+
+    known: tuple[str, ...] | None = None
+    """All channels of the scheduler; None in the empty logs with which agents of 0.1.0 respond to any request."""
+    results: tuple[ChannelResult, ...] = ()
+
+
 def subject(kind: str, name: str, alert: str) -> tuple[str, str]:
     """Return the kind and name of the object to show for an alert.
 

@@ -14,6 +14,7 @@ from typing import Any
 
 from flowctl.model.calls.call_events import BATCH, Attempt, Attempts, Mark, unpack
 from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.states import CallStatus
 
 EventDocument = dict[str, Any]
@@ -44,7 +45,7 @@ def _documents_of(event: Event) -> Iterator[EventDocument]:
             yield from _of_attempt(event, batch, attempt)
     elif event.kind == "call" and event.action in EMITTED:
         yield _emitted_document(event)
-    elif event.kind != "call" or event.action not in _COVERED_BY_POSTRUN:
+    elif event.kind != CHANGE and (event.kind != "call" or event.action not in _COVERED_BY_POSTRUN):
         yield _state(event)
 
 

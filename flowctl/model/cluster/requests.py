@@ -21,6 +21,8 @@ class RequestKind(StrEnum):
     """Every worker stores its messages for a backup, and responds once; the body is empty."""
     QUEUE = "queue"
     """The leading scheduler accepts a `QueueRequest`, carries it out and responds."""
+    CHANNEL_TEST = "channel_test"
+    """The leading scheduler accepts a `ChannelQuery`, sends test messages and responds."""
 
 
 FOR_AGENTS = (RequestKind.LOGS, RequestKind.EDITED_CODE, RequestKind.UNUSED_IMAGES)
@@ -34,7 +36,7 @@ class Request(Struct, frozen=True, kw_only=True):
     body: str
     """JSON."""
     requester: str = ""
-    """For logs, the log directory that the sender reads itself. For queues, the account."""
+    """For logs, the log directory that the sender reads itself. For queues and channels, the user."""
     expires_at: datetime
 
 

@@ -1,4 +1,4 @@
-"""Tables of alerts and alert rules."""
+"""Tables of alerts, alert rules and tests of channels."""
 
 from __future__ import annotations
 
@@ -34,3 +34,10 @@ RULES = (
     Field("quiet", show=_length, wide=True),
 )
 rules = partial(build, "rules", RULES)
+
+RESULTS = (
+    Field("channel"),
+    Field("status", lambda result: "failed" if result.error else "delivered"),
+    Field("error"),
+)
+channel_results = partial(build, "channels", RESULTS, name=lambda result: result.channel)

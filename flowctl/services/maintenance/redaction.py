@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 
+from flowctl.config.adaptor_urls import secrets_in
 from flowctl.config.settings import Settings
 from flowctl.errors import FlowError
 from flowctl.model.networks.secret import MIN_LENGTH
@@ -177,10 +178,8 @@ def of_url(url: str) -> Iterator[str]:
 def of_machine(settings: Settings, environ: Mapping[str, str]) -> Iterator[str]:
     """Yield the secrets in settings, contexts and environment variables."""
     known = [settings.state, settings.broker, *settings.adaptors]
-    for adaptor in settings.adaptors:  # the path of a webhook is often a secret
-        parts = urlsplit(adaptor)
-        if parts.netloc and parts.path.strip("/"):
-            yield parts.netloc.rpartition("@")[2] + parts.path
+    for adaptor in settings.adaptors:
+        yield from secrets_in(adaptor)
     for context in contexts.list_contexts(settings):
         known += [context.state, context.broker]
     for name, value in environ.items():

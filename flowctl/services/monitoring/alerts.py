@@ -1,13 +1,22 @@
-"""Active alerts, and the alert rules, which all schedulers share."""
+"""Active alerts, the alert rules, which all schedulers share, and tests of the channels."""
 
 from __future__ import annotations
 
-from flowctl.errors import Malformed, Misconfigured, NotFound
-from flowctl.model.cluster.alerts import Alert, Rule
+from flowctl.errors import Malformed, Misconfigured, NotFound, TimedOut, Unavailable
+from flowctl.model.cluster.access import Right
+from flowctl.model.cluster.alerts import Alert, ChannelQuery, ChannelReport, ChannelResult, Rule
+from flowctl.model.cluster.requests import RequestKind
 from flowctl.planning.alert_rules import FILE, rules_of
 from flowctl.services import change_log
+from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
+from flowctl.services.daemon_requests import OpenRequest
 from flowctl.services.object_names import scope
+
+TEST_TIMEOUT = 45.0
+"""Seconds for which the scheduler waits for a channel in a test."""
+_ACCEPT_TIMEOUT = 20.0
+"""Seconds for the scheduler to accept a test, and to respond after it."""
 
 
 def list_alerts(control: Control, network: str = "") -> list[Alert]:
@@ -57,3 +66,48 @@ def write(control: Control, rules_text: str, file: str = FILE) -> tuple[Rule, ..
     changed = "the default rules" if not rules_text.strip() else f"{len(found)} rules"
     change_log.note(control, "alerts", "flowctl alerts set", ("alerts",), changed)
     return found
+
+
+def try_channels(control: Control, pattern: str = "") -> tuple[ChannelResult, ...]:
+    """Let the leading scheduler send a test message to its channels whose address contains `pattern`.
+
+    Raises:
+        Misconfigured: it has no channel.
+        NotFound: none matches.
+        TimedOut, Unavailable: no scheduler responds.
+    """
+    control.may_write(Right.OPERATE)
+    leader = fleet.leader(control)
+    if leader is None:
+        raise Unavailable("no scheduler is running, so no alerts are sent", remedy="flowctl up -d")
+    report = _request_test(control, ChannelQuery(pattern), leader.holder)
+    if not report.known:
+        raise Misconfigured(
+            f"scheduler {leader.holder} has no channel for alerts",
+            remedy="add one to its setting `adaptors` and restart it; see flowctl alerts test --help",
+        )
+    if not report.results:
+        raise NotFound("channel", pattern, remedy=f"the channels are {', '.join(report.known)}")
+    return report.results
+
+
+def _request_test(control: Control, query: ChannelQuery, leader: str) -> ChannelReport:
+    def has_report(reports: list[ChannelReport]) -> bool:
+        return any(report.known is not None for report in reports)
+
+    store, remaining = control.store, TEST_TIMEOUT + _ACCEPT_TIMEOUT
+    with OpenRequest(
+        store, control.clock, RequestKind.CHANNEL_TEST, query, ChannelReport,
+        lifetime=_ACCEPT_TIMEOUT + remaining, requester=control.who,
+    ) as request:  # fmt: skip
+        reports = request.wait(has_report, _ACCEPT_TIMEOUT)
+        if not store.requests.is_accepted(request.id):
+            raise Unavailable(
+                f"scheduler {leader} did not accept the test within {_ACCEPT_TIMEOUT:g} s",
+                remedy="check that it runs, and is not older than this flowctl: flowctl ls schedulers",
+            )
+        if not has_report(reports):
+            reports = request.wait(has_report, remaining)
+    if not has_report(reports):
+        raise TimedOut(f"scheduler {leader} did not finish the test", remedy="flowctl status")
+    return next(report for report in reports if report.known is not None)

@@ -1,17 +1,28 @@
-"""Raised alerts and the alert rules, shared by all schedulers."""
+"""Raised alerts, their changes for channels, and the alert rules, shared by all schedulers.
+
+Changes are written while the lease is locked, so they become visible in the order of their IDs.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
+import msgspec
 from msgspec import structs
+from peewee import SQL
 
-from flowctl.model.cluster.alerts import Alert
+from flowctl import decoding
+from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.alerts import CHANGE, Alert, AlertChange
+from flowctl.state.db.bulk_sql import insert_rows
 from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import check_term, delete, insert, load, record, select
-from flowctl.state.db.traffic_tables import AlertRow, RulebookRow
+from flowctl.state.db.tables import CounterRow
+from flowctl.state.db.traffic_tables import AlertRow, EventRow, RulebookRow
 
 _BOOK = "alerts"
+_CHANGES = (EventRow.kind == CHANGE, SQL("kind <> 'call'"))  # the second enables the partial index
+_REPLACE = "ON CONFLICT (name) DO UPDATE SET value = excluded.value"
 
 
 class Alerts(Repository):
@@ -55,6 +66,59 @@ class Alerts(Repository):
 
     def _record(self, alert: Alert, action: str, note: str) -> None:
         record(self.database, "alert", alert.object, action, note, alert.network)
+        self._record_change(alert, action)
+
+    def _record_change(self, alert: Alert, action: str, channel: str = "") -> None:
+        body = msgspec.json.encode(alert).decode()
+        record(self.database, CHANGE, channel, action, body, alert.network)
+
+    @reading
+    def changes(self, channel: str, after: int, limit: int) -> Sequence[AlertChange]:
+        """Return the first changes for a channel after an ID."""
+        where = (*_CHANGES, EventRow.id > after, EventRow.object.in_(["", channel]))
+        return [
+            AlertChange(
+                id=event.id, at=event.at, has_ended=event.action == "cleared",
+                alert=decoding.decode(event.note, Alert),
+            )
+            for event in load(self.database, Event, EventRow, *where, order=(EventRow.id,), limit=limit)
+        ]  # fmt: skip
+
+    @reading
+    def position(self, channel: str) -> tuple[int, int] | None:
+        """Return the IDs of the last change that a channel has received, and of the last that it may have."""
+        names = _counters(channel)
+        fields = [CounterRow.name, CounterRow.value]
+        found = dict(select(self.database, fields, CounterRow.name.in_(names)))
+        return (found[names[0]], found[names[1]]) if found else None
+
+    @writing
+    def advance(self, channel: str, sent: int, sending: int, *, term: int) -> None:
+        """Store the `position` of a channel.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        check_term(self.database, term)
+        rows = [*zip(_counters(channel), (sent, sending), strict=True)]
+        insert_rows(self.database, "counter", ("name", "value"), rows, _REPLACE)
+
+    @writing
+    def add_channel(self, channel: str, *, term: int) -> tuple[int, int]:
+        """Let a new channel start with the active alerts, and return its `position`.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        check_term(self.database, term)
+        newest = select(
+            self.database, [EventRow.id], *_CHANGES, order=(EventRow.id.desc(),), limit=1
+        )
+        start = newest[0][0] if newest else 0
+        self.advance(channel, start, start, term=term)
+        for alert in self.list():
+            self._record_change(alert, "raised", channel)
+        return start, start
 
     @reading
     def rulebook(self) -> str:
@@ -67,6 +131,10 @@ class Alerts(Repository):
         """Replace the custom rules."""
         delete(self.database, RulebookRow, RulebookRow.name == _BOOK)
         insert(self.database, RulebookRow, [{"name": _BOOK, "body": text}])
+
+
+def _counters(channel: str) -> tuple[str, str]:
+    return f"{channel}.sent", f"{channel}.sending"
 
 
 def _is(alert: Alert) -> tuple[object, ...]:

@@ -11,6 +11,7 @@ from peewee import SQL
 
 from flowctl.model.calls.call_events import ORPHANED, OUTCOMES, STARTED, Mark
 from flowctl.model.calls.calls import Event
+from flowctl.model.cluster.alerts import CHANGE
 from flowctl.state.db.bulk_sql import chunks
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.rows import check_term, expire, load, select, within, write_events
@@ -165,8 +166,8 @@ def _by_index(kind: str) -> list[Any]:
 
 
 def _listing_condition(kind: str) -> list[Any]:
-    """Return the condition that omits events of calls from listings, as in the partial index."""
-    return [] if kind else [SQL("kind <> 'batch'")]
+    """Return the condition that omits packed events from listings, as in the partial index."""
+    return [] if kind else [SQL("kind <> 'batch'"), EventRow.kind != CHANGE]
 
 
 # Without an alias the text would be called `written_by` too, and ORDER BY would sort by it:

@@ -107,25 +107,28 @@ class Requests(Repository):
         query = "SELECT to_regprocedure('flowctl_check_queue_request()') IS NOT NULL"
         return bool(self.database.execute(query).fetchone()[0])
 
-    def accept(self, now: datetime, term: int | None = None) -> list[Request]:
-        """Return new requests for queues; each is returned once, so none is carried out twice.
+    def accept(
+        self, now: datetime, term: int | None = None, kind: RequestKind = RequestKind.QUEUE
+    ) -> list[Request]:
+        """Return new requests to the scheduler; each is returned once, so none is carried out twice.
 
         Raises:
             Conflict: another leader follows that of `term`.
         """
-        return self._accept(now, term) if self._list_unaccepted(now) and self.are_checked() else []
+        is_due = self._list_unaccepted(now, kind) and self.are_checked()
+        return self._accept(now, term, kind) if is_due else []
 
     @reading
-    def _list_unaccepted(self, now: datetime) -> list[Request]:
+    def _list_unaccepted(self, now: datetime, kind: RequestKind) -> list[Request]:
         is_new = ~DaemonRequestRow.is_accepted
-        return self._open(now, DaemonRequestRow.kind == RequestKind.QUEUE, is_new)
+        return self._open(now, DaemonRequestRow.kind == kind, is_new)
 
     @writing
-    def _accept(self, now: datetime, term: int | None) -> list[Request]:
+    def _accept(self, now: datetime, term: int | None, kind: RequestKind) -> list[Request]:
         check_term(self.database, term)
         # Other accounts cannot see, and so not delete, the requests for queues that one has left.
         delete(self.database, DaemonRequestRow, DaemonRequestRow.expires_at < now)
-        found = self._list_unaccepted(now)
+        found = self._list_unaccepted(now, kind)
         where = [DaemonRequestRow.id.in_([request.id for request in found])]
         update(self.database, DaemonRequestRow, where, is_accepted=True)
         return found
