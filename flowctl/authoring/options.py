@@ -60,6 +60,8 @@ class ProcessorSettings(TypedDict, total=False):
     resources: Mapping[str, Json]
     """What each executor reserves: `memory`, `gpu`."""
     track: Literal["all", "errors", "none"]
+    canary: str | Mapping[str, Json]
+    """A share such as `"10%"`, or `{"share": "10%", "within": "1h"}`."""
     enabled: bool
     group: str
 
@@ -117,6 +119,8 @@ class TaskOptions(TypedDict, total=False):
     limit: Mapping[str, Json]
     fair: Mapping[str, Json]
     debounce: Mapping[str, Json]
+    tags: Mapping[str, str]
+    """The path into the input for each tag of the run."""
     priority: Literal["high", "normal", "low"]
     cron: str
     every: str | float | timedelta

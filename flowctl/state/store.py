@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from flowctl.state.networks.library import Library
     from flowctl.state.networks.project_files import ProjectFiles
     from flowctl.state.networks.queue_traits import QueueTraits
+    from flowctl.state.networks.rollouts import Rollouts
     from flowctl.state.networks.secret import Secrets
     from flowctl.state.records.alerts import Alerts
     from flowctl.state.records.call_totals import CallTotals
@@ -55,6 +56,7 @@ if TYPE_CHECKING:
     from flowctl.state.records.learned_sends import LearnedSends
     from flowctl.state.records.retention import Retention
     from flowctl.state.records.stored_values import StoredValues
+    from flowctl.state.records.tags import Tags
     from flowctl.state.renames.renaming import Renaming
     from flowctl.state.requests.requests import Requests
     from flowctl.state.requests.sent_messages import SentMessages
@@ -175,6 +177,8 @@ class Store:
 
     flows: Flows = _repository("networks.flows", "Flows")
     """The desired state: networks, processors, sockets, plugs."""
+    rollouts: Rollouts = _repository("networks.rollouts", "Rollouts")
+    """New versions that run beside the previous ones."""
     fleet: Fleets = _repository("fleet.fleet", "Fleets")
     """Hosts, agents, deployments, workers."""
     worker_reports: WorkerReports = _repository("fleet.worker_reports", "WorkerReports")
@@ -185,6 +189,8 @@ class Store:
     """The priorities and expiries that senders have used in each queue."""
     events: Events = _repository("records.events", "Events")
     """Recorded events."""
+    tags: Tags = _repository("records.tags", "Tags")
+    """Tags of runs."""
     call_totals: CallTotals = _repository("records.call_totals", "CallTotals")
     """Numbers of ended calls by processor."""
     learned_sends: LearnedSends = _repository("records.learned_sends", "LearnedSends")

@@ -18,6 +18,7 @@ from flowctl.model.networks.comments import Comment
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.limits import (
     Batch,
+    Canary,
     Debounce,
     Fairness,
     PartitionLimit,
@@ -152,6 +153,13 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             "normal",
         ),
     ] = ""
+    tags: Annotated[
+        dict[str, str],
+        RecipeKey(
+            "Tags of the run, each with a path into the input, for `flowctl find` and --tag.",
+            "tag field",
+        ),
+    ] = {}
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None
@@ -160,6 +168,8 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     @property
     def required_level(self) -> int:
         """The `AGENT_LEVEL` from which workers know all its keys."""
+        if self.tags:
+            return 3
         if self.batch or self.stream or self.priority or self.join.field or self.has_partitions:
             return 2
         return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
@@ -336,6 +346,13 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         RecipeKey("Convert and check arguments and results by the annotations of the functions."),
     ] = False
     track: Annotated[Track, RecipeKey("Calls to record.")] = Track.ALL
+    canary: Annotated[
+        Canary | None,
+        RecipeKey(
+            "Let `apply` run new code beside the old for a share of the runs, and keep it only if it is as good.",
+            default="new code gets all runs at once",
+        ),
+    ] = None
     enabled: Annotated[bool, RecipeKey("Deploy the processor.")] = True
     description: Annotated[str, RecipeKey("Description of the processor."), CommandOption()] = ""
     group: Annotated[
@@ -457,6 +474,8 @@ class Processor(Record, frozen=True, kw_only=True):
     """Increases with changes that need new executors (source, requirements, env, container)."""
     restarts: int
     """Increases with every requested restart."""
+    network_version: int = 0
+    """The version of the network that last changed more than its concurrency; for a copy, that of its original."""
     requested_status: Desired
     status: ProcessorStatus
     error: str = ""
@@ -464,6 +483,8 @@ class Processor(Record, frozen=True, kw_only=True):
     """Sum of the concurrency of its deployments."""
     running_concurrency: int = msgspec.field(default=0, name="running_cpus")
     """Calls that its ready executors can run at once."""
+    rollout: str = ""
+    """The ID of the rollout in which `spec` is the canary; empty if it has one version."""
     closed: bool = False
     """gate: closed by a user; messages wait in its queues."""
     lock: Lock | None = None

@@ -16,6 +16,7 @@ from typing import Any
 from flowctl.errors import InvalidInput
 from flowctl.model.calls import field_paths
 from flowctl.model.calls.canvas import Node
+from flowctl.portable import tags
 from flowctl.recipe.syntax import expression, safe_arguments
 from flowctl.recipe.syntax.document import Scalar
 from flowctl.recipe.syntax.kinds import Anything, Forms, ListOf, Plain
@@ -24,6 +25,7 @@ from flowctl.recipe.syntax.units import (
     number_text,
     parse_duration,
     parse_rate,
+    parse_share,
     parse_size,
     size_text,
 )
@@ -348,6 +350,7 @@ FUNCTION = Plain("the name of a function", _some_text)  # `check` knows which na
 APPLICATION = _name(r"\w+(?:\.\w+)*(?::\w+(?:\.\w+)*)?", "a name such as proj or proj.celery:app")
 ARGUMENT = Plain("the name of an argument", _identifier)
 FIELD = Plain("a path into the input such as account or order.id", _field)
+TAG = _name(tags.NAME, f"the name of a tag: {tags.NAME_RULE}")
 EXCEPTION = Plain("the name of an exception", _dotted_name)
 DURATION = Plain(
     "a duration such as 30s or 1h30m", _plainly(parse_duration), _NUMERIC, duration_text
@@ -356,6 +359,8 @@ SPAN = Plain("a duration above zero such as 30s", _positive_duration, _NUMERIC, 
 SIZE = Plain("a size such as 512M", _plainly(parse_size), _NUMERIC, size_text)
 CALLS = Plain("a number above zero", _number, {"type": "number", "exclusiveMinimum": 0}, _shortest)
 RATE = Plain("a rate such as 100/s, 60/m or 1000/h", _rate)
+SHARE = Plain("a percentage from 0.1% to 99%", _plainly(parse_share), write="{:g}%".format)
+CANARY = Plain(SHARE.expects, lambda word: {"share": SHARE.convert(word)})
 CONCURRENCY = Plain(
     f"{_COUNT.expects}, or auto", _concurrency, {"oneOf": [_COUNT.json, {"const": "auto"}]}
 )

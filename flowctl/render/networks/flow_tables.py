@@ -232,6 +232,7 @@ def processor_sheet(
         "container": spec.container.image,
         "calls per executor": str(spec.calls_per_executor) if spec.calls_per_executor > 1 else "",
         "idle after": duration(spec.idle_after) if spec.idle_after else "",
+        "canary": f"{spec.canary.share:g}% for new code" if spec.canary else "",
         "memory": size(spec.memory) if spec.memory else "",
         "reserved memory": size(spec.resources.memory) if spec.resources.memory else "",
         "reserved GPUs": str(spec.resources.gpu) if spec.resources.gpu else "",
@@ -267,6 +268,7 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         **_partitions(spec),
         "batch": f"{spec.batch.size} within {duration(spec.batch.wait)}" if spec.batch else "",
         "stream": "yes" if spec.stream else "",
+        "tags": ", ".join(f"{name} from {path}" for name, path in spec.tags.items()),
     }
     return tuple((key, text) for key, text in found.items() if text)
 

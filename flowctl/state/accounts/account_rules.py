@@ -167,9 +167,17 @@ RULES: dict[str, Rule] = {
             "operate": f"UPDATE (spec, restarts, requested_status, closed, {_STAMP})",
             "develop": _ALL,
             "agent": "DELETE",
-            "scheduler": f"UPDATE (spec, status, error, deployed_cpus, running_cpus, {_STAMP}), DELETE",
+            "scheduler": f"UPDATE (spec, status, error, deployed_cpus, running_cpus, generation,"
+            f" network_version, rollout, stable, {_STAMP}), DELETE",
         },
         checks=_mentions_none("(VALUES (spec::jsonb ->> 'canvas'))"),
+    ),
+    "rollout": Rule(
+        _in_networks("network"),
+        {"develop": _ALL, "scheduler": "UPDATE (state, reason, serving_at, ended_at, evidence)"},
+        limits={"UPDATE": "ended_at IS NULL"},
+        updated="TRUE",
+        author="who",
     ),
     "task": Rule(
         _in_networks("network"),
@@ -274,6 +282,19 @@ RULES: dict[str, Rule] = {
         dict.fromkeys(("operate", "administer", "scheduler"), "DELETE")
         | {"send": _ALL, "agent": _ALL, "develop": "UPDATE (network), DELETE"},
         payloads=("body",),
+    ),
+    # Without access to payloads, a conflict with an existing row would reveal a value from an input.
+    "run_tag": Rule(
+        _in_networks("network"),
+        dict.fromkeys(("operate", "administer", "scheduler"), "DELETE")
+        | {"send": "INSERT, DELETE", "agent": "INSERT", "develop": "UPDATE (network), DELETE"},
+        payloads=("input_value",),
+        limits={
+            "INSERT": "input_value = '' OR (SELECT flowctl_may('agent')"
+            " OR NOT flowctl_hides_payloads() AND flowctl_sockets() IS NULL)",
+            "DELETE": "(SELECT flowctl_may('develop') OR flowctl_may('administer'))"
+            " OR NOT EXISTS (SELECT 1 FROM call WHERE call.run_id = run_tag.run_id)",
+        },
     ),
     "outbox": Rule(
         _begins("queue"),
@@ -461,7 +482,13 @@ RULES: dict[str, Rule] = {
             "operate": "INSERT, UPDATE (result, shift, undone_by)",
             "develop": "INSERT, UPDATE (network, version, result, shift, undone_by)",
             "administer": "INSERT, UPDATE (result, shift, undone_by), DELETE",
-            "scheduler": "DELETE",
+            "scheduler": "INSERT, DELETE",
+        },
+        # The scheduler records only the end of a rollout.
+        limits={
+            "INSERT": "NOT (SELECT flowctl_may('scheduler')) OR EXISTS (SELECT 1 FROM rollout"
+            " WHERE rollout.network = journal.network AND ended_at = journal.at"
+            " AND rollout.xmin = pg_current_xact_id()::xid)"
         },
         author="who",
     ),
@@ -553,6 +580,7 @@ _allow_callers(
 _allow_callers("value_chunk", privileges="SELECT, INSERT, DELETE")
 _allow_callers("value_store")
 _allow_callers("dropped")
+_allow_callers("run_tag", f"network || '/' || socket = ANY ({_SOCKETS})", "INSERT")
 _allow_callers("queue_trait", f"regexp_replace(queue, '[.]', '/') = ANY ({_SOCKETS})")
 _allow_callers(
     "timer",

@@ -66,8 +66,10 @@ from flowctl.state.db.traffic_tables import (
     TaskEntryRow,
 )
 from flowctl.state.networks import embedded_networks, flow_queries
+from flowctl.state.networks.apply_changes import new_version
 from flowctl.state.networks.journal import follow_network
 from flowctl.state.networks.project_files import ProjectFiles
+from flowctl.state.records import tags
 from flowctl.state.renames import renamed_copies, renamed_links
 
 RENAMING = "renaming"
@@ -92,6 +94,7 @@ class Renaming(Repository):
             Refused: it is a copy, or a network that the user cannot see uses it.
         """
         lock_desired_state(self.database)
+        flow_queries.refuse_in_rollout(self.database, network, [old])
         copies = renamed_copies.copies(self.database, network, old, new)
         renamed_copies.check(self.database, network, old, copies)
         self._rename(network, old, new)
@@ -161,6 +164,8 @@ class Renaming(Repository):
             values["generation"] = ProcessorRow.generation + 1
         if changed.name != spec.name:  # the database renames it in other tables, too
             values["name"] = changed.name
+            # Earlier versions have no processor of this name.
+            values["network_version"] = new_version(self.database, network, changed)
         where = exactly(ProcessorRow, network=network, name=spec.name)
         update(self.database, ProcessorRow, where, **values, **write_stamp(self.database))
 
@@ -190,6 +195,7 @@ class Renaming(Repository):
         lock_desired_state(self.database)
         names = {name for (name,) in select(self.database, [NetworkRow.name])}
         _check_names(names, "network", old, new)
+        flow_queries.refuse_in_rollout(self.database, old)
         renamed_links.rename(self.database, f"{old}/", f"{new}/")
         renamed_copies.rename_network(self.database, old, new)
         embedded_networks.follow_renaming(self.database, f"{old}/", f"{new}/")
@@ -205,6 +211,7 @@ class Renaming(Repository):
         _rename_values(self.database, old, new)
         delete(self.database, TaskEntryRow, TaskEntryRow.network == new)  # of a deleted network
         update(self.database, TaskEntryRow, [TaskEntryRow.network == old], network=new)
+        tags.rename_network(self.database, old, new)
         for secret in secrets:
             place = exactly(SecretRow, network=new, name=secret.name)
             place.append(SecretRow.version == secret.version)
