@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
+from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.cluster.event_documents import EMITTED
 from flowctl.state.accounts.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
 from flowctl.state.db import previous_release
@@ -444,7 +445,8 @@ RULES: dict[str, Rule] = {
             "scheduler": "INSERT, DELETE",
         },
         limits={
-            "INSERT": f"(kind <> '{BATCH}' OR {_WRITER_REPORTS}) AND ({_NO_PERSON} OR {_EVENTS})",
+            "INSERT": f"(kind <> '{BATCH}' OR {_WRITER_REPORTS}) AND ({_NO_PERSON} OR {_EVENTS})"
+            f" AND (kind <> '{CHANGE}' OR flowctl_may('scheduler'))",
             "SELECT": f"NOT (SELECT flowctl_hides_payloads()) OR kind <> 'call' OR action NOT IN {EMITTED}",
         },
     ),
@@ -538,6 +540,9 @@ RULES: dict[str, Rule] = {
         {
             "read": "INSERT (id, kind, body, requester, expires_at), UPDATE (expires_at), DELETE",
             "scheduler": "UPDATE (is_accepted)",
+        },
+        limits={
+            "INSERT": f"kind <> 'channel_test' OR flowctl_may('operate') AND {NETWORKS} IS NULL"
         },
     ),
     "daemon_response": Rule(

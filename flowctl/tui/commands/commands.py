@@ -71,7 +71,7 @@ NEED_TERMINAL = frozenset({"demo", "dev", "run", "ui"})
 """Commands of flowctl that cannot run inside the cockpit."""
 SUBCOMMANDS = {
     "agent": frozenset({"drain", "resume", "stop", "rm"}),
-    "alerts": frozenset({"ls", "rules", "set"}),
+    "alerts": frozenset({"ls", "rules", "set", "test"}),
     "errors": frozenset({"ls", "show", "retry", "rm"}),
     "host": frozenset({"install", "upgrade", "status", "remove", "passwd"}),
     "library": frozenset({"ls", "search", "show", "add", "insert", "update", "delete"}),
