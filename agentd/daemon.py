@@ -14,12 +14,14 @@ from queue import Empty, SimpleQueue
 from msgspec import Struct
 
 from agentd.machine.daemon_actions import (
+    BuildCanary,
     BuildEnvironment,
     Command,
     CutWorkerShort,
     DrainWorker,
     Exit,
     KillWorker,
+    OfferCanary,
     RecordIdle,
     StartWorker,
     UpdateProject,
@@ -167,18 +169,25 @@ class Daemon:
                 self._start(command)
             case DrainWorker() | CutWorkerShort() | KillWorker():
                 self._end(command)
-            case UpdateProject():
-                self._worker_processes.update_project(command)
-            case BuildEnvironment():
+            case UpdateProject() | OfferCanary() | RecordIdle():
+                self._write(command)
+            case BuildEnvironment() | BuildCanary():
                 self._builders.build(command)
             case WatchQueues(key, queues):
                 self._watcher.watch_queues(key, queues)
-            case RecordIdle():
-                self._worker_processes.record_idle(command)
             case Exit():
                 self._exit(command)
             case _:
                 self._state_sync.send(command)
+
+    def _write(self, command: UpdateProject | OfferCanary | RecordIdle) -> None:
+        match command:
+            case UpdateProject():
+                self._worker_processes.update_project(command)
+            case OfferCanary(build):
+                self._worker_processes.offer_canary(build)
+            case RecordIdle():
+                self._worker_processes.record_idle(command)
 
     def _end(self, command: DrainWorker | CutWorkerShort | KillWorker) -> None:
         match command:

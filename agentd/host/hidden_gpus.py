@@ -9,6 +9,7 @@ from msgspec import structs
 from agentd.execution.identity import Identity
 from agentd.host.gpu_assignments import read_offer
 from flowctl.model.cluster.placement import Assignment
+from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.reservations import NOTHING
 from flowctl.services.control import Control
 
@@ -21,15 +22,18 @@ def hide_gpus(assignment: Assignment, control: Control, identity: Identity) -> A
 
     A processor that sets such a variable selects its GPUs itself.
     """
-    spec = assignment.processor.spec
-    if (
-        spec.resources.gpu
-        or any(name.endswith("_VISIBLE_DEVICES") for name in spec.env)
-        or not _are_reserved(control, identity)
-    ):
+    if assignment.processor.spec.resources.gpu or not _are_reserved(control, identity):
         return assignment
-    hidden = structs.replace(spec, env=spec.env | HIDDEN)
-    return structs.replace(assignment, processor=structs.replace(assignment.processor, spec=hidden))
+    canary = assignment.canary
+    canary = canary and structs.replace(canary, processor=_without_gpus(canary.processor))
+    return structs.replace(assignment, processor=_without_gpus(assignment.processor), canary=canary)
+
+
+def _without_gpus(processor: Processor) -> Processor:
+    spec = processor.spec
+    if any(name.endswith("_VISIBLE_DEVICES") for name in spec.env):
+        return processor
+    return structs.replace(processor, spec=structs.replace(spec, env=spec.env | HIDDEN))
 
 
 def _are_reserved(control: Control, identity: Identity) -> bool:

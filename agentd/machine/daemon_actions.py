@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec import Struct
 
-from agentd.machine.inputs import BuiltEnvironment, Key, Version
+from agentd.machine.inputs import BuiltEnvironment, CanaryBuild, Key, Version
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.states import AgentStatus, DeploymentStatus
@@ -16,6 +16,20 @@ class BuildEnvironment(Struct, frozen=True):
     key: Key
     version: Version
     assignment: Assignment
+
+
+class BuildCanary(Struct, frozen=True):
+    """Build the new version of a rollout in another thread; answered by `CanaryBuild`."""
+
+    key: Key
+    rollout: str
+    assignment: Assignment
+
+
+class OfferCanary(Struct, frozen=True):
+    """Give a worker the environment of its canary, or the reason why there is none."""
+
+    build: CanaryBuild
 
 
 class StartWorker(Struct, frozen=True, kw_only=True):
@@ -119,6 +133,8 @@ class Exit(Struct, frozen=True):
 
 Command = (
     BuildEnvironment
+    | BuildCanary
+    | OfferCanary
     | StartWorker
     | UpdateProject
     | DrainWorker

@@ -23,7 +23,7 @@ from agentd.machine.daemon_actions import (
     UpdateProject,
 )
 from agentd.machine.exit_reasons import describe_exit, truncate
-from agentd.machine.inputs import BuiltEnvironment, Key, Version, WorkerReport
+from agentd.machine.inputs import BuiltEnvironment, CanaryBuild, Key, Version, WorkerReport
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import HALTED, DeploymentStatus, Desired
 from flowctl.system.backoff import Backoff
@@ -73,6 +73,8 @@ class WorkerProcess:
     """The environment that it was started with, or has changed to."""
     offered: Version | None = None
     """The last version whose project files it was given."""
+    offered_canary: str = ""
+    """The last rollout whose environment it was given."""
     is_foreign: bool = False
     """Whether it was started for a deleted processor of the same name."""
 
@@ -90,6 +92,9 @@ class DeploymentState:
     environment: BuiltEnvironment | None = None
     environment_version: Version | None = None
     building: Version | None = None
+    rollout: str = ""
+    """The rollout whose canary is being built, or is in `canary`: see `canaries`."""
+    canary: CanaryBuild | None = None
     retry_at: float = 0.0
     failures: int = 0
     exits: list[float] = field(default_factory=list)
@@ -274,7 +279,7 @@ def _supervise(
         state.must_stop
         or ending
         or worker.is_foreign
-        or _ignores_container(state, worker)
+        or _is_too_old(state, worker)
         or _lost_container(state, worker)
         or (_is_built(state) and not (_takes_project(state, worker) or _can_stay(state, worker)))
     ):
@@ -295,12 +300,14 @@ def _is_built(state: DeploymentState) -> bool:
     return state.outdated and state.environment_version == state.version
 
 
-def _ignores_container(state: DeploymentState, worker: WorkerProcess) -> bool:
-    """Return whether a worker of an earlier release would run the code outside of its container."""
-    is_contained = state.assignment is not None and bool(
-        state.assignment.processor.spec.container.image
-    )
-    return is_contained and worker.report is not None and not worker.report.runs_containers
+def _is_too_old(state: DeploymentState, worker: WorkerProcess) -> bool:
+    """Return whether a worker of an earlier release would run code outside of its container, or only the canary."""
+    assignment, report = state.assignment, worker.report
+    if assignment is None or report is None:
+        return False
+    if assignment.canary and report.canary is None:
+        return True
+    return bool(assignment.processor.spec.container.image) and not report.runs_containers
 
 
 def _lost_container(state: DeploymentState, worker: WorkerProcess) -> bool:

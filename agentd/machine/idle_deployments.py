@@ -100,6 +100,8 @@ def _may_be_idle(state: DeploymentState) -> bool:
         return False
     if state.assignment is None:
         return True  # not known before the first read of the assignments
+    if state.assignment.canary:  # its worker reports whether it can load the canary
+        return False
     return state.assignment.processor.spec.idle_after > 0 and state.idle == fingerprint(
         state.assignment
     )

@@ -88,6 +88,9 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     """Whether it starts executors in containers; workers of older releases run the code without one."""
     is_idle: bool = False
     """Whether it ends because it had no calls for a while."""
+    canary: str | None = None
+    """The rollout whose canary it has loaded or cannot run; None from older releases, which run only one side."""
+    canary_error: str = ""
 
     def is_news_after(self, before: WorkerReport) -> bool:
         """Return whether a change must not wait for the next heartbeat, as the counters do.
@@ -95,7 +98,8 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
         The scheduler must know that a worker is busy before it chooses one to remove.
         """
         fields = ("status", "executors", "reason", "generation", "restarts", "project_generation")
-        is_changed = any(getattr(self, name) != getattr(before, name) for name in fields)
+        names = (*fields, "canary", "canary_error")
+        is_changed = any(getattr(self, name) != getattr(before, name) for name in names)
         return is_changed or (self.busy > 0 and not before.busy)
 
 
@@ -134,6 +138,15 @@ class BuildFailure(Struct, frozen=True):
     key: Key
     version: Version
     reason: str
+
+
+class CanaryBuild(Struct, frozen=True):
+    """The environment of a canary was built, or else could not be; workers get this in a file."""
+
+    key: Key
+    rollout: str
+    environment: BuiltEnvironment | None = None
+    error: str = ""
 
 
 class BuildInputsChanged(Struct, frozen=True):
@@ -215,6 +228,7 @@ Input = (
     | DatabaseUnavailable
     | Built
     | BuildFailure
+    | CanaryBuild
     | BuildInputsChanged
     | Started
     | StartFailed

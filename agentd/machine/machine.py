@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from functools import singledispatchmethod
 from math import inf
 
+from agentd.machine.canaries import follow_canary, record_build
 from agentd.machine.daemon_actions import Command, Exit, ReportAgent, ReportDeployment, ReportWorker
 from agentd.machine.deployment_state import (
     DeploymentState,
@@ -25,6 +26,7 @@ from agentd.machine.deployment_state import (
     update_worker,
 )
 from agentd.machine.deployment_status import activities, describe
+from agentd.machine.exit_reasons import MAX_REASON
 from agentd.machine.idle_deployments import as_idle, end_idle, follow_idle, is_waking, rests, wake
 from agentd.machine.inputs import (
     UNKNOWN_VERSION,
@@ -33,6 +35,7 @@ from agentd.machine.inputs import (
     BuildFailure,
     BuildInputsChanged,
     Built,
+    CanaryBuild,
     DatabaseUnavailable,
     Exited,
     IdleRecovered,
@@ -123,6 +126,7 @@ class Machine:
         for state in active:
             version, had_worker = state.running_version, state.worker is not None
             commands += follow_idle(state)
+            commands += follow_canary(state)
             commands += decide(
                 state, self.agent, now, self._timeouts, ending=self.ending, may_start=room > 0,
                 is_forced=is_forced,
@@ -192,6 +196,11 @@ class Machine:
             if state.version == event.version:
                 state.error = event.reason
                 delay_retry(state, now, self._timeouts, self._jitter)
+
+    @_handle.register
+    def _canary_build(self, event: CanaryBuild, now: float) -> None:
+        if state := self.deployments.get(event.key):
+            record_build(state, event)
 
     @_handle.register
     def _inputs_changed(self, event: BuildInputsChanged, now: float) -> None:
@@ -332,13 +341,17 @@ class Machine:
             status=_worker_status(worker),
             generation=version.generation,
             requested_restarts=version.restarts,
+            canary=(report and report.canary) or "",
+            canary_error=report.canary_error[:MAX_REASON] if report else "",
         )
         return as_idle(beat, state) if state.idle else beat
 
     def environment_keys(self) -> set[str]:
         """Return the keys of the environments in use; other threads may call this."""
         deployments = list(self.deployments.values())
-        return {state.environment.key for state in deployments if state.environment}
+        used = [state.environment for state in deployments]
+        used += [canary.environment for state in deployments if (canary := state.canary)]
+        return {environment.key for environment in used if environment}
 
     @property
     def is_changing(self) -> bool:

@@ -11,12 +11,13 @@ from pathlib import Path
 from queue import SimpleQueue
 from typing import NamedTuple
 
-from agentd.machine.daemon_actions import BuildEnvironment
+from agentd.machine.daemon_actions import BuildCanary, BuildEnvironment
 from agentd.machine.inputs import (
     BuildFailure,
     BuildInputsChanged,
     Built,
     BuiltEnvironment,
+    CanaryBuild,
     Input,
     Key,
 )
@@ -127,9 +128,10 @@ class Builders:
         self._failed: dict[Key, tuple[BuildEnvironment, tuple[object, ...]]] = {}
         """Failed builds, with a digest of the local files that they read."""
 
-    def build(self, command: BuildEnvironment) -> None:
+    def build(self, command: BuildEnvironment | BuildCanary) -> None:
         """Build in a separate thread, which always puts a result into the queue."""
-        self._failed.pop(command.key, None)
+        if isinstance(command, BuildEnvironment):
+            self._failed.pop(command.key, None)
         name = f"build {command.key}"
         threading.Thread(target=self._run, args=(command,), name=name, daemon=True).start()
 
@@ -164,22 +166,30 @@ class Builders:
         else:
             _log.info("removed %d unused environments", len(removed))
 
-    def _run(self, command: BuildEnvironment) -> None:
-        answer: Built | BuildFailure = BuildFailure(
-            command.key, command.version, "build: unexpected error, see the log of agentd"
-        )
+    def _run(self, command: BuildEnvironment | BuildCanary) -> None:
+        environment, reason = None, "build: unexpected error, see the log of agentd"
         before: tuple[object, ...] = ()
         keep_capabilities()  # a build runs foreign code
         try:
             with self._slots:
                 before = build_inputs(command.assignment.processor.spec)
-                environment = self._build(command.assignment)
-            answer = Built(command.key, command.version, environment)
+                environment, reason = self._build(command.assignment), ""
         except (FlowError, OSError) as error:
-            answer = BuildFailure(command.key, command.version, describe_failure(error))
-            self._failed[command.key] = command, before
+            reason = describe_failure(error)
+            if isinstance(command, BuildEnvironment):
+                self._failed[command.key] = command, before
         finally:
-            self._inbox.put(answer)
+            self._inbox.put(_answer(command, environment, reason))
+
+
+def _answer(
+    command: BuildEnvironment | BuildCanary, environment: BuiltEnvironment | None, reason: str
+) -> Input:
+    if isinstance(command, BuildCanary):
+        return CanaryBuild(command.key, command.rollout, environment, reason)
+    if environment is None:
+        return BuildFailure(command.key, command.version, reason)
+    return Built(command.key, command.version, environment)
 
 
 def describe_failure(error: FlowError | OSError) -> str:

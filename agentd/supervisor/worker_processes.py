@@ -32,6 +32,7 @@ from agentd.machine.daemon_actions import RecordIdle, StartWorker, UpdateProject
 from agentd.machine.inputs import (
     UNKNOWN_VERSION,
     Adopted,
+    CanaryBuild,
     Exited,
     IdleRecovered,
     Key,
@@ -266,6 +267,17 @@ class WorkerProcesses:
             self.drain(command.key)
         wakeup.notify(self._path(name, "bell"))
 
+    def offer_canary(self, build: CanaryBuild) -> None:
+        """Write the environment of a canary into a file of its worker; if that fails, end the worker."""
+        if process := self._processes.get(build.key):
+            try:
+                content = msgspec.json.encode(build)
+                write_atomically(self._path(process.name, "canary"), content, is_durable=False)
+            except OSError as error:
+                _log.warning("worker %s is replaced: %s", process.name, error)
+                self.drain(build.key)
+            wakeup.notify(self._path(process.name, "bell"))
+
     def drain(self, key: Key) -> None:
         """Tell a worker to finish its calls and exit."""
         self._signal(key, signal.SIGTERM)
@@ -309,7 +321,7 @@ class WorkerProcesses:
         shutil.rmtree(self._path(name, "scratch"), ignore_errors=True)
         remove_scratch(token)
         gpu_assignments.release_worker(self.folder, token)
-        for ending in ("json", "status", "bell", "code"):
+        for ending in ("json", "status", "bell", "code", "canary"):
             self._path(name, ending).unlink(missing_ok=True)
         self._registry.delete(name)
 

@@ -69,4 +69,5 @@ class IdleTimer:
             or assignment.deployment.status in _REPLACING
             or is_paused(assignment)
             or assignment.processor.closed
+            or assignment.canary is not None
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -45,13 +46,19 @@ class WorkerSnapshot:
 
 
 def snapshot(
-    pool: Pool, assignment: Assignment | None, now: float, *, is_draining: bool
+    pool: Pool,
+    assignment: Assignment | None,
+    now: float,
+    *,
+    is_draining: bool,
+    canaries: Sequence[Pool] = (),
 ) -> WorkerSnapshot:
     """Return the present state of a worker with these executors and this assignment."""
+    pools = (pool, *canaries)
     return WorkerSnapshot(
         serving=len(pool.serving_executors()),
-        busy=pool.count_running(),
-        pids=tuple(executor.process.pid for executor in pool),
+        busy=sum(map(Pool.count_running, pools)),
+        pids=tuple(executor.process.pid for side in pools for executor in side),
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,
@@ -128,8 +135,8 @@ class StatusReporter:
             self._store_trouble = why
             log.warning("%s", why or "the value store is available again")
 
-    def write(self, view: WorkerSnapshot) -> None:
-        """Write the file."""
+    def write(self, view: WorkerSnapshot, canary: tuple[str, str] = ("", "")) -> None:
+        """Write the file; `canary` is the rollout that it reports on, and its error."""
         self._put(
             WorkerReport(
                 pid=os.getpid(),
@@ -147,6 +154,8 @@ class StatusReporter:
                 failed=self._failed,
                 at=view.at,
                 executor_pids=view.pids,
+                canary=canary[0],
+                canary_error=canary[1],
                 is_idle=self.is_idle,
             ),
         )

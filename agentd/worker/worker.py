@@ -30,6 +30,7 @@ from agentd.worker.executors.executor_setup import (
     value_folder,
 )
 from agentd.worker.executors.loaded_files import LoadedCode
+from agentd.worker.executors.sides import Sides
 from agentd.worker.idle_timer import IdleTimer
 from agentd.worker.inbox import Inbox
 from agentd.worker.intake.admission import Admission, Decisions
@@ -93,10 +94,12 @@ class Worker:
             self._on_ended, self._on_returned, self._on_ready, self._on_broken,
             self._on_yielded, self._on_requested,
         )  # fmt: skip
-        self._executors = BatchManager(self._selector, self._make_executor, callbacks, self._clock)
-        self._code = LoadedCode(self._executors.pool, identity.status, self._clock)
+        self._stable = BatchManager(self._selector, self._make_executor, callbacks, self._clock)
+        self._code = LoadedCode(self._stable.pool, identity.status, self._clock)
         self._triage = Triage(identity, self._clock, control.has_accounts)
-        self._admission = Admission(self._executors, self._clock)
+        self._admission = Admission(self._stable, self._clock)
+        self._sides = Sides(self._stable, self._admission, self._selector, callbacks, self._clock)
+        self._executors = self._sides.in_use
         self._long_calls = LongCalls(identity.worker, self._clock)
         self._connect(control)
 
@@ -172,8 +175,9 @@ class Worker:
         return 0
 
     def _is_finished(self) -> bool:
+        is_alive = any(p.has_executors() for p in (self._stable.pool, *self._sides.canary_pools))
         return self.shutdown.is_complete(
-            has_executors=self._executors.pool.has_executors(), has_deliveries=bool(self._in_flight)
+            has_executors=is_alive, has_deliveries=bool(self._in_flight)
         )
 
     def _run_once(self) -> None:
@@ -197,7 +201,7 @@ class Worker:
         return self._next_work()
 
     def _proceed(self) -> None:
-        if self._admission.waiting or self._admission.held:
+        if self._admission.waiting or self._admission.held or self._admission.canary:
             self._admit(())
         self._supervise_at = self._executors.supervise()
         self._consumer.send_due_acks()
@@ -210,7 +214,7 @@ class Worker:
         if self._has_timeouts:
             self._timeout_at = self._executors.timeout_due(self._timeout())
             times.append(self._timeout_at)
-        if (self._admission.waiting or self._admission.held) and (
+        if (self._admission.waiting or self._admission.held or self._admission.canary) and (
             wait := self._admission.next_start(now := self._clock.monotonic())
         ):
             times.append(now + wait)
@@ -229,7 +233,7 @@ class Worker:
             self._give_back()  # there may be more calls than the new limits let start soon
         self._admission.backlogs.assign(self._triage.routes)
         self._consumer.consume(self._partitions.lanes(self._assignment, self._triage.lanes()))
-        self._executors.set_batches(sockets=assignment.sockets)
+        self._stable.set_batches(sockets=assignment.sockets)
         self._set_up_executors(assignment)
 
     def _set_intake(self, queues: frozenset[str]) -> None:
@@ -247,13 +251,14 @@ class Worker:
             self._reporter.executor_generation = assignment.processor.generation
             # Or the error of the former code would count as that of the new.
             self._reporter.set_start_error("")
-            self._executors.pool.replace_all()
+            self._stable.pool.replace_all()
         # While the agent builds the new code, the executors keep their version.
         generation = assignment.processor.generation
         has_files = self._identity.generation in (-1, generation) or (is_new and before is not None)
         if has_files and self._reporter.executor_generation == generation:
-            self._executors.pool.set_version(assignment.processor.network_version)
-        self._executors.pool.resize(assignment.processor.spec, assignment.deployment.concurrency)
+            self._stable.pool.set_version(assignment.processor.network_version)
+        self._stable.pool.resize(assignment.processor.spec, assignment.deployment.concurrency)
+        self._sides.assign(assignment, self._identity, self._reporter.executor_generation)
         self._tick()
 
     def _on_agent_change(self) -> None:
@@ -294,7 +299,7 @@ class Worker:
         assert self._setup is not None  # the pool starts none before the first assignment
         self._code.record_start(number, self._setup)
         return make_executor(
-            self._setup, self._identity, self._executors.callbacks, self._clock, number
+            self._setup, self._identity, self._stable.callbacks, self._clock, number
         )
 
     def _latest_assignment(self) -> Assignment:
@@ -334,7 +339,7 @@ class Worker:
         crash. It takes over the delivery of the step before it, so that the queues do not look empty.
         """
         now = self._clock.monotonic()
-        is_short = self._executors.pace.mean < EAGER_MEAN and now - previous.delivered < EAGER_HELD
+        is_short = self._stable.pace.mean < EAGER_MEAN and now - previous.delivered < EAGER_HELD
         if not (is_short and self._is_free(now)):
             return False
         if (call := self._triage.eager(step, self._in_flight)) is None:
@@ -349,7 +354,7 @@ class Worker:
         """Return whether this worker accepts calls, and nothing would delay the next one."""
         is_consuming = self._prefetch > 0 and not self.shutdown.has_begun
         is_delayed = self._admission.waiting or self._admission.delay(now)
-        return is_consuming and not is_delayed and self._executors.has_room()
+        return is_consuming and not is_delayed and self._stable.has_room()
 
     def _admit(self, calls: Collection[ActiveCall]) -> None:
         """Pass calls through the admission, which is the only way to an executor."""
@@ -361,7 +366,8 @@ class Worker:
             self._committer.count_ready(self._admission.backlogs.to_count(self._admission.now))
         if decisions.fetches:
             self._values.fetch(decisions.fetches)
-        if has_started and self._idle.begin():
+        is_short = self._admission.canary and 0 < self._window < self._executors.window()
+        if (has_started and self._idle.begin()) or is_short:
             self._set_prefetch()
 
     def _on_counted(self, filled: Sequence[str]) -> None:
@@ -435,7 +441,7 @@ class Worker:
         self._reporter.set_start_error("")
         self._code.ready()
         self._partitions.has_loaded = True
-        self._executors.set_batches(tasks=head.get("tasks") or [])
+        self._stable.set_batches(tasks=head.get("tasks") or [])
         if (tasks := tasks_of(head, self._setup)) != self._admission.tasks:
             self._admission.tasks = tasks
             self._watcher.show_tasks(tasks)
@@ -444,23 +450,22 @@ class Worker:
 
     def _on_broken(self, reason: str) -> None:
         """Accept no calls while the code cannot be loaded; serving executors continue."""
-        self._reporter.set_start_error(
-            reason, serves=bool(self._executors.pool.serving_executors())
-        )
+        self._reporter.set_start_error(reason, serves=bool(self._stable.pool.serving_executors()))
         self._tick()
 
     # Time
 
     def _tick(self) -> None:
         now = self._clock.monotonic()
-        self._next_tick = now + (IDLE_TICK if self._executors.pool.is_idle else TICK)
+        self._next_tick = now + (IDLE_TICK if self._stable.pool.is_idle else TICK)
         self._timeout_at = inf
-        if self.shutdown.has_begun and not self._executors.has_batches:
-            self._executors.pool.stop()
+        if self.shutdown.has_begun and not self._stable.has_batches:
+            self._sides.stop()
             self._committer.queue_watch.is_off = True
         if self.shutdown.is_cut_short:
-            self._executors.cut_short()
-        self._executors.maintain(self._timeout())
+            self._sides.cut_short()
+        self._sides.maintain(self._timeout())
+        self._executors = self._sides.in_use
         self._set_prefetch()
         self._record_running(now)
         self._values.tick(now, self._in_flight.values())
@@ -481,7 +486,7 @@ class Worker:
         # The next worker could run a call at once, so this one must be allowed to do so.
         is_busy = (
             self._in_flight
-            or not self._executors.pool.is_idle
+            or not self._stable.pool.is_idle
             or self._admission.is_limited(now)
             or self._committer.has_held_calls
         )
@@ -494,12 +499,15 @@ class Worker:
         closed = mine is None or mine.processor.closed or is_paused(mine)
         is_ending = self.shutdown.has_begun
         idle = self._handover.check() or closed or is_ending or bool(self._reporter.reason)
-        stuck, running = self._executors.is_stuck(), self._executors.running_calls()
+        stuck, running = self._stable.is_stuck(), self._executors.running_calls()
         # A claimed call is acknowledged, so the broker does not count it, though its executor is busy.
         claimed = sum(call.state is CallState.CLAIMED for call in running)
         self._window = 0 if stuck else self._executors.window()
         held = max(0, self._window - claimed)
-        most = min(self._admission.rate.window(len(running), TICK), self._idle.window(mine))
+        most = min(
+            self._admission.rate.window(len(running) + self._sides.extra, TICK),
+            self._idle.window(mine),
+        )
         # While every executor is in a long call, further deliveries would only wait.
         self._prefetch = 0 if idle or stuck else min(held, most)
         waiting = self._admission.waiting
@@ -512,7 +520,8 @@ class Worker:
         self._admission.backlogs.set_prefetch(self._prefetch)
         # A low call may wait for longer than a broker waits for its acknowledgement.
         is_overdue = waiting and self._clock.monotonic() - waiting[-1].delivered > CLAIMED_AFTER
-        if idle or stuck or (is_overdue and self._admission.backlogs.is_used):
+        is_late = self._admission.canary and self._admission.canary.is_overdue(self._admission.now)
+        if idle or stuck or is_late or (is_overdue and self._admission.backlogs.is_used):
             self._give_back(keeps_batches=not idle)
 
     def _socket_window(self, socket: str, running: Sequence[ActiveCall], most: int) -> int:
@@ -526,15 +535,15 @@ class Worker:
     def _set_windows(self, windows: dict[str, int], *, accepts: bool) -> None:
         """Set how many deliveries each lane holds, and how many held calls are taken."""
         self._consumer.window(windows | self._partitions.windows(accepts=accepts))
-        capacity = sum(executor.capacity for executor in self._executors.pool.within_size())
-        window = min(self._prefetch, taken_window(self._executors.pace, capacity))
+        capacity = sum(executor.capacity for executor in self._stable.pool.within_size())
+        window = min(self._prefetch, taken_window(self._stable.pace, capacity) + self._sides.extra)
         if demand := self._partitions.change(Demand(self._assignment, accepts, window, windows)):
             self._committer.demand(demand)
 
     def _give_back(self, *, keeps_batches: bool = False) -> None:
         """Return calls that have not started, so that other workers may run them."""
         batched = self._executors.withdraw_batches(only_overdue=keeps_batches)
-        if items := batched + self._admission.withdraw():
+        if items := batched + self._admission.withdraw(keeps_canary=keeps_batches):
             self._return(items)
 
     def _return(self, items: Sequence[ActiveCall]) -> None:
@@ -543,9 +552,10 @@ class Worker:
         self._release(items)
 
     def _report(self) -> None:
-        now, pool = self._clock.monotonic(), self._executors.pool
-        is_draining = self.shutdown.has_begun
-        self._reporter.write(snapshot(pool, self._assignment, now, is_draining=is_draining))
+        now, pool = self._clock.monotonic(), self._stable.pool
+        is_draining, canaries = self.shutdown.has_begun, self._sides.canary_pools
+        view = snapshot(pool, self._assignment, now, is_draining=is_draining, canaries=canaries)
+        self._reporter.write(view, self._sides.report)
 
     def _set_error(self, source: str, why: str) -> None:
         if self._reporter.set_outage(source, why):

@@ -8,6 +8,7 @@ change a separate page of each index, and a large database would write six times
 from __future__ import annotations
 
 from collections.abc import Iterable
+from datetime import datetime
 from typing import NewType
 
 from flowctl import clock
@@ -25,6 +26,17 @@ RunId = NewType("RunId", str)
 def new_id() -> str:
     """Return a new ID: 32 lower-case hexadecimal digits, random except for the first five."""
     return f"{clock.era() % 16**ERA:0{ERA}x}{random_digits()[ERA:]}"
+
+
+def was_made_before(id_: str, moment: datetime, seconds: float) -> bool:
+    """Return whether `new_id` made an ID in so many seconds before a moment.
+
+    Its time repeats after 19 hours. For an ID without a time, it is true with the chance `seconds` in 19 hours.
+    """
+    if not is_id(id_):
+        return False
+    end, start = (int((moment.timestamp() - ago) * 1e9) >> 26 for ago in (0.0, seconds))
+    return 0 < (end - int(id_[:ERA], 16)) % 16**ERA <= end - start
 
 
 def alone(call_id: str) -> str:

@@ -181,12 +181,12 @@ class ExecutorManager:
             due = min(due, executor.supervise(now))
         return min(due, self._ended.due)
 
-    def maintain(self, limit: float) -> None:
-        """End late calls and executors, adjust the pool and reap orphaned processes."""
+    def maintain(self, limit: float, pools: Sequence[Pool] = ()) -> None:
+        """End late calls and executors, adjust the pool, and reap processes that are in none of these `pools`."""
         self.end_late(limit)
         self._replace_oversized()
         self._adjust_pool()
-        reap_orphans({executor.process.pid for executor in self.pool})
+        reap_orphans({executor.process.pid for pool in (self.pool, *pools) for executor in pool})
 
     def end_late(self, limit: float) -> None:
         """Time out calls that run longer than `limit` seconds (0: no limit), and stuck starts."""

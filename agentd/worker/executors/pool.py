@@ -58,8 +58,8 @@ class Pool:
         return iter(list(self._executors.values()))
 
     def __contains__(self, executor: Executor) -> bool:
-        """Return whether an executor was not removed yet."""
-        return executor.process.number in self._executors
+        """Return whether an executor is in this pool, and was not removed yet."""
+        return self._executors.get(executor.process.number) is executor
 
     def resize(self, spec: ProcessorSpec, concurrency: int) -> None:
         """Set the number of calls at once; `adjust` starts and retires executors for it.

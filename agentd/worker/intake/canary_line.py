@@ -1,0 +1,74 @@
+"""Which runs belong to the canary of a rollout, and its calls that wait for their start. Pure.
+
+They wait in a separate line, so that a canary that is slow, or still loads its code, holds back no call of the
+stable side.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable
+from hashlib import blake2b
+from typing import TYPE_CHECKING
+
+from agentd.execution.worker_timeouts import current
+from agentd.worker.call.active_call import ActiveCall
+from flowctl.model.cluster.rollouts import CanarySide
+from flowctl.model.ids import was_made_before
+from flowctl.model.networks.flow import Task
+
+if TYPE_CHECKING:
+    from agentd.worker.intake.admission import Executors
+
+EARLIER_RUNS = 1800.0
+"""Seconds before the division in which runs are recognised as older; they may have passed the stable side."""
+_LONGEST_WAIT = current().claim_after
+
+
+def is_canary_run(run_id: str, side: CanarySide) -> bool:
+    """Return whether the canary gets a run; all workers of all its processors find the same."""
+    if side.serving_at is None:
+        return False
+    digest = blake2b(f"{side.rollout}{run_id}".encode(errors="replace"), digest_size=4).digest()
+    is_chosen = int.from_bytes(digest) < side.share / 100 * 2**32
+    return is_chosen and not was_made_before(run_id, side.serving_at, EARLIER_RUNS)
+
+
+class CanaryLine:
+    """What the admission has once more for the canary."""
+
+    def __init__(self, side: CanarySide, executors: Executors) -> None:
+        self.side, self.executors = side, executors
+        self.waiting: deque[ActiveCall] = deque()
+        self.tasks: tuple[Task, ...] = ()
+
+    def gets(self, call: ActiveCall) -> bool:
+        """Return whether a call belongs to the canary."""
+        return is_canary_run(call.message.run_id, self.side)
+
+    def take_from(
+        self, waiting: deque[ActiveCall], arrived: Iterable[ActiveCall]
+    ) -> deque[ActiveCall]:
+        """Move the calls that have arrived for the canary from `waiting` to its line; return the others.
+
+        They count for the canary even if they are refused before their start.
+        """
+        mine = {id(call): call for call in arrived if self.gets(call)}
+        if not mine:
+            return waiting
+        for call in mine.values():
+            call.version = self.side.processor.network_version
+        self.waiting += (call for call in waiting if id(call) in mine)
+        return deque(call for call in waiting if id(call) not in mine)
+
+    def is_overdue(self, now: float) -> bool:
+        """Return whether its first call must return to the broker, which waits only so long for an acknowledgement."""
+        return bool(self.waiting) and now - self.waiting[0].delivered > _LONGEST_WAIT
+
+    def withdraw(self, now: float, *, only_overdue: bool) -> list[ActiveCall]:
+        """Remove and return its calls."""
+        if only_overdue and not self.is_overdue(now):
+            return []
+        calls = list(self.waiting)
+        self.waiting.clear()
+        return calls

@@ -1,0 +1,120 @@
+"""Workers run a canary beside the previous version of an uploaded project."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from flowctl.client import Flow
+from flowctl.model.cluster.rollouts import Rollout
+from flowctl.services.control import Control
+from flowctl.services.networks import applying, canaries, recipes
+from tests.cluster import TIMEOUT, Cluster, until
+
+RECIPE = """
+network: shop
+processors:
+  first: {source: {project: ., module: work}, sockets: {start: start}}
+  second: {source: {project: ., module: work}, sockets: {end: end}}
+plugs:
+  - {from: first.start, to: second.end}
+"""
+CODE = """
+import os, time
+{top}
+def start(x):
+    while not os.path.exists({needed!r}):
+        time.sleep(0.01)
+    return {name!r}
+
+def end(first):
+    with open({ledger!r}, "a") as ledger:
+        ledger.write(first + " {name}\\n")
+"""
+
+
+@dataclass
+class Shop:
+    cluster: Cluster
+    control: Control
+    flow: Flow
+    folder: Path
+
+    def release(self, name: str, share: float, *, top: str = "", needed: str = "/") -> Rollout:
+        ledger = str(self.folder.with_name("ledger"))
+        code = CODE.format(name=name, top=top, needed=needed, ledger=ledger)
+        (self.folder / "work.py").write_text(code)
+        (planned,) = applying.plan(self.control, recipes.read(str(self.folder / "shop.yaml")))
+        planned = canaries.with_canary(self.control, planned, share)
+        applying.carry_out(self.control, [planned], wait=not share, timeout=TIMEOUT)
+        return next(iter(self.control.store.rollouts.latest("shop")), None)  # type: ignore[arg-type]
+
+    def await_division(self, rollout: Rollout) -> None:
+        def divides() -> bool:
+            assert not self.control.store.rollouts.observe(rollout)
+            since = self.control.store.rollouts.active()[0].serving_at
+            return since is not None and since < self.control.clock.now()
+
+        until(divides, "the canary is loaded")
+
+    def send(self, count: int) -> None:
+        self.folder.with_name("ledger").write_text("")
+        self.flow["first.start"].send_many(range(count))
+
+    def ended(self, least: int) -> Counter[str]:
+        """Return how many runs passed which versions, when so many have ended."""
+        ledger = self.folder.with_name("ledger")
+        until(lambda: ledger.read_text().count("\n") >= least, f"{least} runs end")
+        return Counter(ledger.read_text().splitlines())
+
+
+@pytest.fixture
+def shop(tmp_path: Path) -> Iterator[Shop]:
+    (folder := tmp_path / "project").mkdir()
+    (folder / "shop.yaml").write_text(RECIPE)
+    cluster = Cluster(tmp_path / "home").start()
+    try:
+        settings = cluster.settings
+        with (
+            cluster.control() as control,
+            Flow("shop", state=settings.state, broker=settings.broker) as flow,
+        ):
+            yield Shop(cluster, control.for_user("cli"), flow, folder)
+    finally:
+        cluster.stop()
+
+
+def test_runs_stay_on_their_side_until_the_rollout_ends(shop: Shop) -> None:
+    control = shop.control
+    shop.release("a", 0)
+    rollout = shop.release("b", 40)
+    shop.await_division(rollout)
+    os.kill(shop.cluster.workers(control)[0].pid, signal.SIGKILL)
+    shop.send(40)
+    assert set(shop.ended(40)) == {"a a", "b b"}
+    canaries.promote(control, rollout, "")
+
+    # A canary that hangs in its first call keeps its runs, and holds back no others.
+    needed = shop.folder.with_name("needed")
+    rollout = shop.release("c", 25, needed=str(needed))
+    shop.await_division(rollout)
+    pids = {worker.pid for worker in shop.cluster.workers(control)}
+    shop.send(100)
+    assert set(shop.ended(45)) == {"b b"}
+    canaries.withdraw(control, rollout, "")
+    assert set(shop.ended(99)) == {"b b"}
+    needed.touch()
+    assert shop.ended(100).total() == 100
+    assert {worker.pid for worker in shop.cluster.workers(control)} == pids
+
+    rollout = shop.release("d", 50, top="raise RuntimeError('no licence')")
+    found = control.store.rollouts
+    until(lambda: "no licence" in found.observe(rollout) + found.latest()[0].reason, "it fails")
+    shop.send(20)
+    assert shop.ended(20) == {"b b": 20}
