@@ -24,6 +24,7 @@ from agentd.worker.call.joins import arrival, is_join
 from agentd.worker.call.partitions import held_call_of
 from agentd.worker.call.routing import EXPIRED, MAX_HOPS, CallEnd
 from agentd.worker.call.tags import arriving_tags
+from agentd.worker.intake.canary_line import CanaryLine
 from agentd.worker.intake.cancellations import CANCELLED, Cancellations
 from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
@@ -45,6 +46,7 @@ _CYCLE = Failure(type="cycle", message=f"it passed more than {MAX_HOPS} plugs")
 _TAKEN_FOR = current().claim_lease / 2
 _tags = attrgetter("message.tags")
 _SOON, _FETCHED_AHEAD = 1e-6, 8
+_rank = attrgetter("route.rank")
 # To look up a member takes as long as a call of a function.
 _RECEIVED, _WAITING, _READY = CallState.RECEIVED, CallState.WAITING, CallState.READY
 
@@ -304,6 +306,7 @@ class Admission:
         """In the order in which they start."""
         self.held: dict[str, list[ActiveCall]] = {}
         """The calls that wait for the rate of their socket, by its name."""
+        self.canary: CanaryLine | None = None
         self.assignment: Assignment | None = None
         self.has_partitions = False
         self.tasks: tuple[Task, ...] = ()
@@ -334,6 +337,11 @@ class Admission:
         }
         return before != (self.rate, self.socket_rates) or had_partitions != self.has_partitions
 
+    def set_canary(self, line: CanaryLine | None) -> None:
+        """Begin or end a rollout; the calls that waited for the former canary go first."""
+        former, self.canary = self.canary, line
+        self.put_back(former.waiting if former else ())
+
     def admit(self, calls: Collection[ActiveCall], now: float) -> Decisions:
         """Add calls that are new or return from the database, and start as many waiting ones as possible."""
         self.now, decisions = now, Decisions(tags=self._unrecorded_tags(calls))
@@ -348,14 +356,24 @@ class Admission:
             else:
                 call.move(_WAITING)
                 self.waiting.append(call)
-        if self.held:
-            for socket in [name for name in self.held if not self._socket_delay(name, now)]:
-                self.put_back(self.held.pop(socket))
+        if self.held or self.backlogs.is_used or self.canary:
+            self._arrange(calls, decisions)
+        self._start_waiting(self.waiting, self.executors, decisions)
+        return decisions
+
+    def _arrange(self, calls: Collection[ActiveCall], decisions: Decisions) -> None:
+        """Order the waiting calls after these have arrived, and start those of the canary."""
+        for socket in [name for name in self.held if not self._socket_delay(name, self.now)]:
+            self.put_back(self.held.pop(socket))
+        if line := self.canary:
+            self.waiting = line.take_from(self.waiting, calls)
         if self.backlogs.is_used:
             self.backlogs.note(calls)
-            self.waiting = deque(sorted(self.waiting, key=attrgetter("route.rank")))
-        self._start_waiting(decisions)
-        return decisions
+            self.waiting = deque(sorted(self.waiting, key=_rank))
+            if line:
+                line.waiting = deque(sorted(line.waiting, key=_rank))
+        if line and line.waiting and line.executors.has_loaded():
+            self._start_waiting(line.waiting, line.executors, decisions)
 
     def _unrecorded_tags(self, calls: Collection[ActiveCall]) -> list[TagRow]:
         rows = []
@@ -377,8 +395,10 @@ class Admission:
             call.move(_WAITING)
             self.waiting.append(call)
 
-    def _start_waiting(self, decisions: Decisions) -> None:
-        waiting, take, rate = self.waiting, self.executors.take, self.rate
+    def _start_waiting(
+        self, waiting: deque[ActiveCall], executors: Executors, decisions: Decisions
+    ) -> None:
+        take, rate = executors.take, self.rate
         while waiting:
             call, decision = waiting[0], None
             for rule in START_RULES:
@@ -391,7 +411,7 @@ class Admission:
                 has_left = take(call)
             if not has_left:
                 if decision is not None:
-                    self._include_next(decision, decisions)
+                    self._include_next(waiting, decision, decisions)
                 return
             waiting.popleft()
             if self.socket_rates and self._holds(call, decision):
@@ -399,13 +419,15 @@ class Admission:
             if rate.per_second:
                 rate.take()
 
-    def _include_next(self, decision: Decision, decisions: Decisions) -> None:
+    def _include_next(
+        self, waiting: deque[ActiveCall], decision: Decision, decisions: Decisions
+    ) -> None:
         """Apply what the first call waits for to those behind it, where one at a time would be slow."""
         mine = self.assignment
         if decision is Action.FETCH:
-            decisions.fetches += islice(self.waiting, _FETCHED_AHEAD)
+            decisions.fetches += islice(waiting, _FETCHED_AHEAD)
         elif decision is Action.COUNT_START and mine and mine.processor.spec.calls_per_executor > 1:
-            for call in islice(self.waiting, 1, mine.deployment.concurrency):
+            for call in islice(waiting, 1, mine.deployment.concurrency):
                 if call.suspect and call.state is _WAITING:
                     call.suspect = False
                     decisions.starts.append(call)
@@ -429,7 +451,8 @@ class Admission:
     def next_start(self, now: float) -> float:
         """Return the seconds until a rate lets a waiting call start; 0 if no call waits for a rate."""
         delays = [max(_SOON, self._socket_delay(socket, now)) for socket in self.held]
-        if self.waiting and (delay := self.delay(now)):
+        is_waiting = self.waiting or (self.canary and self.canary.waiting)
+        if is_waiting and (delay := self.delay(now)):
             delays.append(delay)
         return min(delays, default=0.0)
 
@@ -439,29 +462,35 @@ class Admission:
 
     def put_back(self, calls: Sequence[ActiveCall]) -> None:
         """Let calls that an executor did not start go first."""
-        self.waiting.extendleft(reversed(calls))
+        line = self.canary
+        for call in reversed(calls):
+            (line.waiting if line and line.gets(call) else self.waiting).appendleft(call)
 
-    def withdraw(self) -> list[ActiveCall]:
-        """Remove and return all waiting calls."""
-        calls = [*chain.from_iterable(self.held.values()), *self.waiting]
+    def withdraw(self, *, keeps_canary: bool = False) -> list[ActiveCall]:
+        """Remove and return all waiting calls; with `keeps_canary`, not the recent ones in its line."""
+        aside = self.canary.withdraw(self.now, only_overdue=keeps_canary) if self.canary else []
+        calls = [*chain.from_iterable(self.held.values()), *aside, *self.waiting]
         self.held.clear()
         self.waiting.clear()
         return calls
 
     def withdraw_cancelled(self) -> Decisions:
         """End the waiting calls that were cancelled, without waiting for their turn."""
-        decisions = Decisions()
+        decisions, kept = Decisions(), []
         for call in self.withdraw():
             if (decision := end_cancelled(call, self)) is None:
-                self.waiting.append(call)
+                kept.append(call)
             else:
                 decisions.add(call, decision)
+        self.put_back(kept)
         return decisions
 
     def arguments(self, call: ActiveCall) -> tuple[Argument, ...]:
         """Return the parameters of the function that a call is for."""
         name = call.route.socket.spec.task
-        return next((task.arguments for task in self.tasks if task.name == name), ())
+        line = self.canary
+        tasks = line.tasks if line and line.tasks and line.gets(call) else self.tasks
+        return next((task.arguments for task in tasks if task.name == name), ())
 
     def fail(self, failure: Failure) -> CallEnd:
         """Return the outcome of a call that fails before its start."""
