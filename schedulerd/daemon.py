@@ -25,7 +25,7 @@ from schedulerd.election.leader_sign import LeaderSign
 from schedulerd.fleet.autoscale import Autoscaler
 from schedulerd.fleet.planner import Planner, PlannerRun
 from schedulerd.flow_cache import FlowCache
-from schedulerd.monitoring import channel_trials
+from schedulerd.monitoring import channel_trials, rollouts
 from schedulerd.monitoring.alerts import AlertMonitor
 from schedulerd.monitoring.event_adaptors import Adaptors
 from schedulerd.monitoring.retention import CautiousClock, ValueCollector, retire
@@ -115,6 +115,7 @@ class Daemon:
             self._timer.alarm(self._declare_queues, thread=QUEUES),
             self._timer.alarm(self._fire_timers, thread=TIMERS),
             self._timer.alarm(self._try_channels, thread="channels"),
+            self._timer.alarm(self._judge_rollouts, thread="rollouts"),
         )
         """Threads to wake when the desired state changes."""
         self._requests = self._timer.alarm(self._answer_requests, thread=REQUESTS)
@@ -313,6 +314,19 @@ class Daemon:
         """Declare queues; return the seconds until the next check."""
         tasks = self._act(QUEUES, lambda leader: leader.queues.run())
         return tasks.queues.rest() if tasks else RETRY_DELAY
+
+    def _judge_rollouts(self) -> float:
+        """Look at the canaries; return the seconds until the next look. A new rollout wakes this thread."""
+        pause = RETRY_DELAY
+
+        def judge(leader: LeaderTasks) -> int:
+            nonlocal pause
+            count = 0 if self._observe else rollouts.judge_all(self._control, leader.term)
+            pause = rollouts.INTERVAL if count else NEVER
+            return count
+
+        self._act("rollouts", judge)
+        return pause
 
     def _answer_requests(self) -> float:
         """Accept requests for messages; return the seconds until the next check."""

@@ -18,8 +18,10 @@ OPEN = """
     host install; host upgrade; host status; host remove; host passwd
     resident settle; resident look; resident leave; resident passwd
     service install; service uninstall; service status; user rm
+    rollout status; rollout promote; rollout abort
 """
-"""Commands that need no right at the servers, never end, or are other names of tested ones."""
+"""Commands that need no right at the servers, never end, are other names of tested ones, or need a canary
+(`test_state_rollouts.py` checks their rights)."""
 READ = """
     status; ls processors; show processor price; top; graph; tree; why price; events; history; trace {call}
     result {call}; export; plan -; diff -; whoami; versions shop; logs -n shop

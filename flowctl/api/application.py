@@ -25,6 +25,7 @@ from flowctl.api.fixed_operations import Schema
 from flowctl.api.metrics import MetricsHandler
 from flowctl.api.problems import problem, response_of
 from flowctl.api.reading import ReadHandlers
+from flowctl.api.rollouts import rollout_routes
 from flowctl.api.streams import Streams
 from flowctl.api.webhooks import WebhookHandler
 from flowctl.client.session import ClientSession
@@ -80,6 +81,7 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
         Route("/v1/calls/{name}", call, methods=["GET", "DELETE"]),
         Route("/v1/approvals/{name}/approve", approvals.decide, methods=["POST"]),
         Route("/v1/approvals/{name}/reject", approvals.decide, methods=["POST"]),
+        *rollout_routes(session),
         Route("/v1/logs", reading.logs),
         Route(_STREAM, streams.events),
         Route("/v1/queues/{name}/messages", reading.messages),

@@ -27,6 +27,7 @@ def fixed_operations() -> dict[str, Schema]:
         **_of_webhooks(),
         **_of_calls(),
         **_of_approvals(),
+        **_of_rollouts(),
         **_of_streams(),
         **_of_objects(),
     }
@@ -84,10 +85,24 @@ def _of_calls() -> dict[str, Schema]:
     }
 
 
-def _of_approvals() -> dict[str, Schema]:
+def _comment_body() -> Schema:
     comment = {"comment": _TEXT | {"maxLength": MAX_COMMENT}}
     schema = {"type": "object", "properties": comment, "additionalProperties": False}
-    body = {"requestBody": {"content": {"application/json": {"schema": schema}}}}
+    return {"requestBody": {"content": {"application/json": {"schema": schema}}}}
+
+
+def _of_rollouts() -> dict[str, Schema]:
+    responses = {"200": _json("The rollout"), "409": problem("It has ended the other way")}
+    return {
+        f"/v1/rollouts/{{name}}/{verb}": {
+            "parameters": [_path("name", "A network, or its rollout such as shop@8")],
+            "post": _read_operation(f"{verb}_rollout", summary, responses) | _comment_body(),
+        }
+        for verb, summary in (("promote", "Promote a canary"), ("abort", "Withdraw a canary"))
+    }
+
+
+def _of_approvals() -> dict[str, Schema]:
     responses = {
         "204": {"description": "The decision is recorded"},
         "409": problem("The call waits for no decision"),
@@ -96,7 +111,7 @@ def _of_approvals() -> dict[str, Schema]:
         f"/v1/approvals/{{id}}/{verb}": {
             "parameters": [_path("id", "ID of a call that waits for a decision", _ID)],
             "post": _read_operation(f"{verb}_call", f"{verb.capitalize()} a call", responses)
-            | body,
+            | _comment_body(),
         }
         for verb in ("approve", "reject")
     }

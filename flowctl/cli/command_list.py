@@ -28,6 +28,7 @@ COMMANDS = {
         ("down", "cluster:down_app", "Stop the daemons started by `flowctl up`."),
         ("plan", "recipe:plan_app", "Show what applying a recipe would change."),
         ("apply", "recipe:apply_app", "Make networks match their recipes."),
+        ("rollout", "rollout", "Show, promote or abort the canary of a network."),
         ("versions", "versions:versions_app", "List the versions of a network or processor."),
         ("restore", "versions:restore_app", "Make an earlier version current again."),
         ("diff", "recipe:diff_app", "Compare two versions of a network."),

@@ -6,12 +6,13 @@ import logging
 from collections.abc import Iterable, Mapping
 from os import PathLike
 from types import MappingProxyType, TracebackType
-from typing import Self
+from typing import Literal, Self
 
 from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.local import LocalRun, read, read_one, run_local
 from flowctl.client.patterns import Pattern
+from flowctl.client.rollouts import RolloutHandle
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
 from flowctl.clock import within
@@ -22,7 +23,7 @@ from flowctl.model.networks.flow import NetworkSpec
 from flowctl.portable.app import App
 from flowctl.services.calls import canvases
 from flowctl.services.cluster import processors
-from flowctl.services.networks import applying, sockets
+from flowctl.services.networks import applying, rollouts, sockets
 from flowctl.services.networks.recipes import Recipe
 
 
@@ -143,6 +144,8 @@ class Flow:
         wait: bool = False,
         timeout: Duration = 0.0,
         comment: str = "",
+        canary: str | Literal[0] = "",
+        decide_within: Duration = 0.0,
     ) -> bool:
         """Apply recipes, and return whether anything changed.
 
@@ -151,10 +154,15 @@ class Flow:
         with `django.tasks`, in the working directory. With `wait` it returns when all processors are ready. `flowctl versions`
         shows the `comment`. Warnings go to the logger `flowctl`.
 
+        With a `canary` such as `"10%"`, new code gets that share of the runs until its verdict, for which `wait`
+        waits; `0` overrides the `canary` of the recipe. After `decide_within` (default 15 minutes) it is undecided.
+
         Raises:
             RecipeError: the recipe is invalid. Nothing was changed.
             InvalidInput: the recipe is for another network than this flow.
             Conflict: another user changed the network at the same time.
+            Withdrawn: with `wait`, the canary was withdrawn.
+            Undecided: with `wait`, the canary got no verdict in time.
             TimedOut: with `wait`, the processors were not ready in time.
             Refused: the code does not exist or, with `wait`, a processor cannot start; the message has the reason.
         """
@@ -171,11 +179,22 @@ class Flow:
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
             plans = applying.plan(control, found)
+            plans = rollouts.with_canaries(
+                control, plans, str(canary), timeout_seconds(decide_within)
+            )
             for planned in plans:
                 _warn(planned.warnings)
             return applying.carry_out(
                 control, plans, wait=wait, timeout=timeout, on_applied=self._on_applied
             )
+
+    def rollout(self, name: str = "") -> RolloutHandle:
+        """Return the active or latest rollout of a canary, or one by its name: `flow.rollout("shop@8")`.
+
+        Raises:
+            NotFound: there is none.
+        """
+        return RolloutHandle(self._session, name)
 
     def _on_applied(self, applied: applying.Applied) -> None:
         self._session.forget()

@@ -143,6 +143,7 @@ OTHER = {
     "ui", "demo", "dev", "edit", "task edit",  # need a terminal
     "approve", "reject",  # need a waiting call
     "alerts test",  # needs a channel
+    "rollout status", "rollout promote", "rollout abort",  # need a canary
     "serve", "backup", "recover", "db dump", "db load", "token rm",
     "graph", "help", "completion", "config path", "task code", "update task", "db json", "export",
     "events", "listen",  # have no end

@@ -21,7 +21,7 @@ from flowctl.errors import InvalidInput
 from flowctl.recipe.syntax.times import seconds
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
 from flowctl.services.control import Control
-from flowctl.services.networks import applying, recipes, versions
+from flowctl.services.networks import applying, recipes, rollouts, versions
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import the_network
 
@@ -40,6 +40,23 @@ Place = Annotated[
 FileOption = Annotated[str, typer.Option("-f", "--file", help="Same as the argument.")]
 Comment = Annotated[
     str, typer.Option("-m", "--comment", help="Reason for the change, kept with the version.")
+]
+Share = Annotated[
+    str,
+    typer.Option(
+        "--canary",
+        metavar="SHARE",
+        help="Run new code beside the old for this share of the runs, such as 10%; 0 for all runs "
+        "at once (default: `canary` of the recipe).",
+    ),
+]
+Within = Annotated[
+    str,
+    typer.Option(
+        "--decide-within",
+        metavar="TIME",
+        help="Time after which a canary without a verdict is undecided (default: 15m).",
+    ),
 ]
 ExitCode = Annotated[
     bool,
@@ -128,7 +145,10 @@ def diff(
 
 @apply_app.command(
     name="apply",
-    epilog="flowctl apply recipe.yaml --wait\nflowctl apply --celery proj.celery:app",
+    epilog=(
+        "flowctl apply recipe.yaml --wait\nflowctl apply recipe.yaml --canary 10% --wait\n"
+        "flowctl apply --celery proj.celery:app"
+    ),
 )
 def apply(
     ctx: typer.Context,
@@ -140,6 +160,8 @@ def apply(
         str, typer.Option("--plan", help="Apply a plan saved with `flowctl plan --out`.")
     ] = "",
     comment: Comment = "",
+    canary: Share = "",
+    decide_within: Within = "",
     yes: Yes = False,
     wait: Wait = False,
     timeout: Timeout = "",
@@ -148,6 +170,9 @@ def apply(
 
     Objects that a recipe no longer contains are removed. On a terminal, the changes are shown and
     confirmed first. Each change makes a new version: `flowctl versions` lists them.
+
+    The scheduler promotes or withdraws a canary by its failures and durations. --wait then ends with
+    the verdict: exit code 0 if it is promoted, 11 if withdrawn, 12 if undecided.
     """
     session = session_of(ctx)
     limit = seconds(timeout)
@@ -156,6 +181,7 @@ def apply(
     found = [] if plan_file else _read(session, place, file, celery, django)
     with session.control() as control:
         plans = _saved_plans(control, plan_file) if plan_file else applying.plan(control, found)
+        plans = rollouts.with_canaries(control, plans, canary, seconds(decide_within))
         confirm(session, control, plans, "Apply?", yes=yes)
         carry_out(session, control.with_comment(comment), plans, wait=wait, limit=limit)
 

@@ -23,6 +23,10 @@ METRICS: dict[str, dict[str, str]] = {
         "disk": "percent",
         "silent": "seconds without a heartbeat, once the agent is suspect",
     },
+    "rollout": {
+        "undecided": "seconds for which its canary has been undecided",
+        "withdrawn": "seconds since the scheduler withdrew its canary, for 15 minutes",
+    },
     "schedule": {"late": "seconds since it should have fired"},
     "broker": {"blocked": "seconds for which it has accepted no messages"},
     "adaptor": {"failing": "seconds for which it has taken no events"},

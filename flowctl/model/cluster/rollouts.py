@@ -6,12 +6,13 @@ beside it until the rollout ends.
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import StrEnum
 
 from msgspec import Struct, structs
 
 from flowctl.model.networks.flow import Processor, ProcessorSpec
+from flowctl.model.networks.limits import DECIDE_WITHIN as DECIDE_WITHIN
 
 CODE_FIELDS = (
     "source", "requirements", "env", "env_file", "python", "memory", "container", "typed",
@@ -19,8 +20,6 @@ CODE_FIELDS = (
 """The fields of a processor in which the two sides can differ."""
 CANARY_LEVEL = 3
 """The `AGENT_LEVEL` from which agents run two sides."""
-DECIDE_WITHIN = 900.0
-"""Default seconds after which a rollout without a verdict is undecided."""
 SCHEDULER = "scheduler"
 """The author and the interface of a verdict in the change log; locks do not stop it."""
 
@@ -64,6 +63,16 @@ class Rollout(Struct, frozen=True, kw_only=True):
     ended_at: datetime | None = None
     evidence: str = ""
     """What the scheduler has counted, as JSON."""
+
+    @property
+    def name(self) -> str:
+        """Its name in commands, which is that of its new version: `shop@8`."""
+        return f"{self.network}@{self.version}"
+
+    @property
+    def deadline(self) -> datetime:
+        """When it is undecided if there is no verdict."""
+        return (self.serving_at or self.started_at) + timedelta(seconds=self.within)
 
     @property
     def is_active(self) -> bool:

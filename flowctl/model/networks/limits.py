@@ -12,6 +12,9 @@ from msgspec import Struct
 
 from flowctl.model.declarations import CommandOption, RecipeKey
 
+DECIDE_WITHIN = 900.0
+"""Default seconds after which a rollout without a verdict is undecided."""
+
 
 class Retry(Struct, frozen=True, kw_only=True):
     """Retries of failed calls."""
@@ -69,7 +72,7 @@ class Canary(Struct, frozen=True, kw_only=True):
     """In percent."""
     within: Annotated[
         float, RecipeKey("Time after which a rollout without a verdict is undecided.", "span")
-    ] = 900.0
+    ] = DECIDE_WITHIN
 
 
 class Batch(Struct, frozen=True, kw_only=True):

@@ -15,9 +15,10 @@ from msgspec.structs import replace
 
 from flowctl.clock import within
 from flowctl.errors import Denied
-from flowctl.model.cluster.rollouts import Rollout
+from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.flow import NetworkSpec, PlugSpec, ProcessorSpec
 from flowctl.model.networks.webhooks import PATH
+from flowctl.planning import rollout_reports
 from flowctl.recipe.changes.change_text import summary
 from flowctl.recipe.changes.diff import Changes, with_edited
 from flowctl.services import change_log
@@ -30,6 +31,7 @@ from flowctl.services.networks import (
     outdated_copies,
     recipes,
     renamed_queues,
+    rollouts,
 )
 from flowctl.services.networks.recipes import Plan, Recipe
 from flowctl.services.sources.env_files import SHELL
@@ -122,9 +124,10 @@ def carry_out(
     """Apply plans, each in one transaction, and return whether anything changed.
 
     `action` is their name in the change log. With `wait`, it returns when the networks are in their desired
-    state. For errors, see `recipes.apply` and `health.await_network`.
+    state, and their canaries are promoted. For errors, see `recipes.apply`, `rollouts.require_promotion` and
+    `health.await_network`.
     """
-    is_changed = False
+    is_changed, begun = False, list[Rollout]()
     with within(timeout or None):
         since = health.before(control) if wait else health.NOTHING_BEFORE
         for planned in by_dependency(plans):
@@ -132,11 +135,24 @@ def carry_out(
             applied = (apply if has_changes else _refresh)(control, planned, action)
             on_applied(applied)
             is_changed |= applied.is_changed
+            if wait:  # also one that an interrupted command has begun
+                network = planned.changes.network
+                begun += (
+                    [applied.rollout] if applied.rollout else control.store.rollouts.active(network)
+                )
+
+        def report(sentence: str) -> None:
+            on_progress(f"waiting: {sentence}")
+
+        verdicts = [rollouts.await_verdict(control, rollout, timeout, report) for rollout in begun]
+        for rollout in verdicts:
+            if rollout.state is RolloutState.PROMOTED:
+                on_progress(rollout_reports.sentence(rollout))
+        rollouts.require_promotion(verdicts)
         for planned in plans if wait else ():
             reached = health.await_network(
-                control, planned.changes.network, since=since, timeout=timeout,
-                on_change=lambda sentence: on_progress(f"waiting: {sentence}"),
-            )  # fmt: skip
+                control, planned.changes.network, since=since, timeout=timeout, on_change=report
+            )
             on_progress(reached)
     return is_changed
 
@@ -195,6 +211,8 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
 
         for secret in secret_values.missing_secrets(control, planned.changes.network):
             yield f"secret {secret} has no value: flowctl secret set {secret}"
+    if not planned.canary and (names := sorted(canaries.defaults(planned))):
+        yield f"the new code of {first_of(names)} gets all runs at once, without its canary"
     yield from _webhook_addresses(control, planned.recipe.spec)
     for change in planned.changes.changes:
         files = [file for file in change.edited if file != SHELL]

@@ -17,6 +17,7 @@ from flowctl.model.cluster.rollouts import (
     RolloutState,
 )
 from flowctl.model.networks.flow import ProcessorSpec
+from flowctl.model.networks.limits import Canary
 from flowctl.model.states import ProcessorStatus
 from flowctl.recipe.changes import canary_changes
 from flowctl.services import change_log, waiting
@@ -66,6 +67,14 @@ def with_canary(
         canary=PlannedRollout(processors=chosen, share=share, within=within),
         warnings=(*planned.warnings, *warnings),
     )
+
+
+def defaults(planned: Plan) -> dict[str, Canary]:
+    """Return the `canary` of each processor that has this key and gets new code."""
+    specs = (change.after for change in canary_changes.new_code(planned.changes))
+    return {
+        spec.name: spec.canary for spec in specs if isinstance(spec, ProcessorSpec) and spec.canary
+    }
 
 
 def _without_code(planned: Plan, others: list[str]) -> Plan:
