@@ -15,18 +15,21 @@ from flowctl.api import inputs
 from flowctl.api.access import Limits, body_of, call_id_of, check, check_socket, token_of
 from flowctl.api.documents import json_response
 from flowctl.api.problems import RejectedInput, response_of, result_address
+from flowctl.api.reading import scope_control
 from flowctl.api.streams import END, EVENT_STREAM, Streams, start_of
 from flowctl.client.session import ClientSession
 from flowctl.clock import within
 from flowctl.errors import InvalidInput, NotFound, TimedOut, Unavailable
-from flowctl.model.calls.call_queries import CancelledCall
+from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.messages import Payload, SendOptions
+from flowctl.model.calls.tags import selector
 from flowctl.model.calls.values import NULL
 from flowctl.model.cluster.access import Right, Role, Token
 from flowctl.model.ids import CallId
 from flowctl.model.networks.flow import Socket
 from flowctl.portable.references import MARK
+from flowctl.render.basics.table import VERSION, builtin
 from flowctl.services.calls import calls, cancellations, http_bodies, queued
 from flowctl.services.calls.missing_calls import MissingCall
 from flowctl.services.calls.replies import PendingCall
@@ -218,6 +221,23 @@ class CallHandlers:
 
         gone = await asyncio.to_thread(act)
         return _accepted_response(call_id) if gone.unconfirmed else Response(status_code=204)
+
+    async def cancel_runs(self, request: Request) -> Response:
+        """Cancel the runs with the tags of the query that have not ended, and return what each contained."""
+
+        def act() -> list[Cancelled]:
+            token, given = token_of(self._session, request), request.query_params
+            check(token, Right.SEND, next(iter(token.networks), ""))
+            control = scope_control(self._session.control, token, given.get("network", ""))
+            return cancellations.cancel_tagged(
+                control.for_user("api"), selector(given.getlist("tag"))
+            )
+
+        gone = await asyncio.to_thread(act)
+        status = 202 if any(run.unconfirmed for run in gone) else 200
+        return json_response(
+            {"version": VERSION, "kind": "cancelled runs", "items": builtin(gone)}, status=status
+        )
 
 
 def _options(request: Request, token: Token) -> SendOptions:

@@ -32,5 +32,7 @@ def check(control: Control, kind: str, which: Selection) -> None:
     with suppress(InvalidInput):  # several networks have one of this name
         if which.processor:
             processors.find(control, which.processor)
+        if len(which.calls.ran_by) == 1:
+            processors.find(control, "/".join(which.calls.ran_by[0]))
         if which.calls.socket:
             sockets.find(control, which.calls.socket)

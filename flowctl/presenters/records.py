@@ -58,8 +58,15 @@ def _call(control: Control, name: str) -> Sheet:
 
 
 def _runs(control: Control, which: Selection) -> Table:
-    found = call_pages.runs(control, scope(control, which.network), far=_FAR)
+    found = call_pages.runs(
+        control, scope(control, which.network), far=_FAR, having=_of_runs(which)
+    )
     return traffic_views.runs(islice(found, which.rows), control.clock.now())
+
+
+def _of_runs(which: Selection) -> CallFilter:
+    """Return the filters of calls that also apply to runs."""
+    return CallFilter(tags=which.calls.tags, version=which.calls.version, ran_by=which.calls.ran_by)
 
 
 def _run(control: Control, name: str) -> Sheet:
@@ -102,7 +109,7 @@ def _all_calls(control: Control, which: Selection) -> Iterator[Table]:
 
 
 def _all_runs(control: Control, which: Selection) -> Iterator[Table]:
-    found = call_pages.runs(control, scope(control, which.network))
+    found = call_pages.runs(control, scope(control, which.network), having=_of_runs(which))
     some = iter(lambda: list(islice(found, ROWS)), [])
     return tables(some, lambda rows: traffic_views.runs(rows, control.clock.now()))
 

@@ -8,11 +8,12 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
+from functools import partial
 
 from flowctl.broker.base import Depth
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.calls.call_totals import OUTCOMES
-from flowctl.model.cluster.charts import Traffic, bucket_of
+from flowctl.model.cluster.charts import BY_VERSION, Traffic, bucket_of
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
@@ -31,14 +32,14 @@ class TrafficMeter:
         """Calls that ended earlier belong to the time without a leader."""
         self._at: datetime | None = None
         self._held: dict[str, int] = {}
-        self._inputs: dict[tuple[str, str, str], Traffic] = defaultdict(Traffic)
-        """By network, socket and plug."""
+        self._inputs: dict[tuple[str, str, str, int], Traffic] = defaultdict(Traffic)
+        """By network, socket and plug, and by the version that ran the calls."""
 
     def count(self, network: str, attempts: Iterable[Attempt]) -> None:
         """Add the calls of a commit that have ended."""
         for attempt in attempts:
             if attempt.status in OUTCOMES and attempt.finished >= self._first:
-                traffic = self._inputs[network, attempt.socket, attempt.plug]
+                traffic = self._inputs[network, attempt.socket, attempt.plug, attempt.version]
                 traffic.taken += 1
                 traffic.failed += attempt.status == CallStatus.FAILED
                 traffic.bytes_in += attempt.input_size
@@ -59,8 +60,13 @@ class TrafficMeter:
         before, self._held = self._held, held
         if since is None or (seconds := (now - since).total_seconds()) <= 0:
             return []
-        found: dict[tuple[str, str], Traffic] = defaultdict(lambda: Traffic(round(seconds, 3)))
+        empty = partial(Traffic, round(seconds, 3))
+        found: dict[tuple[str, str], Traffic] = defaultdict(empty)
         grown = [(name, Traffic(growth=held[name] - before[name])) for name in held.keys() & before]
+        versions: dict[tuple[str, int], Traffic] = defaultdict(empty)
+        for (network, socket, _, version), traffic in self._inputs.items():
+            if version:
+                versions[f"{network}/{socket.partition('.')[0]}", version].add(traffic)
         for queue, traffic in [*self._of_queues(since, now, model), *grown]:
             if traffic.taken or traffic.growth:
                 found["queue", queue].add(traffic)
@@ -68,6 +74,9 @@ class TrafficMeter:
         return [
             Sample(at=now, kind=kind, object=name, metric="traffic", value=traffic.taken, traffic=traffic)
             for (kind, name), traffic in found.items()
+        ] + [
+            Sample(at=now, kind="processor", object=name, metric=BY_VERSION, value=version, traffic=traffic)
+            for (name, version), traffic in versions.items()
         ]  # fmt: skip
 
     def _of_queues(
@@ -77,7 +86,7 @@ class TrafficMeter:
         if any(plug.spec.argument or plug.spec.gather for plug in model.plugs):
             calls = self._control.store.traffic.calls
             for network, socket, plug, number in calls.count_joined(since - _COMMIT, now - _COMMIT):
-                self._inputs[network, socket, plug].taken += number
+                self._inputs[network, socket, plug, 0].taken += number
         inputs, self._inputs = self._inputs, defaultdict(Traffic)
         if not inputs:
             return []
@@ -85,7 +94,7 @@ class TrafficMeter:
         sockets = {(socket.network, socket.name): socket.queue for socket in model.sockets}
         return [
             (queue, traffic)
-            for (network, socket, plug), traffic in inputs.items()
+            for (network, socket, plug, _), traffic in inputs.items()
             # Plugs of other networks, which are unknown here, send to the queue of the socket.
             if (queue := plugs.get((network, plug)) or sockets.get((network, socket)))
         ]

@@ -108,7 +108,7 @@ def _launch(
     )
     call = routing.waiting_record(route, message, received_at=received_at)
     return Finished(
-        call=structs.replace(call, started_at=outcome.started_at),
+        call=structs.replace(call, started_at=outcome.started_at, version=outcome.version),
         launch=Launch(canvas=canvas, input=outcome.result),
     )
 

@@ -1,4 +1,4 @@
-"""`call`, `send`, `result` and `trace`: make calls and read them."""
+"""`call`, `send` and `result`: make calls and read them."""
 
 from __future__ import annotations
 
@@ -19,8 +19,6 @@ from flowctl.cli.frame.output import (
     item_writer,
     print_message,
     show_items,
-    show_lines,
-    show_object,
     show_rows,
 )
 from flowctl.cli.frame.parameters import SocketName, Timeout
@@ -37,20 +35,16 @@ from flowctl.model.calls.values import NULL
 from flowctl.model.ids import CallId, new_id
 from flowctl.model.networks.flow import Socket
 from flowctl.recipe.syntax.times import seconds
-from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import body_value
-from flowctl.render.calls.traces import trace_document, trace_text
-from flowctl.services.calls import balancing, calls, canvases, queued, replays, streams
+from flowctl.services.calls import balancing, calls, canvases, queued, streams
 from flowctl.services.calls.replies import PendingCall, Requester
 from flowctl.services.calls.results import RecordedCall, recorded_outcome
 from flowctl.services.calls.stalled_calls import StallWatch
 from flowctl.services.control import Control
-from flowctl.services.monitoring import waits
 
 call_app = command_app()
 send_app = command_app()
 result_app = command_app()
-trace_app = command_app()
 
 Data = Annotated[
     str | None,
@@ -372,31 +366,3 @@ def result(
             failed = sum(results.print(control, answer_of(call_id)) for call_id in ids)
         if failed:
             raise typer.Exit(exit_codes.FAILED)
-
-
-@trace_app.command(name="trace", epilog="flowctl trace 3f9a1c")
-def trace(
-    ctx: typer.Context,
-    name: Annotated[
-        str,
-        typer.Argument(
-            metavar="RUN|CALL", help="ID of a run or call.", autocompletion=complete_call
-        ),
-    ],
-    ascii_only: Annotated[bool, typer.Option("--ascii", help="Use only ASCII characters.")] = False,
-) -> None:
-    """Show the calls of a run as a tree, with timings; each call is below its sender."""
-    session = session_of(ctx)
-    with session.control() as control:
-        found = queued.run(control, name.removeprefix("run/").removeprefix("call/"))
-        again, values = replays.of_run(control, found), queued.large_results(control, found)
-        reasons = waits.explain(control, found)
-    if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit(trace_text(found, ascii_only=ascii_only, again=again, results=values, waits=reasons))
-    elif session.flags.output is OutputFormat.JSONL:
-        show_lines(map(builtin, found), session.flags)
-    elif session.flags.output is OutputFormat.CSV:
-        show_rows(trace_document(found, waits=reasons)["calls"], session.flags)
-    else:
-        names = (f"call/{call.id}" for call in found)
-        show_object("trace", trace_document(found, again, reasons), session.flags, names)

@@ -10,9 +10,11 @@ from flowctl.cli.frame.batch import for_each
 from flowctl.cli.frame.completion import complete_call
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import show_done
+from flowctl.cli.frame.parameters import Tagged, Yes
 from flowctl.cli.frame.session import Session, session_of
-from flowctl.errors import FlowError, Unavailable
+from flowctl.errors import FlowError, InvalidInput, Unavailable
 from flowctl.model.calls.call_queries import Cancelled, Unconfirmed
+from flowctl.model.calls.tags import selector
 from flowctl.model.ids import CallId
 from flowctl.render.basics.table import builtin
 from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
@@ -22,25 +24,38 @@ from flowctl.services.control import Control
 app = command_app()
 
 
-@app.command(name="cancel", epilog=("flowctl cancel 3f9a1c\nflowctl cancel 3f9a1c --run"))
+@app.command(
+    name="cancel",
+    epilog=("flowctl cancel 3f9a1c\nflowctl cancel 3f9a1c --run\nflowctl cancel --tag order=4711"),
+)
 def cancel(
     ctx: typer.Context,
     names: Annotated[
-        list[str], typer.Argument(metavar="CALL...", help="Call IDs.", autocompletion=complete_call)
-    ],
+        list[str] | None,
+        typer.Argument(metavar="[CALL]...", help="Call IDs.", autocompletion=complete_call),
+    ] = None,
     whole: Annotated[
         bool,
         typer.Option(
             "--run", help="Cancel the whole runs of the calls, including queued messages."
         ),
     ] = False,
+    tag: Tagged = None,
+    yes: Yes = False,
 ) -> None:
     """Cancel queued or running calls.
 
     Cancelled calls are not retried, and go neither to error plugs (`!>`) nor to dead letters.
+    With --tag, the whole runs that have not ended are cancelled; several only after a confirmation.
     """
     session = session_of(ctx)
+    if bool(names) == bool(tag):
+        raise InvalidInput("give either call IDs or --tag", remedy="flowctl ls calls --unfinished")
     with session.control() as control:
+        if not names:
+            names = [f"run/{run}" for run in cancellations.open_runs(control, selector(tag))]
+            if len(names) > 1:
+                session.confirm(f"Cancel {len(names):,} runs?", yes=yes)
         # All are requested first, so that the workers are awaited only once.
         requested = {name: _request(control, name, whole=whole) for name in names}
         begun = [found for found in requested.values() if not isinstance(found, FlowError)]

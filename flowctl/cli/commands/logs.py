@@ -14,9 +14,10 @@ from flowctl.cli.frame.completion import complete_processor
 from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, emit_csv, print_message, show_lines, show_object
-from flowctl.cli.frame.parameters import Since, Until
+from flowctl.cli.frame.parameters import Since, Tagged, Until
 from flowctl.cli.frame.session import session_of
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.tags import selector
 from flowctl.portable import tables
 from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.context_lines import ContextFilter
@@ -36,7 +37,10 @@ _KEYS = service.Line.__struct_fields__
 
 @app.command(
     name="logs",
-    epilog=("flowctl logs price --since 10m --follow\nflowctl logs --grep Traceback --around 5"),
+    epilog=(
+        "flowctl logs price --since 10m --follow\nflowctl logs --grep Traceback --around 5\n"
+        "flowctl logs --tag order=4711"
+    ),
 )
 def logs(
     ctx: typer.Context,
@@ -56,6 +60,7 @@ def logs(
     grep: Annotated[
         str, typer.Option("--grep", help="Show only lines that match this regular expression.")
     ] = "",
+    tag: Tagged = None,
     limit: Annotated[
         int, typer.Option("--limit", min=0, help="Number of newest lines to show; 0 for all.")
     ] = 200,
@@ -81,6 +86,7 @@ def logs(
             until=moment(until, control.clock.now(), is_end=True),
             grep=grep,
             network=scope(control),
+            tags=selector(tag),
         )
         around = around or context
         near = ContextFilter(service.matcher(log_filter), around if grep else 0)

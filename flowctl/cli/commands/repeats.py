@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -22,17 +23,18 @@ from flowctl.cli.frame.output import (
     print_message,
     show_deleted,
     show_items,
+    show_object,
+    show_rows,
     show_sheet,
     show_table,
     show_whole,
 )
-from flowctl.cli.frame.parameters import Since, Yes
+from flowctl.cli.frame.parameters import RanBy, Since, Tagged, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.messages import Payload
-from flowctl.model.networks.naming import socket_queue
 from flowctl.presenters import empty_listing, kinds
 from flowctl.presenters.selection import Selection
 from flowctl.recipe.syntax.times import moment
@@ -42,6 +44,7 @@ from flowctl.services.calls import calls, replays
 from flowctl.services.calls.replays import Choice, Repeat
 from flowctl.services.control import Control
 from flowctl.services.editing.editor import edit_text as in_editor
+from flowctl.services.records.call_selectors import selecting
 from flowctl.text import texts
 from flowctl.text.formatting import harmless, plural
 
@@ -90,6 +93,8 @@ def ls(
     socket: Socket = "",
     type_: Type = "",
     since: Since = "",
+    tag: Tagged = None,
+    ran_by: RanBy = "",
     limit: Annotated[
         int, typer.Option("--limit", min=1, max=10_000, help="Maximum number of calls.")
     ] = 50,
@@ -99,17 +104,17 @@ def ls(
     session = session_of(ctx)
     with session.control() as control:
         now = control.clock.now()
-        call_filter = CallFilter(since=moment(since, now), limit=limit)
+        call_filter = replace(call_filter_of(control, since, "", tag, ran_by), limit=limit)
         which = Choice(processor=processor, socket=socket, type=type_, filter=call_filter)
         if is_whole(ctx, session.flags, "limit"):
             parts = tables(
                 replays.failure_pages(control, which), lambda some: errors_view(some, now)
             )
-            show_whole(parts, session.flags, lambda: _refuse_unknown(control, processor, socket))
+            show_whole(parts, session.flags, lambda: _refuse_unknown(control, which))
             return
         found = replays.failures(control, which)
         if not found:
-            _refuse_unknown(control, processor, socket)
+            _refuse_unknown(control, which)
         if not full or session.flags.output not in (OutputFormat.TABLE, OutputFormat.WIDE):
             show_table(errors_view(found, now), session.flags)
             return
@@ -119,10 +124,10 @@ def ls(
                 emit(harmless(call.failure.traceback.rstrip("\n")) + "\n\n")
 
 
-def _refuse_unknown(control: Control, processor: str, socket: str) -> None:
+def _refuse_unknown(control: Control, which: Choice) -> None:
     """Raise `NotFound` if the processor or socket does not exist."""
-    which = Selection(processor=processor, calls=CallFilter(socket=socket))
-    empty_listing.check(control, "call", which)
+    named = replace(which.filter, socket=which.socket)
+    empty_listing.check(control, "call", Selection(processor=which.processor, calls=named))
 
 
 @app.command(name="show", epilog="flowctl errors show 3f9a1c")
@@ -139,7 +144,8 @@ def show(ctx: typer.Context, names: Names = None) -> None:
 @app.command(
     name="retry",
     epilog=(
-        "flowctl errors retry 3f9a1c --edit\nflowctl errors retry --processor price --since 1h"
+        "flowctl errors retry 3f9a1c --edit\nflowctl errors retry --processor price --since 1h\n"
+        "flowctl errors retry --ran-by shop/price@8"
     ),
 )
 def retry(
@@ -151,6 +157,8 @@ def retry(
     type_: Type = "",
     since: Since = "",
     before: Before = "",
+    tag: Tagged = None,
+    ran_by: RanBy = "",
     input_: Input = None,
     text: Text = False,
     edit: Edit = False,
@@ -158,21 +166,17 @@ def retry(
     """Retry failed calls within their run, from their dead letters or recorded inputs."""
     session = session_of(ctx)
     with session.control() as control:
-        which = _choice(control, names, every, processor, socket, type_, since, before)
+        span = call_filter_of(control, since, before, tag, ran_by)
+        which = _choice(names, every, processor, socket, type_, span)
         chosen = replays.failures(control, which) + replays.unrecorded(control, which)
         if not chosen:
-            _refuse_unknown(control, processor, socket)
+            _refuse_unknown(control, which)
         if not names:
             chosen, ended = replays.by_cancelled_run(control, chosen)
-            if ended:
-                print_message(
-                    session.flags, f"{plural(len(ended), 'call')} of cancelled runs skipped"
-                )
             chosen, gone = replays.by_removed_socket(control, chosen)
-            if gone:
-                print_message(
-                    session.flags, f"{plural(len(gone), 'call')} of removed sockets skipped"
-                )
+            for skipped, why in ((ended, "cancelled runs"), (gone, "removed sockets")):
+                if skipped:
+                    print_message(session.flags, f"{plural(len(skipped), 'call')} of {why} skipped")
         if edit and len(chosen) != 1:
             raise InvalidInput(f"--edit needs exactly one call, got {len(chosen)}")
         given = _input(control, chosen[0], edit, input_, text=text) if chosen else None
@@ -189,16 +193,19 @@ def rm(
     type_: Type = "",
     since: Since = "",
     before: Before = "",
+    tag: Tagged = None,
+    ran_by: RanBy = "",
     yes: Yes = False,
 ) -> None:
     """Delete failed calls and their dead letters."""
     session = session_of(ctx)
     with session.control() as control:
-        which = _choice(control, names, every, processor, socket, type_, since, before)
+        span = call_filter_of(control, since, before, tag, ran_by)
+        which = _choice(names, every, processor, socket, type_, span)
         chosen = replays.failures(control, replace(which, repeated=True))
         chosen += replays.unrecorded(control, which)
         if not chosen:
-            _refuse_unknown(control, processor, socket)
+            _refuse_unknown(control, which)
             print_message(session.flags, "no matching failed calls")
             return
         session.confirm(f"Delete {plural(len(chosen), 'failed call')}?", yes=yes or bool(names))
@@ -207,21 +214,47 @@ def rm(
 
 
 @replay_app.command(
-    name="replay", epilog=("flowctl replay 3f9a1c\nflowctl replay 3f9a1c --input @order.json")
+    name="replay",
+    epilog=(
+        "flowctl replay 3f9a1c --input @order.json\n"
+        "flowctl replay --ran-by shop/price@7 --dry-run\n"
+        "flowctl replay --tag order=4711 --socket mail.send"
+    ),
 )
 def replay(
     ctx: typer.Context,
-    names: Annotated[
-        list[str],
-        typer.Argument(metavar="CALL...", help="IDs of calls.", autocompletion=complete_call),
-    ],
+    names: Names = None,
     input_: Input = None,
     text: Text = False,
     edit: Edit = False,
+    ran_by: RanBy = "",
+    tag: Tagged = None,
+    socket: Socket = "",
+    since: Since = "",
+    before: Before = "",
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Show what would be repeated, without doing it.")
+    ] = False,
+    yes: Yes = False,
 ) -> None:
-    """Run calls again with the same or a new input, each as a new run."""
+    """Run calls again with the same or a new input, each as a new run.
+
+    With --ran-by or --tag, it first shows what followed from the calls, and which it cannot repeat.
+    Each is repeated once, even if the command is: failed calls in their run, and not a call that
+    followed from another selected one, since that sends it again.
+    """
     session = session_of(ctx)
+    if bool(names) == bool(ran_by or tag):
+        raise InvalidInput("give either call IDs, or --ran-by or --tag", remedy="flowctl ls calls")
+    if names and (socket or since or before or dry_run):
+        raise InvalidInput("--socket, --since, --before and --dry-run need --ran-by or --tag")
+    if not names and (input_ is not None or text or edit):
+        raise InvalidInput("--input, --text and --edit need call IDs")
     with session.control() as control:
+        if not names:
+            which = replace(call_filter_of(control, since, before, tag, ran_by), socket=socket)
+            _replay_selected(session, control, which, dry_run=dry_run, yes=yes)
+            return
         found: list[Repeat] = []
 
         def one(name: str) -> None:
@@ -236,27 +269,52 @@ def replay(
                 _show_repeats(session, control, found, "replayed")
 
 
+def _replay_selected(
+    session: Session, control: Control, which: CallFilter, *, dry_run: bool, yes: bool
+) -> None:
+    from flowctl.render.calls.replay_plans import plan_document, plan_text
+    from flowctl.services.releases import replay_plans  # other commands here do not need them
+
+    flags = session.flags
+    if not dry_run:
+        control.refuse_readonly()
+    plan = replay_plans.plan(control, which)
+    if dry_run and flags.output is OutputFormat.CSV:
+        show_rows(plan_document(plan)["calls"], flags)
+    elif dry_run and is_for_programs(flags):
+        show_object("replay plan", plan_document(plan), flags, [call.id for call in plan.calls])
+    elif dry_run:
+        emit(plan_text(plan))
+    else:
+        print_message(flags, plan_text(plan).rstrip())
+        if plan.calls:
+            session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
+        found = replay_plans.carry_out(control, plan, partial(print_message, flags))
+        _show_repeats(session, control, found, "replayed")
+
+
 def _bare(names: list[str]) -> tuple[str, ...]:
     return tuple(name.removeprefix("call/") for name in names)
 
 
-def _choice(
-    control: Control,
-    names: list[str] | None,
-    every: bool,
-    processor: str,
-    socket: str,
-    type_: str,
-    since: str,
-    before: str,
-) -> Choice:
-    filters = any((processor, socket, type_, since, before))
-    if bool(names) == (every or filters):
-        raise InvalidInput(
-            "give either call IDs or filters", remedy="filters: --all, --processor, --type, --since"
-        )
+def call_filter_of(
+    control: Control, since: str, before: str, tags: list[str] | None, ran_by: str
+) -> CallFilter:
+    """Return the filter for the options that select calls."""
     now = control.clock.now()
-    span = CallFilter(since=moment(since, now), until=moment(before, now), limit=_MANY)
+    span = CallFilter(since=moment(since, now), until=moment(before, now))
+    return selecting(control, span, tags, ran_by)
+
+
+def _choice(
+    names: list[str] | None, every: bool, processor: str, socket: str, type_: str, span: CallFilter
+) -> Choice:
+    if bool(names) == any((every, processor, socket, type_, span != CallFilter())):
+        raise InvalidInput(
+            "give either call IDs or filters",
+            remedy="filters: --all, --processor, --type, --since, --tag, --ran-by",
+        )
+    span = replace(span, limit=_MANY)
     return Choice(
         names=_bare(names or []), processor=processor, socket=socket, type=type_, filter=span
     )
@@ -312,5 +370,5 @@ def _show_repeats(session: Session, control: Control, found: list[Repeat], done:
     show_items("repeats", items, session.flags)
     if not is_for_programs(session.flags) or session.flags.output is OutputFormat.NAME:
         print_message(session.flags, f"{plural(len(found), 'call')} {done}")
-    names = {(repeat.old.network, *repeat.old.socket.split(".", 1)) for repeat in found}
-    report_unserved(session, control, [socket_queue(*name) for name in sorted(names)])
+    sockets = replays.by_socket(control, [repeat.old for repeat in found])
+    report_unserved(session, control, sorted(map(".".join, sockets)))

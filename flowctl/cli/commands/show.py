@@ -20,7 +20,7 @@ from flowctl.cli.frame.output import (
     show_table,
     show_whole,
 )
-from flowctl.cli.frame.parameters import Since, Targets, Watch
+from flowctl.cli.frame.parameters import RanBy, Since, Tagged, Targets, Watch
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.cli.frame.watch import watch
 from flowctl.config import toml_source
@@ -38,6 +38,7 @@ from flowctl.render.basics.layouts import Layouts, layouts_of
 from flowctl.render.basics.table import Table
 from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
+from flowctl.services.records.call_selectors import selecting
 
 ls_app = command_app()
 show_app = command_app()
@@ -74,6 +75,8 @@ _TAKEN_BY = {
     "run": _CALLS,
     "socket": _CALLS,
     "since": _CALLS,
+    "tag": ("call", "run"),
+    "ran_by": ("call", "run"),
     "processor": ("socket", "wait", "join", "approval", "deployment", "worker", "call", "version"),
     "agent": ("deployment", "worker"),
     "everything": ("queue",),
@@ -82,7 +85,11 @@ _TAKEN_BY = {
 
 
 @ls_app.command(
-    name="ls", epilog=("flowctl ls processors\nflowctl ls calls --status failed --since 1h")
+    name="ls",
+    epilog=(
+        "flowctl ls processors\nflowctl ls calls --status failed --since 1h\n"
+        "flowctl ls calls --ran-by shop/price@7 --tag country=CH"
+    ),
 )
 def ls(
     ctx: typer.Context,
@@ -97,6 +104,8 @@ def ls(
     processor: Processor = "",
     agent: Agent = "",
     since: Since = "",
+    tag: Tagged = None,
+    ran_by: RanBy = "",
     everything: All = False,
     follow: Watch = False,
 ) -> None:
@@ -118,7 +127,7 @@ def ls(
             processor=processor,
             agent=agent,
             trash=everything,
-            calls=call_filter,
+            calls=selecting(control, call_filter, tag, ran_by),
             page=page,
             rows=rows,
         )
@@ -139,7 +148,7 @@ def _check_options(ctx: typer.Context, kind: str) -> None:
     """Reject an option that does not apply to a kind, since it would not filter the listing."""
     for name, accepted in _TAKEN_BY.items():
         if kind not in accepted and is_given(ctx, name):
-            option = "--all" if name == "everything" else f"--{name}"
+            option = "--all" if name == "everything" else f"--{name.replace('_', '-')}"
             known = ", ".join(plural_of(word) for word in accepted)
             raise InvalidInput(
                 f"{option} is for {known}, not for {plural_of(kind)}",

@@ -12,7 +12,7 @@ from flowctl.cli.frame.flags import Flags, OutputFormat
 from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import emit, show_lines, show_object, show_rows, show_table
 from flowctl.cli.frame.output_filters import shape_table
-from flowctl.cli.frame.parameters import Watch
+from flowctl.cli.frame.parameters import RanBy, Watch
 from flowctl.cli.frame.session import session_of
 from flowctl.cli.frame.watch import text, watch_all
 from flowctl.errors import InvalidInput
@@ -33,7 +33,8 @@ TABLES = ("hosts", "processors", "queues")
 
 @app.command(
     name="top",
-    epilog="flowctl top processors --watch\nflowctl top processor/price --since 1h",
+    epilog="flowctl top processors --watch\nflowctl top processor/price --since 1h\n"
+    "flowctl top --ran-by shop/price@7",
 )
 def top(
     ctx: typer.Context,
@@ -48,8 +49,12 @@ def top(
     since: Annotated[
         str, typer.Option("--since", help="Start time of charts, such as 1h (default: 15m).")
     ] = "",
+    ran_by: RanBy = "",
 ) -> None:
     """Show resource usage of hosts, processors and queues, or charts of one object."""
+    if ran_by and what:
+        raise InvalidInput("give an object or --ran-by, not both")
+    what = f"version/{ran_by}" if ran_by else what
     if "/" in what:
         from flowctl.cli.frame.charts import show_charts
 

@@ -51,6 +51,22 @@ Since = Annotated[
     typer.Option("--since", help="Start time, such as 10m (ago), 14:00 or 2026-11-05T14:00."),
 ]
 Until = Annotated[str, typer.Option("--until", help="End time, in the same formats as --since.")]
+Tagged = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--tag",
+        metavar="[NAME=]VALUE",
+        help="Only runs with this tag; a value alone matches any tag or key (repeatable: all must match).",
+    ),
+]
+RanBy = Annotated[
+    str,
+    typer.Option(
+        "--ran-by",
+        metavar="VERSION",
+        help="Only what this version ran, such as shop/price@7; shop@7 for all processors that it changed.",
+    ),
+]
 CallerSockets = Annotated[
     list[str] | None,
     typer.Option(

@@ -20,6 +20,10 @@ class CallFilter(Struct, frozen=True, kw_only=True):
     """`processor.socket`."""
     version: int = 0
     """The version of the processor that ran them; 0 for any."""
+    ran_by: tuple[tuple[str, str], ...] = ()
+    """Networks and processors, of which one ran them; they replace `network`."""
+    tags: tuple[str, ...] = ()
+    """A `Selector` for their runs."""
     status: tuple[CallStatus, ...] = ()
     run_id: str = ""
     parent: str = ""

@@ -15,12 +15,15 @@ Values = tuple[float | None, ...]
 _OF_QUEUE = ("messages", "waiting", "duration", "bytes")
 CHARTS: dict[str, tuple[str, ...]] = {
     **dict.fromkeys(("cluster", "network"), ("calls", *_OF_QUEUE[1:], "concurrency")),
-    "processor": (*_OF_QUEUE, "concurrency"),
+    "processor": (*_OF_QUEUE, "concurrency", "versions"),
+    "version": ("calls", "duration", "bytes"),
     **dict.fromkeys(("socket", "plug", "queue"), _OF_QUEUE),
     "agent": ("usage", "load"),
     "worker": ("cpu", "memory", "executors"),
 }
 """The names of the charts of each kind of object, the most important first."""
+BY_VERSION = "version"
+"""The metric of the traffic of one version of a processor; the value of its samples is the number."""
 
 _GROWTH = 1.04
 """The ratio of the bounds of a bucket of durations, so a percentile is exact to 2 %."""

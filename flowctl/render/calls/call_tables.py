@@ -103,6 +103,7 @@ def _describe_unconfirmed(what: str, workers: Sequence[str]) -> str:
     return f"{what}: cancellation requested, but not confirmed by {names}, which may still start it"
 
 
+RAN_BY = Field("version", show=lambda value, _: f"@{value}" if value else NOTHING, right=True)
 CALLS = (
     Field("id", show=_id),
     *attributes("socket status"),
@@ -114,6 +115,7 @@ CALLS = (
     Field("finished_at", show=age, title="FINISHED", wide=True),
     Field("size", show=_size, right=True),
     Field("run_id", show=_id, title="RUN"),
+    RAN_BY,
     Field("parent", show=_id, wide=True),
     *attributes("plug worker network", wide=True),
     Field("replays", show=_id, wide=True),
@@ -287,6 +289,7 @@ ERRORS = (
     Field("type", lambda call: call.failure.type if call.failure else ""),
     Field("message", lambda call: call.failure.message if call.failure else "", _short),
     Field("run_id", show=_id, title="RUN"),
+    RAN_BY,
     Field("worker", wide=True),
 )
 errors = partial(build, "errors", ERRORS, name=lambda call: str(call.id))

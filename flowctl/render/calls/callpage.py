@@ -98,7 +98,7 @@ def _details(call: Call) -> Iterator[Line]:
     return detail_lines((
         ("id", call.id), ("run", call.run_id), ("network", call.network), ("worker", call.worker),
         ("plug", call.plug), ("parent", call.parent), ("argument", call.argument),
-        ("replays", call.replays),
+        ("replays", call.replays), ("version", f"@{call.version}" if call.version else ""),
     ))  # fmt: skip
 
 

@@ -75,7 +75,7 @@ def _trace_line(
         parts.append(f"attempt {call.attempt}")
     if call.plug:
         parts.append(f"via {call.plug}")
-    parts.append(call.id[:12])
+    parts.append(f"{call.id[:12]}  @{call.version}" if call.version else call.id[:12])
     if call.replays:
         parts.append(f"replays {call.replays[:12]}")
     for replay in repeats.get(call.id, ()):

@@ -132,7 +132,7 @@ class Scale:
 def waterfall(calls: Sequence[Call], width: int, now: datetime) -> Table:
     """Return the calls of a run as a table of at most `width` cells."""
     tree = branches(calls)[:MOST]
-    labels = [f"{branch.rails(NARROW)}{branch.item.socket}" for branch in tree]
+    labels = [f"{branch.rails(NARROW)}{_name(branch.item)}" for branch in tree]
     longest = max((len(label) for label in labels), default=0)
     room = min(longest, max(16, width * 2 // 5))
     has_retries = any(call.attempt > 1 for call in calls)
@@ -149,6 +149,10 @@ def waterfall(calls: Sequence[Call], width: int, now: datetime) -> Table:
         now,
         name=lambda fall: str(fall.call.id),
     )
+
+
+def _name(call: Call) -> str:
+    return f"{call.socket} @{call.version}" if call.version else call.socket
 
 
 def with_colored_bar(row: Line) -> Line:
@@ -176,6 +180,7 @@ def _fields(scale: Scale, *, has_retries: bool) -> tuple[Field, ...]:
         Field("failure", wide=True),
         Field("id", lambda fall: fall.call.id, wide=True),
         Field("network", lambda fall: fall.call.network, wide=True),
+        Field("version", lambda fall: fall.call.version, right=True, wide=True),
     )
 
 

@@ -7,7 +7,7 @@ failure, or the dead letter is gone, it is retried as a new call of the same run
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Sequence, Set
+from collections.abc import Iterable, Iterator, Sequence, Set
 from dataclasses import replace
 from itertools import islice
 
@@ -19,6 +19,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing, Payload, SendOptions
+from flowctl.model.calls.replay_plans import repeat_id
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, alone, new_id
@@ -33,11 +34,12 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
 from flowctl.services.queues import queues
-from flowctl.services.records import call_changes, call_pages
+from flowctl.services.records import call_changes, call_pages, tags
 from flowctl.text.formatting import plural
 
 _FAR = 10_000
 """The minimum number of failures that are searched for those without a retry."""
+_MOST_RUNS = 100_000
 LETTER_TIMEOUT = 15.0
 """Seconds to wait for a dead letter; if its worker has died, the scheduler publishes it after five."""
 _UNSENT = "try again when a scheduler runs: see flowctl status"
@@ -104,7 +106,7 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
 
     Their time is that of their send; without one they count as old.
     """
-    if which.names:
+    if which.names or which.filter.version:
         return []
     sockets = {
         dead_queue(socket.queue): socket
@@ -117,6 +119,9 @@ def unrecorded(control: Control, which: Choice) -> list[Call]:
         ended = control.store.traffic.calls.ended_calls([letter.id for letter in letters])
         recorded = {call.id for call in ended}
         found += [_failed(sockets[dead], letter) for letter in letters if letter.id not in recorded]
+    if which.filter.tags and found:
+        runs = set(tags.runs(control, which.filter.tags, _MOST_RUNS))
+        found = [call for call in found if call.run_id in runs]
     return [
         call
         for call in found
@@ -189,15 +194,21 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     if _is_pattern(old):
         raise _not_in_recipe(old)
     socket = control.store.flows.socket(place, network)
-    call_id, edited = CallId(new_id()), edited and sendable(control, network, [edited])[0]
-    message = _new_message(control, old, call_id, RunId(call_id), edited)
+    edited = edited and sendable(control, network, [edited])[0]
+    message = new_message(control, old, _input_of(control, old, edited))
+    call_id = message.id
     _send(control, socket, in_single_scatters(message, scatters(control, socket)))
-    _note(control, old, "replayed", f"as {call_id}")
+    control.store.tags.copy(old.run_id, call_id, socket.network, socket.name)
+    note(control, "replayed", [(old, f"as {call_id}")])
     return Repeat(old=old, id=call_id, run_id=message.run_id)
 
 
-def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None) -> list[Repeat]:
+def retry(
+    control: Control, calls: Sequence[Call], edited: Payload | None = None, *, once: bool = False
+) -> list[Repeat]:
     """Retry failed calls with `edited` as their input, or each with its own.
+
+    With `once`, one without a dead letter runs only once, however often this is called.
 
     Raises:
         NotFound: the socket of one was removed.
@@ -217,7 +228,7 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
         (edited,) = sendable(control, present[calls[0].id][0], [edited])
     found: list[Repeat] = []
     try:
-        found.extend(_retry(control, calls, edited))
+        found.extend(_retry(control, calls, edited, once=once))
     finally:
         if found:
             # The command line may contain the new input, which not every reader of the history may see.
@@ -229,13 +240,15 @@ def retry(control: Control, calls: Sequence[Call], edited: Payload | None = None
     return found
 
 
-def _retry(control: Control, calls: Sequence[Call], edited: Payload | None) -> Iterator[Repeat]:
+def _retry(
+    control: Control, calls: Sequence[Call], edited: Payload | None, *, once: bool
+) -> Iterator[Repeat]:
     flows = control.store.flows
-    grouped = _by_socket(control, calls).items()
+    grouped = by_socket(control, calls).items()
     for socket, some in [(flows.socket(name, network), some) for (network, name), some in grouped]:
         dead = dead_queue(socket.queue)
         chosen = {call.id: call for call in some}
-        letters = _letters(control, dead, set(chosen))
+        letters = dead_letters(control, dead, set(chosen))
         held = [chosen[CallId(name)] for name in letters if name in chosen]
         if edited is None:
             queues.return_letters(control, dead, [letters[call.id] for call in held])
@@ -245,7 +258,13 @@ def _retry(control: Control, calls: Sequence[Call], edited: Payload | None) -> I
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
         rest = [call for call in reversed(some) if call.id not in letters]
         around = scatters(control, socket) if rest else ()
-        yield from (_retry_as_new_call(control, socket, call, edited, around) for call in rest)
+        for call in rest:
+            value = _input_of(control, call, edited)
+            message = new_message(control, call, value, run_id=call.run_id, once=once)
+            message = structs.replace(message, parent=call.parent, plug=call.plug)
+            _send(control, socket, in_single_scatters(message, around))
+            note(control, "sent again", [(call, f"as {message.id}")])
+            yield Repeat(old=call, id=message.id, run_id=call.run_id)
 
 
 def by_cancelled_run(control: Control, calls: Sequence[Call]) -> tuple[list[Call], list[Call]]:
@@ -271,7 +290,7 @@ def by_removed_socket(control: Control, calls: Sequence[Call]) -> tuple[list[Cal
     known = {(socket.network, socket.name) for socket in control.store.flows.sockets()}
     gone = {
         call.id
-        for place, some in _by_socket(control, calls).items()
+        for place, some in by_socket(control, calls).items()
         if place not in known
         for call in some
     }
@@ -298,10 +317,10 @@ def remove(control: Control, calls: Sequence[Call]) -> int:
     control.may_write(Right.OPERATE, *{call.network for call in calls})
     call_changes.check_locks(control, calls)
     letters: dict[str, list[str]] = {}
-    for (network, name), some in _by_socket(control, calls).items():
+    for (network, name), some in by_socket(control, calls).items():
         dead, chosen = dead_queue(f"{network}.{name}"), {call.id for call in some}
         # In the order of the queue: what is at its front is found at once.
-        letters[dead] = [name for name in _letters(control, dead, chosen) if name in chosen]
+        letters[dead] = [name for name in dead_letters(control, dead, chosen) if name in chosen]
     numbers = call_changes.record(control, "remove", "flowctl errors rm", calls, queues=letters)
     for dead, names in letters.items():
         for name in names:
@@ -333,7 +352,7 @@ def _not_in_recipe(call: Call) -> Refused:
     )
 
 
-def _by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str], list[Call]]:
+def by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str], list[Call]]:
     """Return calls by the present network and name of their socket, which may be removed."""
     grouped: dict[tuple[str, str], list[Call]] = {}
     present = renamed_queues.present_sockets(control, calls)
@@ -343,7 +362,7 @@ def _by_socket(control: Control, calls: Sequence[Call]) -> dict[tuple[str, str],
     return grouped
 
 
-def _letters(control: Control, dead: str, chosen: Set[str]) -> dict[str, Message]:
+def dead_letters(control: Control, dead: str, chosen: Set[str]) -> dict[str, Message]:
     """Return the dead letters of a socket, by id, the oldest first.
 
     A failure is recorded before its dead letter is published, so this waits for those of the chosen calls.
@@ -387,21 +406,6 @@ def _return_edited(
     control.broker.remove(dead_queue(socket.queue), call.id)
 
 
-def _retry_as_new_call(
-    control: Control,
-    socket: Socket,
-    old: Call,
-    edited: Payload | None,
-    around: Sequence[Socket],
-) -> Repeat:
-    call_id = CallId(new_id())
-    message = _new_message(control, old, call_id, old.run_id, edited)
-    message = structs.replace(message, parent=old.parent, plug=old.plug)
-    _send(control, socket, in_single_scatters(message, around))
-    _note(control, old, "sent again", f"as {call_id}")
-    return Repeat(old=old, id=call_id, run_id=old.run_id)
-
-
 def scatters(control: Control, socket: Socket) -> tuple[Socket, ...]:
     """Return the sockets that scatter around a socket, outermost first."""
     flows = control.store.flows
@@ -419,14 +423,20 @@ def in_single_scatters(message: Message, around: Sequence[Socket]) -> Message:
     return structs.replace(message, gathers=alone)
 
 
-def _new_message(
-    control: Control, old: Call, call_id: CallId, run_id: RunId, edited: Payload | None
+def new_message(
+    control: Control, old: Call, value: Value, *, run_id: str = "", once: bool = False
 ) -> Message:
-    value = (
+    """Return the message that repeats a call in a run, by default a new one; with `once` it has a key."""
+    due = schedules.due_of(control, old)
+    options = SendOptions(run_id=run_id, replays=old.id, due=due, key=old.id if once else "")
+    call_id = repeat_id(old.id) if once else CallId(new_id())
+    return Message.first(call_id, value, options, sent_at=control.clock.now())
+
+
+def _input_of(control: Control, old: Call, edited: Payload | None) -> Value:
+    return (
         Value(edited.body, _type_of(control, old, edited)) if edited else read_input(control, old)
     )
-    options = SendOptions(run_id=run_id, replays=old.id, due=schedules.due_of(control, old))
-    return Message.first(call_id, value, options, sent_at=control.clock.now())
 
 
 def _type_of(control: Control, call: Call, edited: Payload) -> str:
@@ -441,9 +451,13 @@ def _send(control: Control, socket: Socket, message: Message) -> None:
     control.broker.publish([Outgoing(queue=socket.queue, message=message)])
 
 
-def _note(control: Control, call: Call, action: str, note: str) -> None:
-    event = Event(
-        id=0, at=control.clock.now(), kind="call", object=call.id, action=action, note=note,
-        network=call.network, run_id=call.run_id,
-    )  # fmt: skip
-    control.store.events.add([event])
+def note(control: Control, action: str, notes: Iterable[tuple[Call, str]]) -> None:
+    """Record an event of each of these calls."""
+    now = control.clock.now()
+    control.store.events.add([
+        Event(
+            id=0, at=now, kind="call", object=call.id, action=action, note=text,
+            network=call.network, run_id=call.run_id,
+        )
+        for call, text in notes
+    ])  # fmt: skip

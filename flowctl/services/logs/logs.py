@@ -24,6 +24,7 @@ from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.networks.naming import nearest
+from flowctl.regex import lazy_compile
 from flowctl.services.control import Control
 from flowctl.system.polling import poll
 from flowctl.text.formatting import first_of
@@ -32,6 +33,8 @@ from flowctl.text.terminal_text import final_text, without_sequences
 MOST_BYTES = 4_000_000
 """The number of bytes read from the end of each file."""
 _MOST_CALLS = 500
+_MOST_RUNS = 10_000
+_ID = lazy_compile("[0-9a-f]{32}")
 _LONG = timedelta(days=1)
 """The maximum duration of calls whose output is found by their end time."""
 _PAUSE = 0.5
@@ -54,6 +57,7 @@ class Line(Struct, frozen=True, kw_only=True):
     call_id: str = ""
     from_code: bool = False
     """The code of a processor printed or logged it, so it may contain payloads."""
+    run_id: str = ""
 
 
 def in_order(lines: Iterable[Line]) -> list[Line]:
@@ -74,6 +78,8 @@ class Filter(Struct, frozen=True, kw_only=True):
     """Only workers of this network; daemons log about all networks."""
     only_workers: bool = False
     """Whether logs of daemons are excluded; the database sets it for accounts limited to networks."""
+    tags: tuple[str, ...] = ()
+    """Only lines of the runs that this selector matches; the reader applies it, not the hosts."""
 
 
 def read(
@@ -88,6 +94,7 @@ def read(
     """
     matches = matcher(log_filter)
     streams = [*_tails(control.settings.paths.logs, log_filter), list(others)]
+    streams = of_tagged_runs(control, log_filter, streams)
     logged_calls = {line.call_id for lines in streams for line in lines}
     streams.append(
         [line for line in _printed_lines(control, log_filter) if line.call_id not in logged_calls]
@@ -95,6 +102,20 @@ def read(
     streams = [[line for line in lines if matches(line)] for lines in streams]
     lines = list(heapq.merge(*map(in_order, streams), key=_AT))
     return lines[-limit:] if limit else lines
+
+
+def of_tagged_runs(
+    control: Control, log_filter: Filter, streams: list[list[Line]]
+) -> list[list[Line]]:
+    """Return of each stream the lines that the runs with the filter's tags printed, or that name one of them."""
+    if not (log_filter.tags and any(streams)):
+        return streams
+    found = control.store.tags.matches(log_filter.tags, log_filter.network, _MOST_RUNS)
+    runs = {match.run_id for match in found}
+    return [
+        [line for line in lines if not runs.isdisjoint([line.run_id, *_ID.findall(line.text)])]
+        for lines in streams
+    ]
 
 
 def restrict_filter(control: Control, log_filter: Filter) -> Filter:
@@ -137,9 +158,9 @@ def follow(
     for _ in poll(_PAUSE):
         found = files(folder, log_filter)
         fresh = [line for file in found for line in _read_new_lines(file, offsets, log_filter)]
-        fresh += others()
+        (fresh,) = of_tagged_runs(control, log_filter, [[*fresh, *others()]])
         seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
-        printed = _printed_lines(control, Filter(names=log_filter.names, since=since))
+        printed = _printed_lines(control, replace(log_filter, since=since))
         fresh += [line for line in printed if line.call_id not in seen]
         seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
         if batch := in_order(line for line in fresh if matches(line)):
@@ -252,6 +273,7 @@ def _print_of(record: dict[str, object], at: datetime, source: str) -> Line:
         text=without_sequences(str(record["message"])),
         call_id=str(record.get("call") or ""),
         from_code=True,
+        run_id=str(record.get("run") or ""),
     )
 
 
@@ -276,9 +298,8 @@ def _printed_lines(control: Control, log_filter: Filter) -> Iterator[Line]:
     """Return the recorded output of functions, with the end time of their calls."""
     # Filters of calls go by when they were received, which may be long before their end.
     begin = log_filter.since - _LONG if log_filter.since else None
-    found, _ = control.store.traffic.calls.page(
-        CallFilter(network=control.settings.network, since=begin, limit=_MOST_CALLS, most=0)
-    )
+    which = CallFilter(network=control.settings.network, since=begin, tags=log_filter.tags)
+    found, _ = control.store.traffic.calls.page(replace(which, limit=_MOST_CALLS, most=0))
     for listed in found:
         ended = listed.finished_at
         if ended is None or (log_filter.since is not None and ended < log_filter.since):
@@ -289,10 +310,16 @@ def _printed_lines(control: Control, log_filter: Filter) -> Iterator[Line]:
 
 def _output(call: Call) -> list[Line]:
     at = call.finished_at or _EARLIEST
-    return [
-        Line(at=at, source=call.socket, level="print", text=text, call_id=call.id, from_code=True)
-        for text in final_text(call.output).splitlines()
-    ]
+    line = Line(
+        at=at,
+        source=call.socket,
+        level="print",
+        text="",
+        call_id=call.id,
+        from_code=True,
+        run_id=call.run_id,
+    )
+    return [replace(line, text=text) for text in final_text(call.output).splitlines()]
 
 
 def _is_named(source: str, names: Sequence[str]) -> bool:

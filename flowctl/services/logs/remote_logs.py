@@ -174,7 +174,7 @@ def request_logs(control: Control, log_filter: Filter) -> HostLogs:
         control.store,
         control.clock,
         RequestKind.LOGS,
-        log_filter,
+        msgspec.structs.replace(log_filter, tags=()),
         Report,
         lifetime=LIFETIME,
         requester=place(control.settings.paths.logs),
@@ -203,9 +203,10 @@ class MergedLogs:
             log_filter = logs.restrict_filter(control, self._filter)
             self._tail, self._hosts = Tail(log_filter), request_logs(control, log_filter)
         here, there = self._tail.poll(control), self._hosts.take(control)
+        (lines,) = logs.of_tagged_runs(control, self._filter, [[*here.lines, *there.lines]])
         return msgspec.structs.replace(
             here,
-            lines=tuple(logs.visible(control, in_order((*here.lines, *there.lines)))),
+            lines=tuple(logs.visible(control, in_order(lines))),
             came=here.came + there.came,
             dropped=here.dropped + there.dropped,
             lag=there.lag,

@@ -100,4 +100,4 @@ def pin_of(control: Control, kind: str, address: str) -> tuple[str, Pin] | None:
         return address, Pin()
     if kind == "agent":
         return "", Pin(host=address)
-    return None if kind == "worker" else (network, Pin(**{kind: name}))
+    return None if kind in ("worker", "version") else (network, Pin(**{kind: name}))

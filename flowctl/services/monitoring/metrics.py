@@ -14,13 +14,22 @@ from math import ceil
 from typing import NamedTuple
 
 from flowctl.errors import NotFound
-from flowctl.model.cluster.charts import CHARTS, Chart, Series, Unit, Values, percentiles
+from flowctl.model.cluster.charts import (
+    BY_VERSION,
+    CHARTS,
+    Chart,
+    Series,
+    Unit,
+    Values,
+    percentiles,
+)
 from flowctl.model.cluster.reports import Sample
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.summaries import QueueRow
 from flowctl.services.cluster import fleet, processors
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
+from flowctl.services.records.call_selectors import resolve_version
 
 RECENT = 15.0
 """How many minutes charts show by default."""
@@ -31,6 +40,8 @@ _HELD = 150.0
 _INTERVAL = 5.0
 """Seconds between samples, if no traffic shows it."""
 _RANKS = (50, 95, 99)
+_VERSIONS = 4
+"""The number of versions in a chart, the newest ones."""
 _LATE = timedelta(seconds=20)
 """How much older than the newest sample another one may be when it is stored."""
 
@@ -41,6 +52,7 @@ _SERIES: dict[str, tuple[Unit, dict[str, str]]] = {
     "duration": (Unit.SECONDS, {f"p{rank}": f"p{rank}" for rank in _RANKS} | {"mean": "duration"}),
     "bytes": (Unit.BYTES_PER_SECOND, {"inputs": "bytes_in", "results": "bytes_out"}),
     "concurrency": (Unit.NUMBER, {"busy": "busy", "running": "running", "desired": "wanted"}),
+    "versions": (Unit.PER_SECOND, {}),
     "usage": (Unit.PERCENT, {"CPU": "cpu", "memory": "memory", "disk": "disk"}),
     "load": (Unit.NUMBER, {"load": "load"}),
     "cpu": (Unit.PERCENT, {"CPU": "cpu"}),
@@ -105,7 +117,7 @@ def charts(
     """Return the charts of an object by name, those in `CHARTS` or `only` some; none if nothing was recorded.
 
     They span the samples of the last `minutes`, in at most `points` steps. `name` is an address such as
-    `shop/price`. A processor that stands for a network has the metrics of its copies together.
+    `shop/price` or `shop/price@7`. A processor that stands for a network has the metrics of its copies together.
     """
     now = control.clock.now()
     earliest = now - timedelta(minutes=minutes, seconds=_HELD)
@@ -120,7 +132,15 @@ def charts(
     steps = Steps(begin, end, min(points, round((end - begin) / interval)))
     shown = {chart: _SERIES[chart] for chart in CHARTS[kind] if not only or chart in only}
     needed = {metric for _, metrics in shown.values() for metric in metrics.values()}
-    found = _measure(samples, steps, interval, needed)
+    if kind == "version":
+        found = _of_version(samples, steps)
+    else:
+        found = _measure([s for s in samples if s.metric != BY_VERSION], steps, interval, needed)
+    if "versions" in shown:
+        found |= (rates := _version_rates(samples, steps))
+        shown["versions"] = Unit.PER_SECOND, {name: name for name in rates}
+        if not (rates or only):
+            del shown["versions"]
     if end > last and (lease := fleet.last_lease(control)) and lease.expires_at <= now:
         # Without a scheduler, a missing sample does not mean that nothing happened.
         known = max(0, round(steps.place(last)))
@@ -130,6 +150,28 @@ def charts(
         chart: Chart(name=chart, unit=unit, begin=since, end=until, series=_series(metrics, found))
         for chart, (unit, metrics) in shown.items()
     }
+
+
+def _of_version(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:
+    """Return the metrics of the samples of one version."""
+    return _rates(samples, steps, _no_depth(steps), _COUNTS) | _durations(samples, steps)
+
+
+def _version_rates(samples: Sequence[Sample], steps: Steps) -> dict[str, Values]:
+    """Return the calls per second of each version, the newest first."""
+    own: dict[int, list[Sample]] = defaultdict(list)
+    for sample in samples:
+        if sample.metric == BY_VERSION and steps.place(sample.at.timestamp()) > 0:
+            own[int(sample.value)].append(sample)
+    return {
+        f"@{number}": _rates(own[number], steps, _no_depth(steps), ["calls"])["calls"]
+        for number in sorted(own, reverse=True)[:_VERSIONS]
+    }
+
+
+def _no_depth(steps: Steps) -> dict[str, Values]:
+    """Return levels with which a step without traffic has a rate of zero."""
+    return {"ready": (0.0,) * steps.number}
 
 
 def _series(metrics: Mapping[str, str], found: Mapping[str, Values]) -> tuple[Series, ...]:
@@ -148,10 +190,14 @@ def _read(
     if kind in ("network", "cluster"):
         names = [name] if kind == "network" else [n.name for n in control.store.flows.networks()]
         return read("network", names, (*_LEVELS[:3], "ready", "dead", "traffic"), since)
+    if kind == "version":
+        number, ran_by = resolve_version(control, name)
+        every = read("processor", [*map("/".join, ran_by)], [BY_VERSION], since)
+        return [sample for sample in every if sample.value == number]
     found, metrics = [], ["ready", "traffic"]
     if kind == "processor":
         network, working = name.partition("/")[0], _working_processors(control, name)
-        own = (*_LEVELS[:3], "calls", "failed", "duration")
+        own = (*_LEVELS[:3], "calls", "failed", "duration", BY_VERSION)
         found = read(kind, [f"{network}/{processor}" for processor in working], own, since)
         names = [row.name for row in queues.rows_of(control, network) if row.reader in working]
     else:

@@ -6,7 +6,7 @@ scheduler moves the messages, and also those that are sent to the old queues aft
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from flowctl.broker.base import Depth, QueueSpec
@@ -14,6 +14,7 @@ from flowctl.errors import Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.naming import parked_queue
 from flowctl.services.control import Control
 from flowctl.services.queues import queue_contents, queues
@@ -111,6 +112,16 @@ def with_former(control: Control, network: str, sockets: Sequence[str]) -> tuple
         if names[present] in sockets
     ]
     return (*sockets, *sorted({*former} - {*names.values()}))
+
+
+def former_processors(
+    control: Control, names: Container[tuple[str, str]], every: Sequence[Processor]
+) -> set[tuple[str, str]]:
+    """Return the former networks and names of some of all processors, unless another has them now."""
+    renamings = [event for event in _renamings(control) if event.kind == "queue"]
+    present = {f"{item.network}.{item.name}.": (item.network, item.name) for item in every}
+    former = (old for old, (new, _) in _former(renamings, present).items() if present[new] in names)
+    return {(network, name) for network, name, _ in (old.split(".") for old in former)}
 
 
 def present_sockets(control: Control, calls: Sequence[Call]) -> dict[CallId, tuple[str, str]]:

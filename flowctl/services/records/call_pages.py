@@ -21,6 +21,7 @@ ROWS = 500
 """Rows of a page."""
 SMALL = 1024
 """The maximum size of a result that is shown in a listing."""
+_ANY = CallFilter()
 _LATE = timedelta(minutes=1)
 """How long after its receipt the first record of a call may appear."""
 
@@ -47,13 +48,15 @@ def small_results(control: Control, found: Sequence[Call]) -> dict[str, Result]:
     return {}
 
 
-def runs(control: Control, network: str = "", *, far: int = 0) -> Iterator[RunRow]:
-    """Yield runs, the one of the newest call first; `far` limits how many calls are read."""
+def runs(
+    control: Control, network: str = "", *, far: int = 0, having: CallFilter = _ANY
+) -> Iterator[RunRow]:
+    """Yield the runs `having` such a call, the one of the newest first; `far` limits how many calls are read."""
     final_before = control.clock.now() - _LATE
     to_come: dict[str, int] = {}
     """How many calls of each run that was yielded are still to be read."""
     seen = 0
-    for found in pages(control, CallFilter(network=network)):
+    for found in pages(control, replace(having, network=network)):
         unknown = {call.run_id for call in found} - to_come.keys()
         totals = {run.id: run for run in control.store.traffic.calls.run_totals(list(unknown))}
         for call in found:

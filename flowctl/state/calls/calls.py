@@ -20,7 +20,7 @@ from flowctl.state.calls.cancels import forget_cancelled
 from flowctl.state.calls.canvas import forget_canvases, patterns_of
 from flowctl.state.calls.streams import shorten
 from flowctl.state.db.bulk_sql import chunks
-from flowctl.state.db.database import Repository, reading, snapshot, writing
+from flowctl.state.db.database import Database, Repository, reading, snapshot, writing
 from flowctl.state.db.fields import moment
 from flowctl.state.db.rows import count, delete, load, select, within
 from flowctl.state.db.tables import columns
@@ -35,7 +35,7 @@ from flowctl.state.db.traffic_tables import (
     SlotRow,
     StreamValueRow,
 )
-from flowctl.state.records.tags import forget_tags
+from flowctl.state.records.tags import calls_tagged, forget_tags
 
 _LISTED = tuple(name for name in Call.__struct_fields__ if name != "output")
 _AT_REST = [*sorted(TERMINAL), CallStatus.WAITING]
@@ -89,7 +89,7 @@ class Calls(Repository):
 
         If `most` limits the count, a result of `most` + 1 means that there are more.
         """
-        where = _conditions(filter)
+        where = _conditions(self.database, filter)
         query = CallRow.select(*columns(CallRow, _LISTED)).where(*where)
         query = query.order_by(*_order(filter))
         page = self.database.rows(query.limit(filter.limit).offset(filter.offset))
@@ -106,7 +106,7 @@ class Calls(Repository):
         The second value is the place of the last of them, or None where no call follows. Calls that are
         recorded between two pages neither shift nor repeat the others. `offset` is ignored.
         """
-        where = [*_conditions(filter), *(_beyond(filter, place) if place else [])]
+        where = [*_conditions(self.database, filter), *(_beyond(filter, place) if place else [])]
         query = CallRow.select(*columns(CallRow, _LISTED), CallRow.at, CallRow.seq).where(*where)
         rows = self.database.rows(query.order_by(*_order(filter)).limit(filter.limit))
         calls = [_call(row[:-2]) for row in rows]
@@ -125,7 +125,7 @@ class Calls(Repository):
     @reading
     def count(self, filter: CallFilter) -> int:  # noqa: A002
         """Return how many calls there are of which `page` returns a page."""
-        return count(self.database, CallRow, *_conditions(filter))
+        return count(self.database, CallRow, *_conditions(self.database, filter))
 
     @reading
     def result(self, call_id: str) -> Result:
@@ -169,11 +169,38 @@ class Calls(Repository):
         return found
 
     @reading
+    def replay_notes(self, ids: Sequence[str]) -> list[tuple[str, str]]:
+        """Return a call and the note of each event by which one of these was replayed or sent again."""
+        is_repeat = EventRow.action.in_(["replayed", "sent again"])
+        fields = [EventRow.object, EventRow.note]
+        parts = (
+            select(self.database, fields, EventRow.object.in_(some), is_repeat)
+            for some in chunks(ids)
+        )
+        return [row for rows in parts for row in rows]
+
+    @reading
+    def without_input(self, ids: Sequence[str]) -> set[str]:
+        """Return those of these calls whose input is not recorded."""
+        has_none = CallRow.input_type == ""
+        parts = (
+            select(self.database, [CallRow.id], CallRow.id.in_(some), has_none)
+            for some in chunks(ids)
+        )
+        return {id_ for rows in parts for (id_,) in rows}
+
+    @reading
+    def versions(self, call_filter: CallFilter) -> list[int]:
+        """Return the versions that ran the calls of a filter, in order; 0 stands for calls without one."""
+        query = CallRow.select(CallRow.version).where(*_conditions(self.database, call_filter))
+        return sorted(version for (version,) in self.database.rows(query.distinct()))
+
+    @reading
     def representatives(self, call_filter: CallFilter, times: Sequence[datetime]) -> list[Call]:
         """Return one matching call for each socket and each period between `times` in which calls ended."""
         ends = [(CallRow.finished_at <= time, number) for number, time in enumerate(sorted(times))]
         period = [Case(None, ends, len(ends))] if ends else []
-        first = CallRow.select(fn.MIN(CallRow.seq)).where(*_conditions(call_filter))
+        first = CallRow.select(fn.MIN(CallRow.seq)).where(*_conditions(self.database, call_filter))
         return self._list_calls(
             CallRow.seq.in_(first.group_by(CallRow.network, CallRow.socket, *period))
         )
@@ -182,6 +209,19 @@ class Calls(Repository):
     def run(self, run_id: str) -> list[Call]:
         """Return the calls of a run, oldest first."""
         return self._list_calls(CallRow.run_id == run_id)
+
+    @reading
+    def of_runs(self, run_ids: Sequence[str]) -> list[Call]:
+        """Return the calls of some runs, oldest first."""
+        return self._list_calls(CallRow.run_id.in_(list(run_ids)))
+
+    @reading
+    def runs_of(self, ids: Sequence[str]) -> set[str]:
+        """Return the runs of these calls."""
+        parts = (
+            select(self.database, [CallRow.run_id], CallRow.id.in_(some)) for some in chunks(ids)
+        )
+        return {run_id for rows in parts for (run_id,) in rows}
 
     def _list_calls(self, *where: Any) -> list[Call]:
         """Return calls without their printed output, oldest first."""
@@ -350,10 +390,14 @@ class Calls(Repository):
 
         Open calls are kept, unless the filter selects their status. `limit` and `offset` are ignored.
         """
-        where = _conditions(filter)
+        where = self._resolve(filter)
         if not filter.status:
             where.append(CallRow.status.in_(sorted(TERMINAL)))
         return self._delete_all(where, sys.maxsize, with_cancellations=False)
+
+    @reading
+    def _resolve(self, call_filter: CallFilter) -> list[Any]:
+        return _conditions(self.database, call_filter)
 
     def expire(
         self, before: datetime, limit: int, network: str = "", *, with_cancellations: bool = False
@@ -429,16 +473,22 @@ def _call(row: tuple[Any, ...]) -> Call:
     return Call(**dict(zip(_LISTED, row, strict=True)))
 
 
-def _conditions(call_filter: CallFilter) -> list[Any]:
+def _conditions(database: Database, call_filter: CallFilter) -> list[Any]:
     where = within(
         CallRow,
-        network=call_filter.network,
+        network="" if call_filter.ran_by else call_filter.network,
         processor=call_filter.processor,
         socket=call_filter.socket,
         run_id=call_filter.run_id,
         parent=call_filter.parent,
     )
     where += _statuses(call_filter.status)
+    where += calls_tagged(database, call_filter.tags)
+    if names := call_filter.ran_by:
+        where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
+        where.append(
+            CallRow.network.concat("/").concat(CallRow.processor).in_([*map("/".join, names)])
+        )
     if call_filter.version:
         where.append(CallRow.version == call_filter.version)
     if call_filter.parent:

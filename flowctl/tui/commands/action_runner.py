@@ -11,13 +11,11 @@ from flowctl.render.basics.lines import Line, line
 from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.services.networks import undo
-from flowctl.services.networks.recipes import Plan
 from flowctl.tui.core import confirmation
 from flowctl.tui.core.actions import Action, Effect
 from flowctl.tui.core.background_reads import Link, Unexpected
 from flowctl.tui.core.confirmation import sentence
 from flowctl.tui.core.pending_changes import PendingChanges
-from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.screen_protocols import PartScreen
 from flowctl.tui.core.targets import Target
 from flowctl.tui.widgets.prompt import Question
@@ -89,13 +87,13 @@ class ActionRunner:
             confirmation.required_text(action, targets, screen.cockpit.guard),
             commands=[*map(screen.in_shell, confirmation.commands(action, targets, argument))],
         )
-        if action.effect and action.effect.plan:
-            self._add_plan(question, action.effect.plan, targets)
+        if action.effect and action.effect.preview:
+            self._add_preview(question, action.effect.preview, targets)
 
-    def _add_plan(
+    def _add_preview(
         self,
         question: list[Line],
-        plan: Callable[[Control, Target], Plan],
+        preview: Callable[[Control, Target], Sequence[Line]],
         targets: Sequence[Target],
     ) -> None:
         """Add the changed lines to the open confirmation, when they are known."""
@@ -107,9 +105,7 @@ class ActionRunner:
                 panel.draw()
 
         def read(control: Control) -> None:
-            screen.call_later(
-                show, [row for target in targets for row in plan_lines(plan(control, target))]
-            )
+            screen.call_later(show, [row for target in targets for row in preview(control, target)])
 
         screen.threads.submit(read, self._unable)
 

@@ -13,6 +13,7 @@ from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.cluster.fleet import Agent, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.recipe.changes.change_text import summary
+from flowctl.render.basics.lines import Line
 from flowctl.render.calls.call_tables import cancelled_call
 from flowctl.services import operations
 from flowctl.services.cluster import fleet, health
@@ -24,6 +25,7 @@ from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.text.formatting import plural
 from flowctl.tui.commands.action_runner import ActionRunner
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
+from flowctl.tui.core.plan_lines import plan_lines
 from flowctl.tui.core.targets import Target
 
 Report = Callable[[Control, Target, Any], str]
@@ -39,7 +41,7 @@ def _change(
     argument: str = "",
     when: Callable[[Target], bool] | None = None,
     warning: Callable[[Target], str] = lambda _target: "",
-    plan: Callable[[Control, Target], Plan] | None = None,
+    preview: Callable[[Control, Target], list[Line]] | None = None,
 ) -> Action:
     """Return the action `KIND.VERB` for the operation of this name."""
     kind, _, verb = name.partition(".")
@@ -59,7 +61,7 @@ def _change(
 
     effect = Effect(
         command(operation.command or verb, arguments), act, verb, argument,
-        whole=operation.atomic, warning=warning, plan=plan,
+        whole=operation.atomic, warning=warning, preview=preview,
     )  # fmt: skip
     return change(name, key, words, operation.danger, effect, when, operation.kinds)
 
@@ -174,6 +176,6 @@ CHANGES = (
     _change("agent.stop", "K", "stop the agent and its workers", _agent_message),
     _change("agent.forget", "D", "forget: remove an agent that no longer exists", _forgotten_message),
     _change("worker.kill", "K", "kill the worker; its agent starts a new one", _killed_message),
-    _change("version.restore", "R", "restore this version as a new one", _restored_message, plan=lambda control, target: versions.plan(control, target.address)),
+    _change("version.restore", "R", "restore this version as a new one", _restored_message, preview=lambda control, target: plan_lines(versions.plan(control, target.address))),
     _change("call.cancel", "K", "cancel the call", _cancelled_message),
 )  # fmt: skip

@@ -6,7 +6,14 @@ from flowctl.model.cluster.access import DAEMONS, RIGHTS, Right
 from flowctl.services.access import accounts
 from flowctl.services.control import Control
 
-_REPEATING = ("call.retry", "call.replay", "call.edit", "calls.edit", "failure.retry")
+_REPEATING = (
+    "call.retry",
+    "call.replay",
+    "call.edit",
+    "calls.edit",
+    "failure.retry",
+    "version.replay",
+)
 _REQUEUING = ("message.requeue", "queue.requeue", "processor.retry")
 _NEEDS = {
     Right.SEND: (*_REPEATING, *_REQUEUING, "socket.send"),

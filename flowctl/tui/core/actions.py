@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any, TypeVar
 
+from flowctl.render.basics.lines import Line
 from flowctl.services.control import Control
-from flowctl.services.networks.recipes import Plan
 from flowctl.services.operations import Danger
 from flowctl.tui.core.targets import Target, line
 
@@ -54,8 +54,8 @@ class Effect:
     """Whether it is one transaction: if the database does not respond, nothing was changed."""
     warning: Callable[[Target], str] = lambda _target: ""
     """Returns a warning about a target for the confirmation."""
-    plan: Callable[[Control, Target], Plan] | None = None
-    """Returns what it changes in a recipe, for the confirmation."""
+    preview: Callable[[Control, Target], Sequence[Line]] | None = None
+    """Returns what it would change, for the confirmation."""
 
     @property
     def label(self) -> str:

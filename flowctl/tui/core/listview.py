@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
+from msgspec.structs import replace
+
 from flowctl.errors import Misconfigured
 from flowctl.presenters.kinds import page
 from flowctl.presenters.selection import Selection
@@ -16,6 +18,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.services.control import Control
 from flowctl.text.formatting import count, plural
 from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view import View
 from flowctl.tui.core.view_history import ViewPlace
@@ -35,6 +38,8 @@ class ListView(View):
 
     shell: ClassVar[str] = ""
     """The command that prints the listing; by default `ls` with its kind."""
+    takes_selectors: ClassVar[bool] = False
+    """Whether its rows come from calls, which `tag=` and `ran-by=` in the filter select."""
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
@@ -61,12 +66,17 @@ class ListView(View):
             agent=about.name if about.kind == "agent" else "",
         )
 
+    def selectors(self) -> Selectors:
+        """Return the terms of the filter that the database applies."""
+        return split_selectors(self.grid.filter.text if self.takes_selectors else "")[0]
+
     def reader(self) -> Read:
         """Read the table of the kind."""
-        kind, which = self.kind, self.selection()
+        kind, which, selectors = self.kind, self.selection(), self.selectors()
 
         def read(control: Control) -> Board:
-            return board(page(control, kind, which))
+            calls = selectors.applied(control, which.calls)
+            return board(page(control, kind, replace(which, calls=calls)))
 
         return read
 
@@ -126,6 +136,8 @@ class ListView(View):
         if grid.board.rows:
             key = keys.key_label(self.main_screen.cockpit.registry["list.faults"])
             return f"no problems; `{key}` shows all ({hidden})"
+        if any(self.selectors()):
+            return f"no {self.word} match {' '.join(self.selectors().options())}; `Esc` clears the filter"
         return self.none or f"no {self.word}; {FIRST_NETWORK}"
 
     def headline(self) -> list[Span]:
@@ -158,7 +170,8 @@ class ListView(View):
         """Return the listing as a command."""
         which = self.selection()
         scope = ["-n", which.network] if which.network else []
-        return line("flowctl", *(self.shell or f"ls {plural_of(self.kind)}").split(), *scope)
+        words = (self.shell or f"ls {plural_of(self.kind)}").split()
+        return line("flowctl", *words, *scope, *self.selectors().options())
 
     def memory(self) -> dict[str, Any]:
         """Keep cursor, order, filter and columns."""
@@ -182,13 +195,22 @@ class ListView(View):
 
     def search(self, text: str) -> None:
         """Filter."""
+        before = self.selectors()
         self.grid.filter = self.parse_filter(text, self.grid.board)
+        if self.selectors() != before:
+            self.read_again()
         self.grid.apply_filter()
         self.main_screen.repaint_bars()
 
     def parse_filter(self, text: str, listed: Board) -> Filter:
         """Parse a filter for a listing."""
-        return parse(text, [column.key for column in listed.columns if column.key])
+        terms = split_selectors(text)[1] if self.takes_selectors else text
+        keys = [column.key for column in listed.columns if column.key]
+        return replace(parse(self.column_terms(terms), keys), text=text.strip())
+
+    def column_terms(self, text: str) -> str:
+        """Return a filter with the view's own keys replaced by those of columns."""
+        return text
 
     def clear(self) -> bool:
         """Drop the filter, then the marks."""

@@ -12,20 +12,24 @@ from textual.message import Message
 
 from flowctl.errors import FlowError
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
 from flowctl.presenters import kinds
 from flowctl.presenters.selection import Selection
-from flowctl.render.basics.filters import Filter, parse
 from flowctl.render.basics.lines import Line, Span
 from flowctl.render.basics.listing import Board, board, in_order, rows_to_read
 from flowctl.render.basics.table import MOST_COUNTED, builtin
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.callpage import call_lines
+from flowctl.render.calls.replay_plans import plan_text
 from flowctl.services.calls import calls, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
+from flowctl.services.records.call_selectors import selecting
+from flowctl.services.releases import replay_plans
+from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.listview import ListView
@@ -38,7 +42,7 @@ DEPTHS = (300, 1_000, 3_000, 10_000)
 """The number of calls that are read; it grows when the user scrolls down or filters."""
 _PER_SECOND = 1_000
 """The maximum number of rows read per second; older calls change rarely."""
-_FIRST = ("id", "socket", "status", "started_at", "duration", "failure")
+_FIRST = ("id", "socket", "status", "started_at", "duration", "version", "failure")
 _CALL = frozenset({"call"})
 _LONGEST = 4_000
 """The maximum length of an input that is edited in the prompt."""
@@ -80,6 +84,22 @@ def _forget(control: Control, target: Target, _argument: str) -> str:
     return f"failure {target.name[:12]} deleted"
 
 
+def _version_plan(control: Control, target: Target) -> ReplayPlan:
+    return replay_plans.plan(control, selecting(control, CallFilter(), ran_by=target.address))
+
+
+def _version_preview(control: Control, target: Target) -> list[Line]:
+    rows = plan_text(_version_plan(control, target)).splitlines()
+    return [
+        Line((Span(row, Tone.WARN if row.startswith("warning") else Tone.PLAIN),)) for row in rows
+    ]
+
+
+def _replay_version(control: Control, target: Target, _argument: str) -> str:
+    found = replay_plans.carry_out(control, _version_plan(control, target))
+    return f"{target.address}: {plural(len(found), 'call')} replayed"
+
+
 _ENDED, _FAILED = _status(*TERMINAL), _status(CallStatus.FAILED)
 CHANGES = (
     change(
@@ -97,6 +117,10 @@ CHANGES = (
     change(
         "call.forget", "D", "delete the failure and its dead letter for good", Danger.MODERATE,
         Effect(command("errors rm", lambda target, _: [target.name, "-y"]), _forget, "forget"), _FAILED,
+    ),
+    change(
+        "version.replay", "Q", "replay the calls that this version ran", Danger.MODERATE,
+        Effect(command("replay --ran-by", lambda target, _: [target.address, "-y"]), _replay_version, "replay", preview=_version_preview),
     ),
 )  # fmt: skip
 
@@ -171,7 +195,7 @@ class CallsView(ListView, Repeating):
     words = "Recent calls: status, duration and errors"
     key = "9"
     kind = "call"
-    takes = True
+    takes = takes_selectors = True
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -187,7 +211,7 @@ class CallsView(ListView, Repeating):
     """None before the first read: a reopened view filters its remembered rows earlier."""
 
     def call_filter(self) -> CallFilter:
-        """Return the database filter; status, processor and run in the text filter apply to all calls."""
+        """Return the database filter; status, processor, run and version in the text filter apply to all calls."""
         about, text = self.place.about, self.grid.filter.text
         found = CallFilter(network=self.selection().network)
         if about is not None:
@@ -199,15 +223,21 @@ class CallsView(ListView, Repeating):
             found = replace(found, processor=processor[1])
         if run := re.search(r"(?<!\S)run=(\w{32})(?!\S)", text):
             found = replace(found, run_id=run[1])
+        if version := re.search(r"(?<!\S)version=@?([0-9]{1,9})(?!\S)", text):
+            found = replace(found, version=int(version[1]))
         return found
 
     def reader(self) -> Read:
         """Read the newest of them."""
-        self._last_filter = self.call_filter()
-        which = Selection(
-            network=self.selection().network, calls=self._last_filter, rows=self._depth
-        )
-        return lambda control: board(in_order(kinds.page(control, "call", which), _FIRST))
+        self._last_filter = base = self.call_filter()
+        which = Selection(network=self.selection().network, rows=self._depth)
+        selectors = self.selectors()
+
+        def read(control: Control) -> Board:
+            selected = replace(which, calls=selectors.applied(control, base))
+            return board(in_order(kinds.page(control, "call", selected), _FIRST))
+
+        return read
 
     def search(self, text: str) -> None:
         """Filter the rows, and read older calls if needed."""
@@ -215,9 +245,11 @@ class CallsView(ListView, Repeating):
         if self.call_filter() != self._last_filter:
             self.read_again()
 
-    def parse_filter(self, text: str, listed: Board) -> Filter:
-        """Return the text as a filter of calls."""
-        return replace_tests(text, [column.key for column in listed.columns if column.key])
+    def column_terms(self, text: str) -> str:
+        """Let `processor=` and `run=` match parts of columns."""
+        expanded = re.sub(r"(?<!\S)processor=([\w-]+)", r"socket=\1.*", text)
+        expanded = re.sub(r"(?<!\S)version=@", "version=", expanded)
+        return re.sub(r"(?<!\S)run=(\w+)", r"run_id=\1*", expanded)
 
     def on_scrollable_moved(self) -> None:
         """Read older calls when the end becomes visible."""
@@ -251,15 +283,8 @@ class CallsView(ListView, Repeating):
             ("-n", which.network), ("--processor", which.processor), ("--socket", which.socket),
             ("--run", which.run_id), ("--status", ",".join(which.status)),
         )  # fmt: skip
-        return line("flowctl", "ls", "calls", *(word for pair in pairs if pair[1] for word in pair))
-
-
-def replace_tests(text: str, keys: Sequence[str]) -> Filter:
-    """Return a filter in which `processor=` and `run=` match parts of columns."""
-    expanded = re.sub(r"(?<!\S)processor=([\w-]+)", r"socket=\1.*", text)
-    expanded = re.sub(r"(?<!\S)run=(\w+)", r"run_id=\1*", expanded)
-    found = parse(expanded, keys)
-    return Filter(text.strip(), found.tests, found.note)
+        words = (word for pair in pairs if pair[1] for word in pair)
+        return line("flowctl", "ls", "calls", *words, *self.selectors().options())
 
 
 def _about(which: CallFilter, about: Target) -> CallFilter:

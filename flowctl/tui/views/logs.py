@@ -19,6 +19,7 @@ from flowctl.text.formatting import count, duration, plural
 from flowctl.tui.commands.navigation import Navigation
 from flowctl.tui.core.actions import Action, Group, on
 from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import line as command_line
 from flowctl.tui.core.textview import SearchableView
 from flowctl.tui.core.view_history import FORMER_LIFE, ViewPlace
@@ -64,6 +65,8 @@ class Logs(SearchableView):
         super().__init__(place)
         self.body = self.scroll = Scroll()
         self.since = "all"
+        self._tags: tuple[str, ...] = ()
+        """The tags in the search: only lines of their runs are read."""
         self._former = place.filter == FORMER_LIFE
         """Whether to scroll to the previous start of the worker after the first lines."""
         self.dropped = 0
@@ -85,7 +88,7 @@ class Logs(SearchableView):
         since = self.main_screen.now() - timedelta(seconds=seconds) if seconds else None
         about = self.place.about
         network = about.network if about else self.main_screen.network
-        tail = MergedLogs(Filter(names=self.names(), since=since, network=network))
+        tail = MergedLogs(Filter(names=self.names(), since=since, network=network, tags=self._tags))
 
         def read(control: Control) -> Piece:
             return tail.poll(control)
@@ -162,11 +165,20 @@ class Logs(SearchableView):
     def command(self) -> str:
         """Return the same as a command."""
         since = ["--since", self.since] if self.since != "all" else []
-        grep = ["--grep", self._searched] if self._searched else []
+        text = split_selectors(self._searched)[1]
+        grep = ["--grep", text] if text else []
         if grep and self.scroll.line_filter.show is Show.AROUND:
             grep += ["-C", str(AROUND)]
         follow = ["-f"] if self.scroll.follow else []
-        return command_line("flowctl", "logs", *self.names(), *follow, *since, *grep)
+        return command_line(
+            "flowctl",
+            "logs",
+            *self.names(),
+            *follow,
+            *since,
+            *grep,
+            *Selectors(self._tags).options(),
+        )
 
     def memory(self) -> dict[str, Any]:
         """Keep the filter and the format."""
@@ -179,14 +191,19 @@ class Logs(SearchableView):
         scroll = self.scroll
         self.since = memory.get("since", "all")
         self._searched, scroll.wrap = memory.get("searched", ""), memory.get("wrap", False)
+        self._tags = split_selectors(self._searched)[0].tags
         scroll.line_filter = memory.get("sieve", scroll.line_filter)
         scroll.style_of = memory.get("style", scroll.style_of)
 
     # Searching
 
     def search(self, text: str) -> None:
-        """Highlight matches without scrolling."""
-        self._searched, pattern = text, pattern_of(text)
+        """Highlight matches without scrolling; `tag=` selects the lines of runs."""
+        selectors, others = split_selectors(text)
+        self._searched, pattern = text, pattern_of(others if selectors.tags else text)
+        if selectors.tags != self._tags:
+            self._tags = selectors.tags
+            self.read_again()
         show = self.scroll.line_filter.show if pattern else Show.ALL
         self._change_filter(pattern=pattern, show=show)
 

@@ -155,4 +155,5 @@ class Runs(ListView):
     word, also = "runs", ("traces",)
     words = "Recent runs: calls, failures and duration"
     kind = "run"
+    takes_selectors = True
     period = 2.0

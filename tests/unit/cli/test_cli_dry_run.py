@@ -11,6 +11,9 @@ import pytest
 from flowctl.cli.command_list import COMMANDS
 from flowctl.cli.frame.lazy import load
 from flowctl.config.settings import load as load_settings
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.values import Value
 from flowctl.services.calls import calls
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control, open_control
@@ -24,6 +27,7 @@ from tests.screen import home, shop
 
 EXAMPLES: dict[str, list[list[str]]] = {
     "restore": [["shop@1", "-y"]],
+    "replay": [["--ran-by", "shop/parse@1", "-y"]],
     "library insert": [["webhook", "--into", "shop"]],
     "library update": [["mine", "-y"]],
     "gc": [
@@ -73,6 +77,8 @@ def flowctl(tmp_path: Path) -> Command:
         queues.purge(control, "shop.parse.do")
         calls.send(control, socket, [calls.json_payload("3")])
         control.store.traffic.recorder.commit([stores.finished_commit("a" * 32)])
+        ran = stores.call("b" * 32, socket="parse.do", version=1)
+        control.store.traffic.recorder.commit([Finished(call=ran, given=keep(Value(b"1")))])
         processors.scale(control, "parse", "5")
         processors.scale(control, "parse", "6")
         library.add(control, "parser", ["parse"])

@@ -1,0 +1,102 @@
+"""What followed from calls: their outputs, the joins that took these, and the later steps of canvases. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import COMPLETE
+from flowctl.model.states import CallStatus
+
+_Place = tuple[str, str, str]
+"""Run, network and socket."""
+
+
+class Lineage:
+    """The connections between the recorded calls of whole runs.
+
+    `links` lead from values of joins by a field to the calls of other runs that took them. `canvases` are the
+    sockets, as `network/processor.socket`, at which processors start a canvas.
+    """
+
+    def __init__(
+        self, calls: Sequence[Call], links: Mapping[str, str], canvases: Container[str]
+    ) -> None:
+        self.calls: dict[str, Call] = {call.id: call for call in calls}
+        self._links, self._canvases = links, canvases
+        self._children: dict[str, list[Call]] = defaultdict(list)
+        self._at_socket: dict[_Place, list[Call]] = defaultdict(list)
+        for call in self.calls.values():
+            self._children[call.parent].append(call)
+            self._at_socket[_place(call)].append(call)
+
+    def origins(self, sources: Iterable[Call]) -> dict[str, str]:
+        """Return all calls that followed from these, each with the first source that it followed from.
+
+        The sources must be in the order of time.
+        """
+        found: dict[str, str] = {}
+        passed: set[object] = set()
+        for source in sources:
+            unread = [] if source.id in found else [source]
+            while unread:
+                for call in self._next(unread.pop(), passed):
+                    if call.id not in found and call.id != source.id:
+                        found[call.id] = source.id
+                        unread.append(call)
+        return found
+
+    def _next(self, call: Call, passed: set[object]) -> Iterator[Call]:
+        """Yield the calls that followed directly; `passed` keeps a join or a list from being read for each value."""
+        yield from self._children.get(call.id, ())
+        if taker := self.calls.get(self._links.get(call.id, "")):
+            yield taker
+        elif call.status is CallStatus.JOINED and _place(call) not in passed:
+            passed.add(_place(call))
+            yield from (other for other in self._at_socket[_place(call)] if other.started_at)
+        step = call
+        while (pattern := self.pattern_of(step)) and pattern.id not in passed:
+            passed.add(pattern.id)
+            yield from (other for other in self._children[pattern.id] if _is_after(other, call))
+            step = pattern
+
+    def pattern_of(self, call: Call) -> Call | None:
+        """Return the canvas, or the part of one, that a call is a step of."""
+        parent = None if call.plug else self.calls.get(call.parent)
+        if parent is None or "." not in parent.socket:
+            return parent
+        is_step = not call.socket.endswith(f".{COMPLETE}")
+        return parent if is_step and _address(parent) in self._canvases else None
+
+    def partial_joins(
+        self, origins: Mapping[str, str], by_field: Container[str]
+    ) -> Iterator[tuple[Call, str]]:
+        """Yield a call and its source for each join that needs more values than follow from that source.
+
+        `by_field` are the sockets that join by a field, and so take values of other runs.
+        """
+        senders = {source: source for source in origins.values()} | dict(origins)
+        for calls in self._at_socket.values():
+            by_source = {senders.get(call.parent, ""): call for call in calls}
+            lacks_values = len(by_source) > 1 or not any(call.started_at for call in calls)
+            if _address(calls[0]) in by_field or (lacks_values and any(map(_is_value, calls))):
+                yield from ((call, source) for source, call in by_source.items() if source)
+
+
+def _is_value(call: Call) -> bool:
+    is_waiting = call.status is CallStatus.WAITING and bool(call.argument)
+    return is_waiting or call.status is CallStatus.JOINED
+
+
+def _address(call: Call) -> str:
+    return f"{call.network}/{call.socket}"
+
+
+def _place(call: Call) -> _Place:
+    return call.run_id, call.network, call.socket
+
+
+def _is_after(later: Call, call: Call) -> bool:
+    began = later.sent_at or later.received_at
+    return bool(began and call.finished_at and began >= call.finished_at)

@@ -1,0 +1,74 @@
+"""The plan of a replay as text and as a document."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flowctl.model.calls.replay_plans import ReplayPlan, Skip
+from flowctl.model.states import CallStatus
+from flowctl.render.basics.table import Document, builtin
+from flowctl.text.formatting import first_of, plural
+
+_REASONS = {
+    Skip.FOLLOWS: "followed from another selected call",
+    Skip.REPEATED: "repeated already, or followed from such a call; `flowctl replay ID` repeats one again",
+    Skip.UNFINISHED: "not ended yet",
+    Skip.CANCELLED: "cancelled, or failed in a cancelled run",
+    Skip.CANVAS: "part of a canvas, whose later steps would not run; send the canvas again",
+    Skip.REMOVED: "the socket was removed",
+    Skip.NO_INPUT: "the input is not recorded (over 64 KiB, or a join of bytes); `flowctl replay ID --input`",
+}
+_SOCKETS = 30
+"""The number of sockets that the text lists."""
+
+
+def plan_text(plan: ReplayPlan) -> str:
+    """Return what followed from the selected calls, and what happens to them."""
+    return "".join(f"{line}\n" for line in _lines(plan))
+
+
+def _lines(plan: ReplayPlan) -> Iterator[str]:
+    selected = f"{plural(plan.selected, 'call')} in {plural(plan.runs, 'run')} selected"
+    yield f"{selected}; {'these calls followed:' if plan.reached else 'no recorded call followed'}"
+    reached = list(plan.reached.items())
+    width = max((len(socket) for socket, _ in reached[:_SOCKETS]), default=0)
+    for socket, found in reached[:_SOCKETS]:
+        failed = f", {found.failed:,} failed" if found.failed else ""
+        yield f"  {socket:<{width}}  {plural(found.calls, 'call')} in {plural(found.runs, 'run')}{failed}"
+    if len(reached) > _SOCKETS:
+        yield f"  and {plural(len(reached) - _SOCKETS, 'more socket')}; -o json lists all"
+    if plan.skipped:
+        yield "not repeated:"
+    for skip in sorted(plan.skipped, key=list(Skip).index):
+        ids = plan.skipped[skip]
+        named = "" if skip is Skip.FOLLOWS else f" ({first_of([id_[:12] for id_ in ids])})"
+        yield f"  {plural(len(ids), 'call')}{named}: {_REASONS[skip]}"
+    yield from (f"warning: {warning}" for warning in _warnings(plan))
+    failures = sum(call.status is CallStatus.FAILED for call in plan.calls)
+    ways = (
+        (len(plan.calls) - failures, "call", "as new runs"),
+        (failures, "failed call", "in the same runs"),
+    )
+    parts = " and ".join(f"{plural(count, noun)} {way}" for count, noun, way in ways if count)
+    yield f"to repeat: {parts}; what follows from them runs too" if parts else "nothing to repeat"
+
+
+def _warnings(plan: ReplayPlan) -> list[str]:
+    return plan.warnings + [
+        f"{socket} joined results with other values in {plural(runs, 'run')}, and these are not sent again: "
+        "a join waits for them (flowctl ls joins), and a gather gets each new result alone"
+        for socket, runs in plan.joins.items()
+    ]
+
+
+def plan_document(plan: ReplayPlan) -> Document:
+    """Return a plan as a document."""
+    fields = ("id", "run_id", "network", "socket", "status")
+    return {
+        "selected": plan.selected,
+        "runs": plan.runs,
+        "reached": [{"socket": name, **builtin(found)} for name, found in plan.reached.items()],
+        "calls": [{name: str(getattr(call, name)) for name in fields} for call in plan.calls],
+        "skipped": {str(skip): ids for skip, ids in plan.skipped.items()},
+        "warnings": _warnings(plan),
+    }

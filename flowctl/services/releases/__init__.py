@@ -1,0 +1,1 @@
+"""Releases of new versions: what is tried before, judged during, and repeated after them."""

@@ -1,0 +1,233 @@
+"""Replays all calls that a version ran, or that runs with some tags contain: first a plan, then its sends."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain, islice
+
+from msgspec.structs import replace
+
+from flowctl.errors import Denied, InvalidInput, Refused
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.canvas import START
+from flowctl.model.calls.joining import JOINED_BY
+from flowctl.model.calls.replay_plans import ReplayPlan, Skip, repeat_id
+from flowctl.model.cluster.access import Right
+from flowctl.model.ids import CallId
+from flowctl.model.networks.flow import Socket, Track
+from flowctl.model.networks.naming import dead_queue
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.planning.lineage import Lineage
+from flowctl.services.calls import publishing, replays
+from flowctl.services.calls.replays import Repeat
+from flowctl.services.control import Control
+from flowctl.services.object_names import scope
+from flowctl.services.records import call_changes, call_pages, call_selectors
+from flowctl.text.formatting import first_of, plural
+
+MOST_CALLS = 100_000
+"""Calls that one plan may select."""
+_RUNS = 200
+"""Runs that are read at once."""
+_BATCH = 200
+"""Messages that are sent at once; each may have 64 KiB."""
+_IN_RUN = "in its run"
+"""The note of the event of a call that a plan has retried from its dead letter."""
+_WITH_INPUT = tuple(set(CallStatus) - {CallStatus.JOINED, CallStatus.SUPERSEDED})
+
+
+def plan(control: Control, call_filter: CallFilter) -> ReplayPlan:
+    """Return what followed from the calls that a filter selects, and which of them a replay would repeat.
+
+    Raises:
+        InvalidInput: it has neither tags nor a version.
+        NotFound: it selects no call.
+        Refused: it selects more than `MOST_CALLS`.
+    """
+    if not (call_filter.tags or call_filter.version):
+        raise InvalidInput("no tag and no version given", remedy="give one, such as shop/price@7")
+    which = replace(call_filter, network=scope(control), status=_WITH_INPUT, ascending=True)
+    selected = list(islice(chain.from_iterable(call_pages.pages(control, which)), MOST_CALLS + 1))
+    if not selected:
+        raise call_selectors.no_match(control, call_filter)
+    if len(selected) > MOST_CALLS:
+        raise Refused(
+            f"more than {MOST_CALLS:,} calls match, the limit of one replay",
+            remedy="divide them by time, with --since and --before",
+        )
+    return _Planner(control, call_filter, selected).plan()
+
+
+class _Planner:
+    """Reads the runs of the selected calls, some at a time."""
+
+    def __init__(self, control: Control, call_filter: CallFilter, selected: Sequence[Call]) -> None:
+        self._control, self._filter, self._selected = control, call_filter, selected
+        self._calls, self._ids = control.store.traffic.calls, {call.id for call in selected}
+        processors = control.store.flows.processors()
+        self._canvases = {f"{p.network}/{p.name}.{START}" for p in processors if p.spec.canvas}
+        sockets = control.store.flows.sockets()
+        self._by_field = {f"{s.network}/{s.name}" for s in sockets if s.spec.join.field}
+        named = [p for p in processors if (p.network, p.name) in call_filter.ran_by]
+        self._serving = [p.name for p in named if p.network_version == call_filter.version]
+        self._untracked = [p.name for p in named if p.spec.track is not Track.ALL]
+        self._plan = ReplayPlan(selected=len(selected))
+        self._skips: dict[str, Skip] = {}
+        self._followers: set[str] = set()
+        self._reached_runs: set[tuple[str, str]] = set()
+        self._joins: set[tuple[str, str, str]] = set()
+        """Socket, run and selected call."""
+
+    def plan(self) -> ReplayPlan:
+        made, runs = self._plan, list(dict.fromkeys(call.run_id for call in self._selected))
+        made.runs = len(runs)
+        for begin in range(0, len(runs), _RUNS):
+            self._follow(self._lineage(runs[begin : begin + _RUNS]))
+        for skip, calls in self._obstacles():
+            self._skips = dict.fromkeys((call.id for call in calls), skip) | self._skips
+        for call in self._selected:
+            if call.id in self._skips:
+                made.skipped[self._skips[call.id]].append(call.id)
+            else:
+                made.calls.append(call)
+        new_runs = {call.id for call in made.calls if call.status is not CallStatus.FAILED}
+        joins = {(socket, run) for socket, run, source in self._joins if source in new_runs}
+        made.joins.update(sorted(socket for socket, _ in joins))
+        if self._serving and made.calls:
+            made.warnings.append(
+                f"version @{self._filter.version} is still the present one of {first_of(self._serving)}, and would run the calls again"
+            )
+        if self._untracked:
+            made.warnings.append(
+                f"successful calls of {first_of(self._untracked)} are not recorded (track), and cannot be repeated"
+            )
+        return made
+
+    def _lineage(self, runs: Sequence[str]) -> Lineage:
+        """Read runs, and those in which their values continue after a join by a field."""
+        calls, links, known = list[Call](), dict[str, str](), set(runs)
+        while runs:
+            calls += (found := self._calls.of_runs(runs))
+            values = [call.id for call in found if call.status is CallStatus.JOINED]
+            links |= (more := dict(self._control.store.traffic.joins.links(values, JOINED_BY)))
+            runs = sorted(self._calls.runs_of(list(more.values())) - known)
+            known.update(runs)
+        return Lineage(calls, links, self._canvases)
+
+    def _follow(self, lineage: Lineage) -> None:
+        selected = [call for call in lineage.calls.values() if call.id in self._ids]
+        origins = lineage.origins(selected)
+        for call in (call for call in lineage.calls.values() if call.id in origins):
+            if call.id not in self._followers and "." in call.socket:
+                self._count(call)
+        self._joins.update(
+            (f"{call.network}/{call.socket}", call.run_id, source)
+            for call, source in lineage.partial_joins(origins, self._by_field)
+        )
+        repeated = self._repeated(lineage)
+        redone = lineage.origins(repeated).keys() | {call.id for call in repeated}
+        for call in selected:
+            if call.id in redone:
+                self._skips[call.id] = Skip.REPEATED
+            elif call.id in origins:
+                self._skips[call.id] = Skip.FOLLOWS
+            elif "." not in call.socket or (
+                lineage.pattern_of(call) and call.status is CallStatus.FINISHED
+            ):
+                self._skips.setdefault(call.id, Skip.CANVAS)
+
+    def _count(self, call: Call) -> None:
+        self._followers.add(call.id)
+        reached = self._plan.reached[socket := f"{call.network}/{call.socket}"]
+        reached.calls += 1
+        reached.failed += call.status is CallStatus.FAILED
+        reached.runs += (socket, call.run_id) not in self._reached_runs
+        self._reached_runs.add((socket, call.run_id))
+
+    def _repeated(self, lineage: Lineage) -> list[Call]:
+        """Return the calls whose work was repeated, by a plan or by ID; a queued replay has only an event."""
+        ids = list(lineage.calls)
+        notes = self._calls.replay_notes(ids)
+        found = {call.replays for call in self._calls.replays(ids)}
+        found |= {id_ for id_, note in notes if note.startswith("as ")}
+        # What an earlier plan sent is selected too. It is faulty only if a replaced version ran it.
+        if self._serving or not self._filter.version:
+            retried = {id_ for id_, note in notes if note == _IN_RUN}
+            found |= {
+                call.id
+                for call in lineage.calls.values()
+                if call.status is not CallStatus.FAILED
+                and (call.id in retried or (call.replays and call.id == repeat_id(call.replays)))
+            }
+        return [call for call in lineage.calls.values() if call.id in found]
+
+    def _obstacles(self) -> Iterator[tuple[Skip, Sequence[Call]]]:
+        """Yield the selected calls that cannot be repeated, by reason; the first reason counts."""
+        control, left = self._control, [c for c in self._selected if c.id not in self._skips]
+        yield Skip.UNFINISHED, [call for call in left if call.status not in TERMINAL]
+        if (
+            self._filter.version
+        ):  # a tag names what the user wants to run, also after a cancellation
+            yield Skip.CANCELLED, [call for call in left if call.status is CallStatus.CANCELLED]
+        failed = [call for call in left if call.status is CallStatus.FAILED]
+        yield Skip.CANCELLED, replays.by_cancelled_run(control, failed)[1]
+        yield Skip.REMOVED, replays.by_removed_socket(control, left)[1]
+        missing = self._calls.without_input([call.id for call in left])
+        lost = [call for call in failed if call.id in missing and call.id not in self._skips]
+        for (network, socket), some in replays.by_socket(control, lost).items():
+            with suppress(Denied):
+                dead, ids = dead_queue(f"{network}.{socket}"), {call.id for call in some}
+                missing -= ids & replays.dead_letters(control, dead, ids).keys()
+        yield Skip.NO_INPUT, [call for call in left if call.id in missing]
+
+
+def carry_out(
+    control: Control, planned: ReplayPlan, on_progress: Callable[[str], None] = lambda _text: None
+) -> list[Repeat]:
+    """Send the calls of a plan. If this is interrupted, or runs twice at once, no call runs twice.
+
+    Raises:
+        Denied: the user may not send to one of the sockets, or may not read inputs.
+        Refused: another person locked one of the processors.
+    """
+    by_socket = replays.by_socket(control, planned.calls)
+    if not by_socket:
+        return []
+    control.may_write(Right.SEND, *{network for network, _ in by_socket})
+    call_changes.check_locks(control, planned.calls)
+    failed = [call for call in planned.calls if call.status is CallStatus.FAILED]
+    found = replays.retry(control, failed, once=True) if failed else []
+    replays.note(control, "replayed", [(r.old, _IN_RUN) for r in found if r.id == r.old.id])
+    retried = len(found)
+    try:
+        for (network, name), calls in by_socket.items():
+            socket = control.store.flows.socket(name, network)
+            others = [call for call in calls if call.status is not CallStatus.FAILED]
+            for begin in range(0, len(others), _BATCH):
+                before = len(found)
+                found += _send(control, socket, others[begin : begin + _BATCH])
+                if before // 5000 != len(found) // 5000:
+                    on_progress(f"{len(found):,} of {len(planned.calls):,} calls sent")
+    finally:
+        if sent := [repeat.old for repeat in found[retried:]]:
+            result = f"{plural(len(sent), 'call')} replayed"
+            call_changes.record(control, "replay", "flowctl replay", sent, "", result)
+    return found
+
+
+def _send(control: Control, socket: Socket, calls: Sequence[Call]) -> list[Repeat]:
+    """Send calls as new runs, without those whose records have expired since the plan."""
+    inputs = control.store.traffic.calls.inputs([call.id for call in calls])
+    around, messages = replays.scatters(control, socket), {}
+    for call in calls:
+        if value := inputs.get(call.id):
+            message = replays.new_message(control, call, value, once=True)
+            messages[call.id] = replays.in_single_scatters(message, around)
+    publishing.publish(control, socket, list(messages.values()))
+    sent = [(call, CallId(messages[call.id].id)) for call in calls if call.id in messages]
+    for call, new in sent:
+        control.store.tags.copy(call.run_id, new, socket.network, socket.name)
+    replays.note(control, "replayed", [(call, f"as {new}") for call, new in sent])
+    return [Repeat(old=call, id=new, run_id=messages[call.id].run_id) for call, new in sent]

@@ -1,0 +1,40 @@
+"""The terms of a filter that the database applies: `tag=order=4711` and `ran-by=shop/price@7`."""
+
+from __future__ import annotations
+
+import re
+from typing import NamedTuple
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.services.control import Control
+from flowctl.services.records.call_selectors import selecting
+
+_TERM = re.compile(r'(?<!\S)(?:"(tag|ran-by)=([^"]*)"|(tag|ran-by)=(\S*))')
+
+
+class Selectors(NamedTuple):
+    """The tags and the version that a user has entered."""
+
+    tags: tuple[str, ...] = ()
+    ran_by: str = ""
+
+    def applied(self, control: Control, base: CallFilter) -> CallFilter:
+        """Return a filter of calls that also requires these."""
+        return selecting(control, base, *self)
+
+    def options(self) -> list[str]:
+        """Return them as options of a command."""
+        pairs = [*(("--tag", tag) for tag in self.tags), ("--ran-by", self.ran_by)]
+        return [word for pair in pairs if pair[1] for word in pair]
+
+
+def split_selectors(text: str) -> tuple[Selectors, str]:
+    """Return the selectors in a filter, without unfinished ones, and its other terms.
+
+    >>> split_selectors('failed tag=order=4711 "tag=Ann Lee" ran-by=price@')
+    (Selectors(tags=('order=4711', 'Ann Lee'), ran_by=''), 'failed')
+    """
+    terms = [(found[0] or found[2], found[1] or found[3]) for found in _TERM.findall(text)]
+    tags = tuple(value for key, value in terms if key == "tag" and value)
+    versions = [value for key, value in terms if key != "tag" and re.search(r"@\d+$", value)]
+    return Selectors(tags, versions[-1] if versions else ""), _TERM.sub("", text).strip()

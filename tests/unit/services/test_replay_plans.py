@@ -1,0 +1,171 @@
+"""Replays of everything that a version ran: what followed, what is skipped, and that nothing runs twice."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.errors import InvalidInput, NotFound
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import StoredInput, keep
+from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.replay_plans import Reached, ReplayPlan, Skip, repeat_id
+from flowctl.model.calls.values import Value
+from flowctl.model.states import CallStatus
+from flowctl.render.calls.replay_plans import plan_text
+from flowctl.services.calls import replays
+from flowctl.services.control import Control
+from flowctl.services.networks import renaming
+from flowctl.services.queues import queues
+from flowctl.services.records.call_selectors import selecting
+from flowctl.services.releases import replay_plans
+from tests.stores import NOON, apply, call, message, shop
+
+FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="KeyError", message="pot")}
+
+
+@pytest.fixture
+def control(control: Control) -> Control:
+    apply(control.store, shop())
+    return control.for_user("cli", "flowctl test")
+
+
+def record(control: Control, id_: str, run: str = "", **fields: Any) -> None:
+    given = fields.pop("given", keep(Value(f'"{id_}"'.encode())))
+    made = call(id_, **{"run_id": run or id_, "version": 7} | fields)
+    control.store.traffic.recorder.commit([Finished(call=made, given=given)])
+
+
+def plan(control: Control, ran_by: str = "shop/parse@7", tag: str = "") -> ReplayPlan:
+    return replay_plans.plan(control, selecting(control, CallFilter(), tag, ran_by))
+
+
+def chosen(planned: ReplayPlan) -> list[str]:
+    return [found.id for found in planned.calls]
+
+
+def test_the_plan_counts_what_followed_and_names_what_cannot_be_repeated(control: Control) -> None:
+    for run in ("a", "b"):
+        record(control, run)
+        record(control, f"{run}1", run, parent=run, socket="store.save", version=1)
+    record(control, "a2", "a", parent="a1", network="mail", socket="out.send", **FAILED)
+    record(control, "a3", "a", parent="a1")
+    record(control, "other", version=6)
+    record(control, "large", given=StoredInput())
+    record(control, "slow", status=CallStatus.RUNNING, finished_at=None)
+    record(control, "gone", socket="parse.former")
+    record(control, "stopped", status=CallStatus.CANCELLED)
+    planned = plan(control)
+    assert chosen(planned) == ["a", "b"]
+    assert planned.skipped == {
+        Skip.FOLLOWS: ["a3"], Skip.NO_INPUT: ["large"], Skip.UNFINISHED: ["slow"],
+        Skip.REMOVED: ["gone"], Skip.CANCELLED: ["stopped"],
+    }  # fmt: skip
+    assert planned.reached == {
+        "shop/store.save": Reached(2, 2),
+        "mail/out.send": Reached(1, 1, failed=1),
+        "shop/parse.rows": Reached(1, 1),
+    }
+    assert "1 call (large): the input is not recorded" in plan_text(planned)
+
+
+def test_a_repeated_or_interrupted_replay_runs_each_call_once(control: Control) -> None:
+    record(control, "a")
+    record(control, "handled", **FAILED)
+    planned = plan(control)
+    for _ in range(2):  # as after a kill before the events were written
+        replay_plans.carry_out(control, planned)
+    sent = queues.all_messages(control, "shop.parse.rows")
+    assert {(item.id, item.run_id, item.body, item.keyed) for item in sent} == {
+        (repeat_id("a"), repeat_id("a"), b'"a"', True),
+        (repeat_id("handled"), "handled", b'"handled"', True),
+    }
+    assert plan(control).skipped == {Skip.REPEATED: ["a", "handled"]}
+
+
+def test_a_replay_that_the_faulty_version_ran_is_repeated_once_that_is_replaced(
+    control: Control,
+) -> None:
+    for version, expected in ((1, []), (7, [repeat_id("a7")])):
+        first = f"a{version}"
+        record(control, first, version=version)
+        record(control, repeat_id(first), replays=first, version=version)
+        assert chosen(plan(control, f"shop/parse@{version}")) == expected
+
+
+def test_what_follows_from_an_earlier_replay_is_not_repeated(control: Control) -> None:
+    record(control, "a")
+    record(control, "a1", "a", parent="a", socket="store.save")
+    replays.replay(control, "a")
+    assert plan(control, "shop/store@7").skipped == {Skip.REPEATED: ["a1"]}
+
+
+def test_a_failed_call_returns_from_its_dead_letter(control: Control) -> None:
+    record(control, "a", given=StoredInput(), **FAILED)
+    queues.ensure(control, ["shop.parse.rows.dead"])
+    letter = message("a", run_id="a", reason="KeyError: pot")
+    control.broker.publish([Outgoing(queue="shop.parse.rows.dead", message=letter)])
+    assert [found.id for found in replay_plans.carry_out(control, plan(control))] == ["a"]
+    assert queues.all_messages(control, "shop.parse.rows.dead") == []
+    assert plan(control).skipped == {Skip.UNFINISHED: ["a"]}
+
+
+def test_joins_and_canvases_pass_results_on(control: Control) -> None:
+    joined = {"socket": "store.save", "plug": "p", "version": 0}
+    record(control, "root", socket="parse.tick", version=1)
+    record(control, "a", "root", parent="root")
+    record(control, "v1", "root", parent="a", status=CallStatus.JOINED, started_at=None, **joined)
+    record(control, "v2", "root", parent="root", **joined)
+    record(control, "mail", "root", parent="v2", socket="out.send")
+    later = NOON + timedelta(seconds=1)
+    record(control, "c", socket="pipeline", version=0)
+    record(control, "c1", "c", parent="c", finished_at=later)
+    record(control, "c2", "c", parent="c", socket="out.print", sent_at=later)
+    planned = plan(control)
+    assert [*planned.reached] == ["shop/store.save", "shop/out.send", "shop/out.print"]
+    assert (chosen(planned), planned.skipped) == (["a"], {Skip.CANVAS: ["c1"]})
+    assert planned.joins == {"shop/store.save": 1}
+
+
+def test_a_tag_repeats_its_run_from_the_beginning_once(control: Control) -> None:
+    record(control, "a")
+    record(control, "a1", "a", parent="a", socket="store.save")
+    record(control, "b")
+    control.store.tags.add([("a", "order", "4711", "", "shop", "parse.rows")], NOON)
+    (repeat,) = replay_plans.carry_out(control, plan(control, "", "4711"))
+    record(control, repeat.id, replays="a")
+    again = plan(control, "", "order=4711")
+    assert (again.runs, chosen(again)) == (2, [])
+
+
+def test_a_version_has_its_calls_after_a_renaming(control: Control) -> None:
+    record(control, "a")
+    renaming.rename_processor(control, "shop/parse", "read")
+    renaming.rename_network(control, "shop", "mall")
+    for name in ("shop/parse@7", "mall/read@7", "read@7", "mall@7"):
+        assert chosen(plan(control, name)) == ["a"]
+    replay_plans.carry_out(control, plan(control))
+    assert len(queues.all_messages(control, "mall.read.rows")) == 1
+
+
+def test_a_version_without_calls_names_those_with_some(control: Control) -> None:
+    record(control, "a")
+    with pytest.raises(NotFound, match="@8 ran no such call") as raised:
+        plan(control, "shop/parse@8")
+    assert "have @7" in raised.value.remedy
+    for text in ("shop/parse", "shop/parse@0", "@7", "shop@" + "9" * 30, "shop@²"):
+        with pytest.raises(InvalidInput, match="invalid version"):
+            plan(control, text)
+
+
+def test_dead_letters_without_a_record_have_no_version(control: Control) -> None:
+    queues.ensure(control, ["shop.parse.rows.dead"])
+    control.broker.publish([Outgoing(queue="shop.parse.rows.dead", message=message("a"))])
+    every = replays.Choice()
+    assert len(replays.unrecorded(control, every)) == 1
+    for which in (CallFilter(version=7), CallFilter(tags=("4711",))):
+        assert replays.unrecorded(control, replace(every, filter=which)) == []
