@@ -20,6 +20,7 @@ import flowctl
 from agentd import environments
 from agentd.daemon import Daemon
 from agentd.execution import worker_timeouts
+from agentd.host.host_extensions import HostExtensions
 from agentd.host.host_offer import HostOffer, parse_gpus, parse_memory
 from agentd.log_server import LogServer
 from agentd.machine.machine import Machine
@@ -140,6 +141,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         ),
     )
     host_offer = HostOffer(worker_processes.folder, memory=options.memory, gpus=options.gpu_devices)
+    extensions = HostExtensions(settings.paths.data / f"extensions-{quote(name)}.json")
     state_sync = StateSync(
         opener,
         description,
@@ -147,6 +149,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         clock=clock,
         folder=settings.paths.data,
         offer=host_offer.current,
+        extensions=extensions.current,
         set_requests=log_server.set_requests,
     )
     daemon = Daemon(
@@ -164,6 +167,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
         stop_workers=options.stop_workers,
     )
     host_offer.start()
+    extensions.start()
     if options.port:
         from agentd.health import serve
 

@@ -21,6 +21,7 @@ import msgspec
 
 from agentd.containers.engine import engine_name, find_engine
 from agentd.host import processes, resources
+from agentd.host.host_extensions import with_facts
 from agentd.machine.daemon_actions import (
     DeleteWorker,
     FinishDeployment,
@@ -38,6 +39,7 @@ from flowctl.errors import (
     SchemaMismatch,
     StateUnavailable,
 )
+from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, Resources
 from flowctl.model.cluster.reports import AgentBeat, WorkerBeat
 from flowctl.model.cluster.requests import FOR_AGENTS, Request
@@ -75,6 +77,7 @@ class StateSync(threading.Thread):
         clock: Clock,
         folder: Path,
         offer: Callable[[], Offer] = lambda: NO_OFFER,
+        extensions: Callable[[], tuple[HostExtension, ...]] = tuple,
         set_requests: Callable[[Sequence[Request]], None] = lambda _requests: None,
     ) -> None:
         super().__init__(name="link", daemon=True)
@@ -84,6 +87,7 @@ class StateSync(threading.Thread):
         self._clock = clock
         self._folder = folder
         self._offer = offer
+        self._extensions = extensions
         self._set_requests = set_requests
         self._meter = resources.UsageMeter()
         self._measured: dict[str, tuple[float, int]] = {}
@@ -187,13 +191,16 @@ class StateSync(threading.Thread):
 
     def _beat(self, control: Control, update: ReportAgent) -> None:
         measured = resources.measure_host(self._folder, self._offer())
-        offset = round(host_offset(control.clock))
+        offset, extensions = round(host_offset(control.clock)), self._extensions()
         agent = control.store.fleet.beat(
             msgspec.structs.replace(
                 self._description,
                 sentence=update.sentence,
                 status=update.status,
-                resources=msgspec.structs.replace(measured, clock_offset=offset),
+                labels=with_facts(self._description.labels, extensions),
+                resources=msgspec.structs.replace(
+                    measured, clock_offset=offset, extensions=extensions
+                ),
             )
         )
         if agent.requested_status is not self._requested:
@@ -202,7 +209,7 @@ class StateSync(threading.Thread):
     def _measure(self, update: ReportWorker) -> WorkerBeat:
         name = update.beat.name
         if update.measure or name not in self._measured:
-            self._measured[name] = self._meter.measure(name, update.pids)
+            self._measured[name] = self._meter.measure(name, update.pids, update.starting)
         cpu, memory = self._measured[name]
         return msgspec.structs.replace(update.beat, cpu_percent=cpu, memory=memory)
 

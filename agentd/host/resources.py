@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import contextlib
 import os
-from collections.abc import Iterable
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 import psutil
 
 from agentd.containers.engine import engine_name, find_engine, forbidden_engine
+from flowctl.clock import SystemClock
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources
 from flowctl.model.networks.reservations import NO_OFFER, Offer
 from flowctl.services.hosts.host_limits import memory_limit
+from flowctl.system import procfs
 
 CORES = psutil.cpu_count() or 1
 
@@ -48,22 +50,42 @@ class UsageMeter:
     """Measures groups of processes; CPU usage is the difference between two calls."""
 
     def __init__(self) -> None:
-        self._known: dict[str, dict[int, psutil.Process]] = {}
+        self._clock = SystemClock()
+        self._known: dict[str, tuple[float, dict[int, float]]] = {}
+        """The time of the last call for each group, and the CPU seconds of its processes then."""
 
-    def measure(self, group: str, pids: Iterable[int]) -> tuple[float, int]:
-        """Return CPU percent (100 is one core) since the last call, and resident bytes, summed."""
-        before, known = self._known.get(group, {}), dict[int, psutil.Process]()
-        cpu, memory = 0.0, 0
+    def measure(
+        self, group: str, pids: Sequence[int], starting: Collection[int] = ()
+    ) -> tuple[float, int]:
+        """Return CPU percent (100 is one core) since the last call, and resident bytes, summed.
+
+        The first process is the worker. The CPU time of the others includes that of their descendants,
+        and counts once they are not `starting`: imports are no reason to add executors.
+        """
+        now, seconds, memory = self._clock.monotonic(), dict[int, float](), 0
         for pid in pids:
             with contextlib.suppress(psutil.Error):
-                process = before.get(pid) or psutil.Process(pid)
-                with process.oneshot():
-                    cpu += process.cpu_percent()
-                    memory += process.memory_info().rss
-                known[pid] = process
-        self._known[group] = known
-        return cpu, memory
+                process = psutil.Process(pid)
+                memory += process.memory_info().rss
+                if pid not in starting:
+                    is_worker = pid == pids[0]
+                    seconds[pid] = sum(process.cpu_times()[:2]) if is_worker else _cpu_seconds(pid)
+        then, before = self._known.get(group, (now, {}))
+        self._known[group] = now, seconds
+        used = sum(max(0.0, seconds[pid] - before[pid]) for pid in seconds.keys() & before.keys())
+        return round(100 * used / (now - then), 1) if now > then else 0.0, memory
 
     def forget(self, group: str) -> None:
         """Drop the state of a group that has ended."""
         self._known.pop(group, None)
+
+
+def _cpu_seconds(pid: int) -> float:
+    """Return the CPU time of a process and its descendants, also of those that have ended."""
+    seconds, pending = 0.0, [pid]
+    while pending:
+        pid = pending.pop()
+        with contextlib.suppress(psutil.Error):
+            seconds += sum(psutil.Process(pid).cpu_times()[:4])
+            pending += procfs.children(pid)
+    return seconds

@@ -1,4 +1,4 @@
-"""The concurrency of a processor with `scale`, from its backlog.
+"""The concurrency of a processor with `scale`, from the results of its policy.
 
 It is increased at once, and decreased only after a whole cool-down without higher demand: then to
 the maximum needed within it. So a load that alternates quickly causes a single increase.
@@ -9,18 +9,7 @@ from __future__ import annotations
 from msgspec import Struct
 
 from flowctl.model.networks.limits import Scale
-from flowctl.model.networks.reservations import executors_for
 from flowctl.planning.desired_concurrency import clamp_concurrency
-
-
-class Demand(Struct, frozen=True, kw_only=True):
-    """The backlog and the present work of a processor, over all its queues."""
-
-    ready: int = 0
-    unacked: int = 0
-    busy: int = 0
-    """Calls that run."""
-    calls_per_executor: int = 1
 
 
 class ScalingHistory(Struct, frozen=True):
@@ -32,22 +21,11 @@ class ScalingHistory(Struct, frozen=True):
     changed_at: float = float("-inf")
 
 
-def needed_concurrency(scale: Scale, demand: Demand) -> int:
-    """Return the concurrency for this demand, within the bounds."""
-    waiting = demand.ready // max(1, scale.queue) + 1 if demand.ready else 0
-    if scale.queue == 1:  # no message waits for a running call
-        waiting = max(waiting, demand.ready + demand.busy)
-    held = 1 if demand.unacked else 0
-    # An executor costs the same however many of its calls are used.
-    executors = executors_for(max(waiting, held, demand.busy), demand.calls_per_executor)
-    return clamp_concurrency(executors * demand.calls_per_executor, scale)
-
-
 def autoscale(
-    scale: Scale, concurrency: int, demand: Demand, memory: ScalingHistory | None, now: float
+    scale: Scale, concurrency: int, needed: int, memory: ScalingHistory | None, now: float
 ) -> tuple[int, ScalingHistory]:
-    """Return the new concurrency, and the history for the next call."""
-    needed = needed_concurrency(scale, demand)
+    """Return the new concurrency if the policy returned `needed`, and the history for the next call."""
+    needed = clamp_concurrency(needed, scale)
     memory = ScalingHistory(since=now) if memory is None else memory
     recent = tuple(need for need in memory.needs if now - need[0] <= scale.cooldown)
     memory = ScalingHistory((*recent, (now, needed)), memory.since, memory.changed_at)

@@ -1,4 +1,4 @@
-"""Plans around agents that report to the database, but cannot work: no broker, or a full disk."""
+"""Plans around agents that report to the database, but cannot work: no broker, a full disk, or a failing check."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
-from flowctl.planning.placement import PlacementPlan, plan
+from flowctl.planning.placement import CallStrategy, PlacementPlan, plan, without_extensions
 
 
 def stalled_agents(fleet: Fleet) -> set[str]:
@@ -28,12 +28,24 @@ def stalled_agents(fleet: Fleet) -> set[str]:
     return running & (without_server | (full & failed))
 
 
-def plan_around(fleet: Fleet, cut_off: Set[str], avoided: Set[str]) -> PlacementPlan:
+def unhealthy_agents(fleet: Fleet) -> set[str]:
+    """Return the running agents that have deployments although a health check fails."""
+    failing = {
+        agent.name
+        for agent in fleet.agents
+        if agent.status is AgentStatus.RUNNING and any(c.reason for c in agent.resources.extensions)
+    }
+    return failing & {item.agent for item in fleet.deployments} if failing else failing
+
+
+def plan_around(
+    fleet: Fleet, cut_off: Set[str], avoided: Set[str], extension: CallStrategy = without_extensions
+) -> PlacementPlan:
     """Return the usual plan; if it has no steps, one that moves deployments away from `cut_off`.
 
     They move to no agent in `avoided` or with a full disk. Processors that would not fit elsewhere stay where they are.
     """
-    usual = plan(fleet)
+    usual = plan(fleet, extension)
     if usual.steps or not cut_off:
         return usual
 
@@ -46,9 +58,13 @@ def plan_around(fleet: Fleet, cut_off: Set[str], avoided: Set[str]) -> Placement
         return agent
 
     without = replace(fleet, agents=tuple(map(mark, fleet.agents)))
-    staying = {(lack.network, lack.processor) for lack in plan(without).unplaced}
+    staying = {(lack.network, lack.processor) for lack in plan(without, extension).unplaced}
     deployments = tuple(
         replace(item, pinned=True) if (item.network, item.processor) in staying else item
         for item in fleet.deployments
     )
-    return replace(usual, steps=plan(replace(without, deployments=deployments)).steps)
+    moved = plan(replace(without, deployments=deployments), extension)
+    # A strategy may have answered differently this time, or not at all.
+    left = {(lack.network, lack.processor) for lack in moved.unplaced} - staying
+    steps = tuple(step for step in moved.steps if (step.network, step.processor) not in left)
+    return replace(usual, steps=steps)

@@ -16,6 +16,7 @@ from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Worker
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import AgentStatus, Desired, WorkerStatus
+from flowctl.planning import extension_findings
 from flowctl.planning.health import progress
 from flowctl.text.formatting import age, duration, plural
 
@@ -110,6 +111,7 @@ def of_agent(
         texts.append(f"{count} on agent {agent.name} cannot work: {reasons[0]}")
     for text in texts:
         yield Finding("hosts", Severity.ERROR, text, kind="agent", name=agent.name)
+    yield from extension_findings.of_agent(agent)
     if clock := wrong_clock(agent.resources.clock_offset, agent.name):
         yield clock
 

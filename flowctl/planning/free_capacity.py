@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping
 from operator import itemgetter
 from typing import NamedTuple
 
+from flowctl.extensions.placement import Host, Rank, emptiest, fullest
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.reservations import NOTHING, Reservation, executors_for
@@ -18,14 +19,8 @@ from flowctl.model.states import GONE, HALTED, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible
 
-EFFICIENT = "EFFICIENT"
-"""The strategy that packs deployments; all others spread them."""
-
 Constraint = tuple[str, bool, int, tuple[tuple[str, str], ...]]
 """Requirements of a processor for its agent: host, whether it needs a container engine or projects, and labels."""
-
-Rank = tuple[float, float, str]
-"""Sort key of agents, least first; the name is the last element."""
 
 
 def is_gone(agent: Agent | None) -> bool:
@@ -42,7 +37,8 @@ def is_draining(agent: Agent) -> bool:
 
 def takes_new(agent: Agent) -> bool:
     """Return whether the agent may get more slots to serve."""
-    return agent.status is AgentStatus.RUNNING and agent.requested_status is Desired.RUNNING
+    is_open = agent.status is AgentStatus.RUNNING and agent.requested_status is Desired.RUNNING
+    return is_open and not (agent.resources.extensions and agent.resources.health_problem)
 
 
 def _constraint(spec: ProcessorSpec) -> Constraint:
@@ -82,6 +78,7 @@ class FreeCapacity:
                 slots = executors_for(deployment.concurrency, sharing.get(key, 1))
                 self.left[deployment.agent].take(needs.get(key, NOTHING), slots)
         self._queues: dict[tuple[bool, Constraint, Reservation], _AgentQueue] = {}
+        self._popped: tuple[_AgentQueue | None, Iterable[str]] = None, ()
         self._candidates: dict[Constraint, list[Agent]] = {}
         self._open: dict[Constraint, int] = {}
         self._largest: dict[tuple[Constraint, Reservation], Largest | None] = {}
@@ -100,18 +97,50 @@ class FreeCapacity:
         if name in self.left:
             self.left[name].take(needs, -slots)
 
-    def take(self, spec: ProcessorSpec, strategy: str, requested: int) -> tuple[str, int] | None:
-        """Take slots of the best agent: one if the strategy spreads, else as many as fit."""
-        queue = self._queue(spec, strategy)
-        name = queue.best(self)
-        if name is None:
-            return None
-        slots = min(requested, self.free(name, spec.resources)) if strategy == EFFICIENT else 1
-        self.left[name].take(spec.resources, slots)
-        for other in self._queues.values():
-            if other is queue or other.packs:
-                other.put(name, self)
-        return name, slots
+    def has_room(self, spec: ProcessorSpec) -> bool:
+        """Return whether another executor of `spec` fits on an agent."""
+        best = self.best_hosts(spec, 1, packs=False)
+        self.take(spec, {})
+        return bool(best)
+
+    def hosts(self, spec: ProcessorSpec, own: Mapping[str, int]) -> tuple[Host, ...]:
+        """Return all agents that accept executors of `spec`; `own` are those that they have, by agent."""
+        names = (agent.name for agent in self.candidates(spec) if agent.name in self._accepting)
+        return tuple(self._host(name, spec.resources, own.get(name, 0)) for name in names)
+
+    def best_hosts(self, spec: ProcessorSpec, executors: int, *, packs: bool) -> tuple[Host, ...]:
+        """Return only those `hosts` that a built-in strategy can choose for so many executors.
+
+        `take` must follow. So planning does not take a time of processors times agents.
+        """
+        key = (packs, _constraint(spec), spec.resources)
+        if (queue := self._queues.get(key)) is None:
+            names = [agent.name for agent in self.candidates(spec)]
+            queue = self._queues[key] = _AgentQueue(names, self, spec.resources, packs=packs)
+        best: dict[str, Host] = {}
+        while executors > 0 and (name := queue.pop(self)):
+            if name not in best:
+                best[name] = host = self._host(name, spec.resources, 0)
+                executors -= host.room if packs else 1
+        self._popped = queue, best
+        return tuple(best.values())
+
+    def take(self, spec: ProcessorSpec, placed: Mapping[str, int]) -> None:
+        """Assign what so many executors on each agent need."""
+        for name, executors in placed.items():
+            self.left[name].take(spec.resources, executors)
+        popped_from, popped = self._popped
+        self._popped = None, ()
+        for queue in self._queues.values():
+            for name in popped if queue is popped_from else placed if queue.packs else ():
+                queue.put(name, self)
+
+    def _host(self, name: str, needs: Reservation, executors: int) -> Host:
+        agent, left = self.agents[name], self.left[name]
+        return Host(
+            name=name, labels=agent.labels, slots=agent.slots, free_slots=max(0, left.slots),
+            room=left.fits(needs), executors=executors, cpu_percent=agent.resources.cpu_percent,
+        )  # fmt: skip
 
     def candidates(self, spec: ProcessorSpec) -> list[Agent]:
         """Return the agents that `spec` allows, whatever their status."""
@@ -142,23 +171,6 @@ class FreeCapacity:
             self._largest[key] = found
         return self._largest[key]
 
-    def rank(self, name: str, *, packs: bool) -> Rank:
-        """Return the sort key of an agent; the least is the best."""
-        slots, free = self.agents[name].slots, self.free(name)
-        if not packs:
-            return (-free / slots if free else 0.0), -free, name
-        if self.left[name].slots != slots:
-            return 0, free, name
-        return 1, -slots, name
-
-    def _queue(self, spec: ProcessorSpec, strategy: str) -> _AgentQueue:
-        packs = strategy == EFFICIENT
-        key = (packs, _constraint(spec), spec.resources)
-        if key not in self._queues:
-            names = [agent.name for agent in self.candidates(spec)]
-            self._queues[key] = _AgentQueue(names, self, spec.resources, packs=packs)
-        return self._queues[key]
-
 
 class _AgentQueue:
     """The agents with room for certain executors, best first; outdated entries are reinserted."""
@@ -168,18 +180,19 @@ class _AgentQueue:
     ) -> None:
         self.packs = packs
         self._needs = needs
+        self._rank = fullest if packs else emptiest
         self._names = frozenset(name for name in names if capacity.free(name, needs))
-        self._heap = [capacity.rank(name, packs=packs) for name in self._names]
+        self._heap = [self._entry(name, capacity) for name in self._names]
         heapq.heapify(self._heap)
 
-    def best(self, capacity: FreeCapacity) -> str | None:
+    def pop(self, capacity: FreeCapacity) -> str | None:
         """Remove and return the best agent with room for another executor."""
         while self._heap:
             entry = heapq.heappop(self._heap)
             name = entry[-1]
-            if not capacity.free(name, self._needs):
+            if not capacity.left[name].fits(self._needs):
                 continue
-            fresh = capacity.rank(name, packs=self.packs)
+            fresh = self._entry(name, capacity)
             if fresh == entry:
                 return name
             heapq.heappush(self._heap, fresh)
@@ -187,5 +200,8 @@ class _AgentQueue:
 
     def put(self, name: str, capacity: FreeCapacity) -> None:
         """Insert an agent at its present position."""
-        if name in self._names and capacity.free(name, self._needs):
-            heapq.heappush(self._heap, capacity.rank(name, packs=self.packs))
+        if name in self._names and capacity.left[name].fits(self._needs):
+            heapq.heappush(self._heap, self._entry(name, capacity))
+
+    def _entry(self, name: str, capacity: FreeCapacity) -> Rank:
+        return self._rank(name, capacity.agents[name].slots, capacity.left[name].slots)

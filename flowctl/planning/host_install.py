@@ -20,6 +20,7 @@ from msgspec import Struct
 
 from flowctl import decoding
 from flowctl.errors import InvalidInput, Refused
+from flowctl.model.networks.naming import LABEL_KEY
 
 LEAST = (3, 11)
 CURRENT, ORDER, HOME = "current", "order.json", "home"
@@ -48,7 +49,7 @@ print(json.dumps(dict(
 """Runs on the python of the host, which may be an old version."""
 
 _RELEASE = re.compile(r"\d[\w.]*-[0-9a-f]{8}-\w{4}")
-_LABEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}=[A-Za-z0-9._-]{0,63}")
+_LABEL = re.compile(LABEL_KEY + r"=[A-Za-z0-9._-]{0,63}")
 
 
 class DaemonOptions(Struct, frozen=True, kw_only=True):

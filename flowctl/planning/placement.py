@@ -8,11 +8,13 @@ only in a later snapshot, when their workers have ended.
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import product
 
 from msgspec import Struct
 
+from flowctl.extensions.kinds import STRATEGY
+from flowctl.extensions.placement import PlacementRequest, balanced
 from flowctl.model.cluster.fleet import Agent, Deployment
 from flowctl.model.cluster.placement import Create, Fleet, PlacementStep, Resize, Retire
 from flowctl.model.networks.flow import Processor
@@ -20,11 +22,14 @@ from flowctl.model.networks.reservations import NOTHING, Reservation, executors_
 from flowctl.model.states import SERVING, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible, target_concurrency
-from flowctl.planning.free_capacity import EFFICIENT, FreeCapacity, is_draining, is_gone, takes_new
+from flowctl.planning.free_capacity import FreeCapacity, is_draining, is_gone, takes_new
 from flowctl.planning.shortage import why_exceeded, why_unplaced
+from flowctl.text.formatting import plural
 
 Key = tuple[str, str]
 """Network and name, of a processor or of a deployment."""
+CallStrategy = Callable[[str, PlacementRequest], Mapping[str, int] | None]
+"""Returns the checked result of the extension with this name; None if that has to wait for a later plan."""
 
 
 class Unplaced(Struct, frozen=True, kw_only=True):
@@ -34,6 +39,7 @@ class Unplaced(Struct, frozen=True, kw_only=True):
     processor: str
     concurrency: int
     reason: str
+    """Empty if its strategy has not been called yet."""
 
 
 class PlacementPlan(Struct, frozen=True, kw_only=True):
@@ -43,15 +49,21 @@ class PlacementPlan(Struct, frozen=True, kw_only=True):
     unplaced: tuple[Unplaced, ...] = ()
 
 
-def plan(fleet: Fleet) -> PlacementPlan:
+def without_extensions(_name: str, request: PlacementRequest) -> Mapping[str, int]:
+    """Place executors by the default strategy."""
+    return balanced(request)
+
+
+def plan(fleet: Fleet, extension: CallStrategy = without_extensions) -> PlacementPlan:
     """Return the fewest steps to the desired state, and the reasons for what is not possible."""
-    draft = _Draft(fleet)
+    draft = _Draft(fleet, extension)
     processors = sorted(fleet.processors, key=_age)
-    for processor in processors:
+    deployed = [processor for processor in processors if draft.is_deployed(processor)]
+    for processor in deployed:
         draft.leave(processor)
-    for processor in processors:
+    for processor in deployed:
         draft.shrink(processor)
-    draft.evict(processors)
+    draft.evict(deployed)
     unplaced = [draft.grow(processor) for processor in processors]
     return PlacementPlan(
         steps=draft.steps(), unplaced=tuple(lack for lack in unplaced if lack is not None)
@@ -61,8 +73,9 @@ def plan(fleet: Fleet) -> PlacementPlan:
 class _Draft:
     """The planned deployments beside the present ones."""
 
-    def __init__(self, fleet: Fleet) -> None:
-        self._strategies = fleet.strategies
+    def __init__(self, fleet: Fleet, extension: CallStrategy) -> None:
+        self._strategies = {network: name.lower() for network, name in fleet.strategies.items()}
+        self._extension = extension
         self._needs = {
             (processor.network, processor.name): processor.spec.resources
             for processor in fleet.processors
@@ -90,6 +103,10 @@ class _Draft:
             elif not is_gone(self._capacity.agents.get(claim.agent)):
                 self._ending[claim.network, claim.processor] += self._busy.get(_claim_key(claim), 0)
 
+    def is_deployed(self, processor: Processor) -> bool:
+        """Return whether a processor has deployments."""
+        return (processor.network, processor.name) in self._claims
+
     def leave(self, processor: Processor) -> None:
         """Retire deployments that may not stay on their agent."""
         silent = target_concurrency(processor) == 0
@@ -104,7 +121,7 @@ class _Draft:
         if overage <= 0:
             return
         claims = [claim for claim in self._free_claims(processor) if self._of(claim)]
-        packs = self._strategy(processor) == EFFICIENT
+        packs = self._strategy(processor) == "efficient"
         claims.sort(key=lambda claim: self._worth(claim, packs=packs))
         busy = {claim.name: self._busy.get(_claim_key(claim), 0) for claim in claims}
         changed = shrink([(claim.name, self._of(claim)) for claim in claims], overage, busy)
@@ -139,33 +156,54 @@ class _Draft:
 
     def grow(self, processor: Processor) -> Unplaced | None:
         """Place missing concurrency of a processor, or record why that is impossible."""
-        deployed = self._deployed_concurrency(processor)
-        ending = self._ending[processor.network, processor.name]
-        spec = processor.spec
-        missing = self._fill_executors(processor, target_concurrency(processor) - deployed - ending)
-        lack = spec.executors_for(missing)
-        added: dict[str, int] = defaultdict(int)
-        while missing > 0:
-            found = self._capacity.take(
-                spec, self._strategy(processor), spec.executors_for(missing)
-            )
-            if found is None:
-                break
-            placed = min(missing, found[1] * spec.calls_per_executor)
-            added[found[0]] += placed
-            missing -= placed
-        self._add(processor, added)
-        if missing > 0:
-            free = lack - spec.executors_for(missing)
-            reason = why_unplaced(self._capacity, spec, lack=lack, found=free, more=deployed > 0)
-        elif not (reason := self._why_exceeded(processor)):
+        key, spec, deployed = (processor.network, processor.name), processor.spec, 0
+        missing = target_concurrency(processor) - self._ending.get(key, 0)
+        if key in self._claims:
+            deployed = self._deployed_concurrency(processor)
+            missing = self._fill_executors(processor, missing - deployed)
+        lack, reason = spec.executors_for(missing), ""
+        placed = self._place(processor, lack) if missing > 0 else {}
+        if placed:
+            missing -= self._add(processor, placed, missing)
+        if missing <= 0 and not (reason := self._why_exceeded(processor)):
             return None
+        if missing > 0 and placed is not None:
+            found = lack - spec.executors_for(missing)
+            reason = self._why_declined(processor, lack - found) or why_unplaced(
+                self._capacity, spec, lack=lack, found=found, more=deployed > 0
+            )
         return Unplaced(
             network=processor.network,
             processor=processor.name,
             concurrency=max(0, missing),
             reason=reason,
         )
+
+    def _place(self, processor: Processor, executors: int) -> Mapping[str, int] | None:
+        """Assign agents to so many executors by the strategy; None if that has to wait."""
+        name, spec = self._strategy(processor), processor.spec
+        if built_in := STRATEGY.built_in.get(name):
+            hosts = self._capacity.best_hosts(spec, executors, packs=name == "efficient")
+        elif self._capacity.has_room(spec):
+            own: dict[str, int] = defaultdict(int)
+            for claim in self._claims[processor.network, processor.name]:
+                own[claim.agent] += self._slots(claim, self._of(claim))
+            hosts = self._capacity.hosts(spec, own)
+        else:
+            return {}
+        request = PlacementRequest(
+            network=processor.network, processor=processor.name, executors=executors, hosts=hosts
+        )
+        placed = built_in(request) if built_in else self._extension(name, request)
+        self._capacity.take(spec, placed or {})
+        return placed
+
+    def _why_declined(self, processor: Processor, executors: int) -> str:
+        """Return that the strategy left executors without a host, if there is room for them."""
+        name = self._strategy(processor)
+        if name in STRATEGY.built_in or not self._capacity.has_room(processor.spec):
+            return ""
+        return f'placement strategy "{name}" chose no host for {plural(executors, "executor")}'
 
     def _fill_executors(self, processor: Processor, missing: int) -> int:
         """Add concurrency to executors that have room for more calls; return what is still missing."""
@@ -202,13 +240,19 @@ class _Draft:
         resizes.sort(key=lambda resize: (resize[0] > 0, resize[1].network, resize[1].deployment))
         return (*sorted(retires, key=_step_key), *(step for _, step in resizes), *self._creates)
 
-    def _add(self, processor: Processor, added: Mapping[str, int]) -> None:
+    def _add(self, processor: Processor, placed: Mapping[str, int], missing: int) -> int:
+        """Add executors for at most `missing` calls, with the rest on the last agent; return their concurrency."""
         present = {claim.agent: claim for claim in self._free_claims(processor) if self._of(claim)}
-        for agent, slots in sorted(added.items()):
+        calls, last = processor.spec.calls_per_executor, [*placed][-1]
+        offered = sum(placed.values()) * calls
+        unused = max(0, offered - missing)
+        for agent, executors in sorted(placed.items()):
+            concurrency = executors * calls - unused * (agent == last)
             if agent in present:
-                self._target[_claim_key(present[agent])] += slots
+                self._target[_claim_key(present[agent])] += concurrency
             else:
-                self._create(processor, agent, slots)
+                self._create(processor, agent, concurrency)
+        return offered - unused
 
     def _create(self, processor: Processor, agent: str, concurrency: int) -> None:
         self._creates.append(
@@ -239,8 +283,8 @@ class _Draft:
         self._capacity.give_back(claim.agent, freed, self._needs_of(claim))
 
     def _free_claims(self, processor: Processor) -> Iterable[Deployment]:
-        claims = self._claims[processor.network, processor.name]
-        return [claim for claim in claims if not claim.pinned]
+        claims = self._claims.get((processor.network, processor.name))
+        return [claim for claim in claims if not claim.pinned] if claims else ()
 
     def _deployed_concurrency(self, processor: Processor) -> int:
         claims = self._claims[processor.network, processor.name]
@@ -256,13 +300,13 @@ class _Draft:
         return self._needs.get((claim.network, claim.processor), NOTHING)
 
     def _strategy(self, processor: Processor) -> str:
-        return self._strategies.get(processor.network, "")
+        return self._strategies.get(processor.network, "balanced")
 
     def _worth(self, claim: Deployment, *, packs: bool) -> tuple[bool, bool, float, str]:
         """Return the sort key of a deployment for scale-in: the least is removed first."""
         agent = self._capacity.agents[claim.agent]
         share = self._capacity.share(claim.agent)
-        well = agent.status is not AgentStatus.SUSPECT
+        well = agent.status is not AgentStatus.SUSPECT and not agent.resources.health_problem
         return well, claim.status in SERVING, -share if packs else share, claim.name
 
 

@@ -103,14 +103,19 @@ def _why_no_agent(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
 def _why_closed(candidates: Sequence[Agent], spec: ProcessorSpec) -> str:
     if len(candidates) == 1:
         noun = "host" if spec.host else "agent"
-        return f"{noun} {candidates[0].name} is {_state(candidates[0])}"
+        agent = candidates[0]
+        problem = agent.status is AgentStatus.RUNNING and agent.resources.health_problem
+        return f"{noun} {agent.name} is {_state(agent)}" + (f": {problem}" if problem else "")
     states = sorted({_state(agent) for agent in candidates})
-    return f"of {plural(len(candidates), 'agent')} none is running ({', '.join(states)})"
+    verb = "accepts work" if "not healthy" in states else "is running"
+    return f"of {plural(len(candidates), 'agent')} none {verb} ({', '.join(states)})"
 
 
 def _state(agent: Agent) -> str:
     if is_draining(agent):
         return "draining"
+    if agent.status is AgentStatus.RUNNING and agent.resources.health_problem:
+        return "not healthy"
     if agent.status is AgentStatus.RUNNING:
         return str(agent.requested_status)
     return str(agent.status)

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import Any
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
 
 from flowctl.errors import Misconfigured
 
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
+
 
 def installed(group: str) -> list[str]:
-    """Return the names of the entry points of a group, sorted; nothing is imported."""
-    from importlib.metadata import entry_points
-
-    return sorted(entry_points(group=group).names)
+    """Return the names of the entry points of a group, sorted and in lower case; nothing is imported."""
+    return sorted({point.name.lower() for _, point in _points(group)})
 
 
 def load(group: str, name: str, noun: str, built_in: Collection[str] = ()) -> Any:
@@ -22,16 +24,27 @@ def load(group: str, name: str, noun: str, built_in: Collection[str] = ()) -> An
         Misconfigured: no package has this name, or several have it with different objects.
         BaseException: whatever the import raises.
     """
-    from importlib.metadata import entry_points
-
-    points = {point.value: point for point in entry_points(group=group, name=name)}
-    if not points:
+    found = [
+        (owner, point) for owner, point in _points(group) if point.name.lower() == name.lower()
+    ]
+    if not found:
         known = ", ".join(sorted({*built_in, *installed(group)}))
         raise Misconfigured(f'there is no {noun} "{name}"', remedy=known and f"one of {known}")
-    if len(points) > 1:
-        owners = sorted(point.dist.name if point.dist else point.value for point in points.values())
+    if len({point.value for _, point in found}) > 1:
+        owners = ", ".join(sorted(owner for owner, _ in found))
         raise Misconfigured(
-            f'several packages define the {noun} "{name}": {", ".join(owners)}',
-            remedy="uninstall all but one",
+            f'several packages define the {noun} "{name}": {owners}', remedy="uninstall all but one"
         )
-    return points.popitem()[1].load()
+    return found[0][1].load()
+
+
+def _points(group: str) -> list[tuple[str, EntryPoint]]:
+    """Return the entry points with the names of their packages; of several versions, the first counts."""
+    from importlib.metadata import distributions
+
+    found: dict[str, list[EntryPoint]] = {}
+    for package in distributions():
+        with suppress(Exception):  # damaged metadata of one package must not hide the others
+            if points := package.entry_points.select(group=group):
+                found.setdefault(str(package.name), list(points))
+    return [(owner, point) for owner, points in found.items() for point in points]

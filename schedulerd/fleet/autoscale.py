@@ -1,52 +1,61 @@
-"""Autoscaling: measures the backlog of processors and sets their concurrency."""
+"""Autoscaling: measures the load of processors and sets the concurrency that their policy returns."""
 
 from __future__ import annotations
 
 import logging
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Sequence
 from itertools import chain
 
-import msgspec
+from msgspec.structs import replace
 
 from flowctl.broker.base import Depth
 from flowctl.errors import Conflict, NotFound
+from flowctl.extensions.kinds import POLICY
+from flowctl.extensions.scaling import Load
 from flowctl.model.cluster.fleet import Worker
 from flowctl.model.networks.flow import Processor
-from flowctl.planning.autoscale import Demand, ScalingHistory, autoscale
+from flowctl.model.networks.limits import Scale
+from flowctl.model.states import WorkerStatus
+from flowctl.planning.autoscale import ScalingHistory, autoscale
 from flowctl.planning.health import should_run
 from flowctl.services.control import Control
+from schedulerd.fleet.extensions import Extensions, Key
 from schedulerd.flow_cache import FlowCache
 from schedulerd.queues.quiet_queues import QuietQueues, awake
 
 log = logging.getLogger(__name__)
-
-Key = tuple[str, str]
 
 
 class Autoscaler:
     """Scales all processors with `scale`, in one term."""
 
     def __init__(
-        self, control: Control, flow_cache: FlowCache, quiet: QuietQueues | None = None
+        self,
+        control: Control,
+        flow_cache: FlowCache,
+        quiet: QuietQueues | None = None,
+        policies: Extensions | None = None,
     ) -> None:
         self._control = control
         self._flow_cache = flow_cache
         self._quiet = quiet or QuietQueues()
+        self._policies = policies or Extensions(POLICY, control.clock)
         self._memory: dict[Key, ScalingHistory] = {}
 
     def run(self) -> int:
         """Measure and rescale; return the number of changed processors."""
         model = self._flow_cache.fresh()
-        scaled = [found for found in model.processors if found.spec.scale and should_run(found)]
+        scaled = [(p, p.spec.scale) for p in model.processors if p.spec.scale and should_run(p)]
+        self._policies.begin({_key(processor): scale.policy for processor, scale in scaled})
         if not scaled:
             return 0
-        queues: dict[Key, list[str]] = {_key(processor): [] for processor in scaled}
+        queues: dict[Key, list[str]] = {_key(processor): [] for processor, _ in scaled}
         for name, key in model.consumers.items():
             if key in queues:
                 queues[key].append(name)
         workers = self._control.store.fleet.workers()
-        busy, active, quiet = _busy(workers), awake(workers), self._quiet.names
+        active, quiet = awake(workers), self._quiet.names
         depths = self._control.broker.depth(
             name
             for key, names in queues.items()
@@ -55,25 +64,25 @@ class Autoscaler:
         )
         held = self._control.store.traffic.partitions.backlog([*chain(*queues.values())])
         now = self._control.clock.monotonic()
+        own: dict[Key, list[Worker]] = defaultdict(list)
+        for worker in workers:
+            own[worker.network, worker.processor].append(worker)
         changed = 0
-        for processor in scaled:
+        for processor, scale in scaled:
             # A higher concurrency does not open a gate that the user closed.
             served = [] if processor.closed else queues[_key(processor)]
-            demand = demand_of(served, depths, busy[_key(processor)])
-            demand = _with_held(demand, [held[name] for name in served if name in held])
-            changed += self._rescale(processor, _without_rate_limited(processor, demand), now)
+            known = [depths[name] for name in served if name in depths]
+            load = _load(processor, scale, known, own[_key(processor)])
+            load = _with_held(load, [held[name] for name in served if name in held])
+            changed += self._rescale(processor, scale, _without_rate_limited(processor, load), now)
         return changed
 
-    def _rescale(self, processor: Processor, demand: Demand, now: float) -> int:
-        key, scale = _key(processor), processor.spec.scale
-        if scale is None:
+    def _rescale(self, processor: Processor, scale: Scale, load: Load, now: float) -> int:
+        key, needed = _key(processor), self._policies.call(scale.policy, load)
+        if needed is None:
             return 0
-        memory = self._memory.get(key)
-        demand = msgspec.structs.replace(
-            demand, calls_per_executor=processor.spec.calls_per_executor
-        )
         concurrency, self._memory[key] = autoscale(
-            scale, processor.spec.concurrency, demand, memory, now
+            scale, load.concurrency, needed, self._memory.get(key), now
         )
         if concurrency == processor.spec.concurrency:
             return 0
@@ -83,7 +92,7 @@ class Autoscaler:
         flows = self._control.store.flows
         try:
             fresh = flows.processor(processor.name, processor.network)
-            spec = msgspec.structs.replace(fresh.spec, concurrency=concurrency)
+            spec = replace(fresh.spec, concurrency=concurrency)
             flows.rewrite(fresh.network, fresh.name, spec, receipt=fresh.receipt)
         except (Conflict, NotFound) as error:
             log.info("cannot scale %s: %s", processor.name, error)
@@ -94,39 +103,39 @@ class Autoscaler:
         return 1
 
 
-def demand_of(queues: Iterable[str], depths: Mapping[str, Depth], busy: int) -> Demand:
-    """Return the waiting and running calls of these queues."""
-    held = [depths[name] for name in queues if name in depths]
-    return Demand(
-        ready=sum(depth.ready for depth in held),
-        unacked=sum(depth.unacked for depth in held),
-        busy=busy,
+def _load(
+    processor: Processor, scale: Scale, depths: Sequence[Depth], workers: Sequence[Worker]
+) -> Load:
+    """Return the work in these queues and workers."""
+    serving = [worker for worker in workers if worker.status is WorkerStatus.RUNNING]
+    return Load(
+        network=processor.network,
+        processor=processor.name,
+        concurrency=processor.spec.concurrency,
+        calls_per_executor=processor.spec.calls_per_executor,
+        executors=sum(worker.executors for worker in serving),
+        waiting=sum(depth.ready for depth in depths),
+        received=sum(depth.unacked for depth in depths),
+        running=sum(worker.busy for worker in workers),
+        cpu_percent=sum((worker.cpu_percent for worker in serving if worker.executors), 0.0),
+        min=scale.min,
+        max=scale.max,
+        queue=scale.queue,
+        target=scale.target,
+        options=scale.options,
     )
 
 
-def _with_held(demand: Demand, ready: list[int]) -> Demand:
+def _with_held(load: Load, ready: list[int]) -> Load:
     """Add the held calls that wait only for an executor; those that wait for their partition keep one worker."""
-    return (
-        msgspec.structs.replace(demand, ready=max(demand.ready + sum(ready), 1))
-        if ready
-        else demand
-    )
+    return replace(load, waiting=max(load.waiting + sum(ready), 1)) if ready else load
 
 
-def _without_rate_limited(processor: Processor, demand: Demand) -> Demand:
-    """Return a demand without calls that wait for the rate limit: concurrency does not help them."""
-    are_busy = 0 < processor.spec.concurrency <= demand.busy
+def _without_rate_limited(processor: Processor, load: Load) -> Load:
+    """Return a load without calls that wait for the rate limit: concurrency does not help them."""
+    are_busy = 0 < load.concurrency <= load.running
     has_rate = processor.spec.rate or any(socket.rate for socket in processor.spec.sockets)
-    if not has_rate or are_busy:
-        return demand
-    return msgspec.structs.replace(demand, ready=min(demand.ready, 1))
-
-
-def _busy(workers: Iterable[Worker]) -> dict[Key, int]:
-    busy: dict[Key, int] = defaultdict(int)
-    for worker in workers:
-        busy[worker.network, worker.processor] += worker.busy
-    return busy
+    return replace(load, waiting=min(load.waiting, 1)) if has_rate and not are_busy else load
 
 
 def _key(processor: Processor) -> Key:

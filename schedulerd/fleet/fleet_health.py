@@ -11,11 +11,11 @@ from flowctl.clock import within
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.planning.cut_off import plan_around, stalled_agents
+from flowctl.planning.cut_off import plan_around, stalled_agents, unhealthy_agents
 from flowctl.planning.free_capacity import is_gone
 from flowctl.planning.health import Health, health
 from flowctl.planning.liveness import LastBeat, judge, record_beats
-from flowctl.planning.placement import PlacementPlan, Unplaced
+from flowctl.planning.placement import CallStrategy, PlacementPlan, Unplaced, without_extensions
 from flowctl.services.cluster import obstacles
 from flowctl.services.control import Control
 from schedulerd.policy import Policy
@@ -73,8 +73,8 @@ class CutOffAgents:
         self._last: dict[str, float] = {}
         """When each agent was last found to be cut off."""
 
-    def plan(self, fleet: Fleet) -> PlacementPlan:
-        """Return the plan for a fleet; it moves work away from these agents where others have room."""
+    def plan(self, fleet: Fleet, extension: CallStrategy = without_extensions) -> PlacementPlan:
+        """Return the plan for a fleet; it moves work away from these agents and unhealthy ones where others have room."""
         names, now = stalled_agents(fleet), self._control.clock.monotonic()
         with within(0.0):
             if names and obstacles.broker(self._control):
@@ -85,7 +85,8 @@ class CutOffAgents:
             log.warning("cannot work: %s", ", ".join(sorted(new)))
         self._last = {name: at for name, at in self._last.items() if now - at < AVOIDED_FOR}
         self._last |= dict.fromkeys(cut_off, now)
-        return plan_around(fleet, cut_off, names | self._last.keys())
+        cut_off |= unhealthy_agents(fleet)
+        return plan_around(fleet, cut_off, names | self._last.keys(), extension)
 
 
 def finish_retired(control: Control, fleet: Fleet) -> int:

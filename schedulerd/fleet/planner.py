@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from msgspec import Struct
 
 from flowctl import failpoints
+from flowctl.extensions.kinds import STRATEGY
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.cluster.placement import Fleet, PlacementStep
 from flowctl.model.states import AgentStatus
@@ -17,6 +18,7 @@ from flowctl.services.control import Control
 from flowctl.text.formatting import plural
 from schedulerd.fleet import fleet_health
 from schedulerd.fleet.copies import CopyUpdater
+from schedulerd.fleet.extensions import ExtensionReporter
 from schedulerd.policy import Policy
 
 log = logging.getLogger(__name__)
@@ -47,6 +49,7 @@ class Planner:
         self._watch = fleet_health.AgentMonitor(control, policy, term)
         self._cut_off = fleet_health.CutOffAgents(control, policy)
         self._copies = CopyUpdater(control)
+        self.extensions = ExtensionReporter(control, term)
 
     def look(self) -> PlannerRun:
         """Bring the fleet one step nearer to the desired state.
@@ -59,8 +62,11 @@ class Planner:
             fleet = self._control.store.fleet.snapshot()
         if not self._observe:
             self._copies.run(fleet)
-        placement = self._cut_off.plan(fleet)
+        strategies = self.extensions.strategies
+        strategies.begin(_strategy_names(fleet))
+        placement = self._cut_off.plan(fleet, strategies.call)
         placed = self._place(placement.steps)
+        self.extensions.record()
         seen = fleet_health.write_health(self._control, fleet, placement.unplaced)
         is_steady = all(
             verdict.is_in_desired_state(processor)
@@ -91,6 +97,14 @@ class Planner:
         return taken
 
 
+def _strategy_names(fleet: Fleet) -> dict[tuple[str, str], str]:
+    """Return the strategy of each processor whose network has one of an extension."""
+    names = {network: name.lower() for network, name in fleet.strategies.items()}
+    names = {network: name for network, name in names.items() if name not in STRATEGY.built_in}
+    processors = fleet.processors if names else ()
+    return {(p.network, p.name): names[p.network] for p in processors if p.network in names}
+
+
 def describe(
     fleet: Fleet, placement: PlacementPlan, seen: Sequence[Health], placed: int, *, observe: bool
 ) -> str:
@@ -100,9 +114,9 @@ def describe(
         parts.append(f"changed {plural(placed, 'deployment')}")
     if observe and placement.steps:
         parts.append(f"would change {plural(len(placement.steps), 'deployment')}")
-    if placement.unplaced:
-        first = placement.unplaced[0]
-        more = f" (and {len(placement.unplaced) - 1} more)" if len(placement.unplaced) > 1 else ""
+    if unplaced := [lack for lack in placement.unplaced if lack.reason]:
+        first = unplaced[0]
+        more = f" (and {len(unplaced) - 1} more)" if len(unplaced) > 1 else ""
         parts.append(f"{first.processor} {first.reason}{more}")
     return f"{'observing' if observe else 'leading'}: {', '.join(parts)}"
 

@@ -48,7 +48,7 @@ WRONG = {
         plugs=(PlugSpec(source="parse.rows", target="store.sav"),),
     ),
     "several": shop(
-        processors=(with_fields(concurrency=-1), with_fields(name="a b")), strategy="NONE"
+        processors=(with_fields(concurrency=-1), with_fields(name="a b")), strategy="NO NAME"
     ),
 }
 

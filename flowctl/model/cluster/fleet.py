@@ -7,6 +7,7 @@ from datetime import datetime
 import msgspec
 from msgspec import Struct
 
+from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.networks.flow import Record
 from flowctl.model.networks.reservations import Offer
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
@@ -41,6 +42,17 @@ class Resources(Struct, frozen=True, kw_only=True):
     """What the agent of the host offers for reservations."""
     clock_offset: int = 0
     """Seconds by which its clock is ahead of the database's; 0 if it is about right."""
+    extensions: tuple[HostExtension, ...] = ()
+
+    @property
+    def health_problem(self) -> str:
+        """Why health checks keep new work away from the host; empty if they do not."""
+        return "; ".join(
+            f'health check "{check.name}" '
+            + (f"fails: {check.reason}" if check.reason else "has no result yet")
+            for check in self.extensions
+            if check.reason or check.is_pending
+        )
 
     @property
     def known_level(self) -> int:

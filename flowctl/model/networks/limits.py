@@ -12,6 +12,8 @@ from msgspec import Struct
 
 from flowctl.model.declarations import CommandOption, RecipeKey
 
+CPU_TARGET, HIGHEST_CPU_TARGET = 70, 90
+"""Percent of a core; a higher target could not be exceeded reliably."""
 DECIDE_WITHIN = 900.0
 """Default seconds after which a rollout without a verdict is undecided."""
 
@@ -45,6 +47,29 @@ class Scale(Struct, frozen=True, kw_only=True):
     max: Annotated[int, RecipeKey("Maximum concurrency.", least=1)] = 1
     queue: Annotated[int, RecipeKey("Waiting messages per unit of concurrency.", least=1)] = 100
     cooldown: Annotated[float, RecipeKey("Idle time before the concurrency is reduced.")] = 60.0
+    policy: Annotated[
+        str,
+        RecipeKey(
+            "What the concurrency follows: backlog, cpu, or a policy of an installed extension.",
+            "extension",
+        ),
+    ] = "backlog"
+    target: Annotated[
+        float,
+        RecipeKey(
+            "Value that the policy aims at; cpu: percent of one core for each executor.",
+            "calls",
+            f"{CPU_TARGET} for cpu",
+        ),
+    ] = 0.0
+    options: Annotated[
+        dict[str, str], RecipeKey("Settings for the policy of an extension.", "named")
+    ] = {}
+
+    @property
+    def has_policy(self) -> bool:
+        """Whether it has another policy than the only one that releases before 0.5.0 know."""
+        return self.policy != "backlog"
 
 
 class RateScope(StrEnum):

@@ -13,6 +13,8 @@ from flowctl.model.networks.flow import Plug, PlugKind, PlugSpec
 
 LEADER_QUEUE = "flowctl.leader"
 """An empty queue whose only consumer is the leading scheduler."""
+LABEL_KEY = r"[A-Za-z0-9][A-Za-z0-9._/-]{0,62}"
+"""The pattern of the name of a label."""
 DEAD = ".dead"
 """Suffix of a dead-letter queue."""
 TRASH = ".trash."

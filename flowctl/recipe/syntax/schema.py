@@ -236,8 +236,9 @@ RECIPE = RecordKind(
         Key("network", scalars.NAMED, "Name of the network.", True),
         Key(
             "strategy",
-            scalars.choice("balanced", "efficient"),
-            "Spread workers over the agents (balanced), or fill one agent after the other (efficient).",
+            scalars.EXTENSION,
+            "Spread workers over the agents (balanced), fill one agent after the other (efficient), "
+            "or use the strategy of an installed extension.",
             default="balanced",
         ),
         Key("description", scalars.DESCRIPTION, "Description of the network."),

@@ -7,6 +7,7 @@ from datetime import datetime
 from functools import partial
 from typing import Any
 
+from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.cluster.fleet import Agent, Deployment, Lease, Node, Worker
 from flowctl.model.networks.reservations import Offer
 from flowctl.render.basics.table import Field, Sheet, Table, attributes, build, short, to_document
@@ -138,6 +139,17 @@ WORKERS = (
 workers = partial(build, "workers", WORKERS)
 
 
+def _result(extension: HostExtension) -> str:
+    if extension.kind != "check":
+        return ", ".join(f"{key}={value}" for key, value in extension.facts.items())
+    if extension.reason:
+        return f"unhealthy: {extension.reason}"
+    return "" if extension.is_pending or extension.fault else "healthy"
+
+
+EXTENSIONS = (*attributes("name kind"), Field("result", _result), Field("fault"))
+
+
 def node_sheet(node: Node, own: Sequence[Agent], now: datetime) -> Sheet:
     """Return everything about one node."""
     return _sheet("node", NODES, node, now, ("Agents", agents(own, now)))
@@ -151,7 +163,9 @@ def agent_sheet(
     unreserved: Mapping[str, Offer] | None = None,
 ) -> Sheet:
     """Return everything about one agent."""
-    tables = ("Deployments", deployments(claims, now)), ("Workers", workers(own, now))
+    tables = [("Deployments", deployments(claims, now)), ("Workers", workers(own, now))]
+    if found := agent.resources.extensions:
+        tables.append(("Extensions", build("extensions", EXTENSIONS, found, now)))
     return _sheet("agent", _agent_fields(unreserved), agent, now, *tables)
 
 

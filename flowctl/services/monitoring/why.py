@@ -16,8 +16,9 @@ from flowctl.model.networks.embedding import copies_of
 from flowctl.model.networks.flow import Processor
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.planning import findings
+from flowctl.planning.extension_findings import EXTENSIONS
 from flowctl.planning.health import progress
-from flowctl.services.cluster import fleet, locks, processors, running_calls
+from flowctl.services.cluster import extensions, fleet, locks, processors, running_calls
 from flowctl.services.control import Control
 from flowctl.services.monitoring import blocked_messages, checks, queue_rates, waits
 from flowctl.services.monitoring.checks import Observation
@@ -76,8 +77,10 @@ def _causes(
     agents = {deployment.agent for deployment in deployments}
     for finding in general:
         is_own = finding.kind == "agent" and finding.name in agents
-        if is_own or (state and finding.check in ("scheduler", "agents")):
+        is_of_host = (finding.check, finding.kind) == (EXTENSIONS, "agent")
+        if is_own or (state and (is_of_host or finding.check in ("scheduler", "agents"))):
             yield finding
+    yield from extensions.find_problems(seen.control, seen.leader, [processor], ())
     if state:
         yield state
 

@@ -14,6 +14,7 @@ from peewee import BigIntegerField, BlobField, TextField
 from flowctl import decoding
 from flowctl.errors import Misconfigured
 from flowctl.model.networks.flow import ProcessorSpec, SourceKind
+from flowctl.model.networks.limits import Scale
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _PROJECT = "~project (upgrade this agent) "
@@ -129,11 +130,17 @@ class JsonColumn(TextField):
             ) from error
 
 
+class _PolicyScale(msgspec.Struct):
+    policy_scale: Scale | None = None
+
+
 class ProcessorSpecColumn(JsonColumn):
     """A processor, stored so that daemons of earlier releases can read it.
 
     They refuse unknown kinds of sources. So a project is stored as a source with a `path` that they keep when
     they write the processor, and that their agents refuse to run because it is not absolute.
+
+    Their schedulers would replace a scaling policy by their own. So such a `scale` has another key.
     """
 
     def db_value(self, value: Any) -> Any:
@@ -141,11 +148,17 @@ class ProcessorSpecColumn(JsonColumn):
         if isinstance(value, ProcessorSpec) and (source := value.source).kind is SourceKind.PROJECT:
             path = f"{_PROJECT}{source.snapshot}/{source.path}"
             value = replace(value, source=replace(source, kind=SourceKind.PATH, path=path))
+        if isinstance(value, ProcessorSpec) and value.scale and value.scale.has_policy:
+            value = msgspec.to_builtins(value) | {"scale": None, "policy_scale": value.scale}
         return super().db_value(value)
 
     def python_value(self, value: Any) -> Any:
         """Return the processor."""
         spec = super().python_value(value)
+        if spec is not None and '"policy_scale"' in value:
+            spec = replace(
+                spec, scale=decoding.decode(value, _PolicyScale).policy_scale or spec.scale
+            )
         if spec is None or not spec.source.path.startswith(_PROJECT):
             return spec
         snapshot, _, path = spec.source.path.removeprefix(_PROJECT).partition("/")

@@ -10,6 +10,7 @@ from msgspec import structs
 from peewee import SQL, fn
 
 from flowctl.model.calls.messages import Outgoing
+from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.fleet import Lease
 from flowctl.model.cluster.reports import Fire, Sample
 from flowctl.model.states import CallStatus
@@ -25,6 +26,7 @@ from flowctl.state.db.rows import (
     insert_many,
     load,
     record,
+    select,
     server_time,
     update,
     within,
@@ -78,6 +80,22 @@ class Scheduling(Repository):
         where = [_LEADER, LeaseRow.holder == holder, LeaseRow.term == term]
         if update(self.database, LeaseRow, where, expires_at=server_time(self.database)):
             record(self.database, "scheduler", holder, "yielded", f"term {term}")
+
+    @reading
+    def extensions(self) -> SchedulerExtensions:
+        """Return the last report of a leader about its extensions."""
+        found = select(self.database, [LeaseRow.extensions], _LEADER)
+        return next((report for (report,) in found), SchedulerExtensions())
+
+    @writing
+    def report_extensions(self, report: SchedulerExtensions) -> None:
+        """Replace the report about extensions.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        check_term(self.database, report.term)
+        update(self.database, LeaseRow, [_LEADER], extensions=report)
 
     @writing
     def fire(self, fires: Sequence[tuple[Fire, Outgoing | None]], *, term: int | None) -> int:
@@ -255,6 +273,8 @@ class Scheduling(Repository):
         if lease is None or (lease.holder, lease.term) != (holder, term):
             return None
         if new:
+            # At once: a term without a report is that of an earlier release.
+            update(self.database, LeaseRow, [_LEADER], extensions=SchedulerExtensions(term=term))
             record(self.database, "scheduler", holder, "leads", f"term {term}")
         return lease
 

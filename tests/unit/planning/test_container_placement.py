@@ -18,16 +18,17 @@ READY = Resources(container_engine="podman")
 def test_only_agents_with_an_engine_get_containers() -> None:
     agents = [fleets.agent("h1", slots=8), fleets.agent("h2", slots=1, resources=READY)]
     capacity = FreeCapacity(agents, [])
-    assert capacity.take(SPEC, "BALANCED", 2) == ("h2", 1)
-    assert capacity.take(SPEC, "BALANCED", 2) is None
-    assert capacity.take(fleets.processor().spec, "BALANCED", 1) == ("h1", 1)
+    assert [host.name for host in capacity.hosts(SPEC, {})] == ["h2"]
+    capacity.take(SPEC, {"h2": 1})
+    assert not capacity.has_room(SPEC)
+    assert capacity.has_room(fleets.processor().spec)
 
 
 def test_agents_of_earlier_releases_get_no_projects() -> None:
     source = Source(kind=SourceKind.PROJECT, snapshot="0" * 64)
     spec, old = structs.replace(fleets.processor().spec, source=source), fleets.agent("h1", slots=8)
     capacity = FreeCapacity([old, fleets.agent("h2", resources=Resources(runs_projects=True))], [])
-    assert capacity.take(spec, "BALANCED", 1) == ("h2", 1)
+    assert [host.name for host in capacity.hosts(spec, {})] == ["h2"]
     reason = why_unplaced(FreeCapacity([old], []), spec, lack=1, found=0, more=False)
     assert reason.endswith("upgrade h1")
 

@@ -1,10 +1,11 @@
 """Work leaves agents that cannot do it, if others have room."""
 
+from flowctl.model.cluster.extensions import HostExtension
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.placement import Create, Retire
 from flowctl.model.states import DeploymentStatus, WorkerStatus
-from flowctl.planning.cut_off import plan_around, stalled_agents
-from tests.fleets import agent, deployment, fleet, processor, worker
+from flowctl.planning.cut_off import plan_around, stalled_agents, unhealthy_agents
+from tests.fleets import agent, apply_steps, deployment, fleet, processor, worker
 
 FULL = Resources(disk_total=10**9, disk_free=4096)
 
@@ -46,3 +47,17 @@ def test_nothing_moves_to_an_agent_that_is_no_better():
             [processor(concurrency=1)], [agent("h1"), other], [deployment("parse.deploy1")]
         )
         assert not plan_around(both, {"h1"}, avoided).steps
+
+
+def test_work_leaves_an_unhealthy_host_only_where_it_fits_elsewhere():
+    check = HostExtension(kind="check", name="heat", reason="95 °C")
+    agents = [agent("h1", 9, resources=Resources(extensions=(check,))), agent("h2", 1)]
+    processors = [processor("a"), processor("b", host="h1", concurrency=2)]
+    before = fleet(processors, agents, [deployment("a.deploy1"), deployment("b.deploy1")])
+    plan = plan_around(before, unhealthy_agents(before), set())
+    after = apply_steps(before, plan.steps, finish=True)
+    assert {(d.processor, d.agent, d.concurrency) for d in after.deployments} == {
+        ("a", "h2", 1),
+        ("b", "h1", 1),
+    }
+    assert plan.unplaced[0].reason == 'host h1 is not healthy: health check "heat" fails: 95 °C'

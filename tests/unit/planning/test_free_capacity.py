@@ -20,19 +20,22 @@ def test_free_slots_are_the_unassigned_ones():
     assert [room.free(name) for name in ("h1", "h2", "h3", "h4", "nowhere")] == [1, 0, 0, 0, 0]
 
 
+def take_one(room, spec, *, packs=False):
+    names = [host.name for host in room.best_hosts(spec, 1, packs=packs)]
+    room.take(spec, dict.fromkeys(names, 1))
+    return names
+
+
 def test_slots_are_assigned_once():
     room = FreeCapacity([agent("h1", 2), agent("h2", 1)], [])
-    spec = processor().spec
-    given = [room.take(spec, "BALANCED", 1) for _ in range(4)]
-    assert sorted(item[0] for item in given[:3]) == ["h1", "h1", "h2"]
-    assert given[3] is None
+    assert [take_one(room, processor().spec) for _ in range(4)] == [["h1"], ["h2"], ["h1"], []]
 
 
 def test_constraints_share_the_same_slots():
     room = FreeCapacity([agent("h1", 1)], [])
-    assert room.take(processor(host="h1").spec, "BALANCED", 1) == ("h1", 1)
-    assert room.take(processor().spec, "BALANCED", 1) is None
-    assert room.take(processor().spec, "EFFICIENT", 1) is None
+    assert take_one(room, processor(host="h1").spec) == ["h1"]
+    assert not take_one(room, processor().spec)
+    assert not take_one(room, processor().spec, packs=True)
 
 
 def test_scaling_down_frees_slots():

@@ -6,12 +6,13 @@ from typing import Any
 
 import pytest
 
+from flowctl.extensions import Load, backlog
 from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, Resources
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.limits import Scale
 from flowctl.model.networks.reservations import Offer, Reservation
-from flowctl.planning.autoscale import Demand, needed_concurrency
+from flowctl.planning.autoscale import autoscale
 from flowctl.planning.placement import plan
 from tests import fleets
 from tests.fleets import apply_steps, deployment, fleet
@@ -69,5 +70,5 @@ def test_changed_concurrency(concurrency: int, present: int, expected: dict[str,
     [(0, 0, 0), (1, 0, 500), (600, 0, 1000), (100, 500, 1000), (9000, 0, 1200)],
 )
 def test_autoscaling_adds_whole_executors(ready: int, busy: int, expected: int) -> None:
-    demand = Demand(ready=ready, busy=busy, calls_per_executor=500)
-    assert needed_concurrency(Scale(max=1200, queue=1), demand) == expected
+    needed = backlog(Load(waiting=ready, running=busy, queue=1, calls_per_executor=500))
+    assert autoscale(Scale(max=1200, queue=1), 0, needed, None, 0)[0] == expected

@@ -96,7 +96,7 @@ processors:
     source: {git: 'https://git.example.org/shop.git', ref: v2, path: src, module: shop.price}
     requirements: ['httpx>=0.27', numpy]
     concurrency: 3
-    scale: {min: 1, max: 4, queue: 50, cooldown: 30s}
+    scale: {min: 1, max: 4, queue: 50, cooldown: 30s, policy: reserve, target: 60, options: {spare: "2"}}
     timeout: 1m30s
     retry: {max: 3, backoff: 2s, cap: 1m, on: [ValueError, shop.Late]}
     rate: {calls: 5, per: 2s, scope: worker}

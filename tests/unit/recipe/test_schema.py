@@ -38,7 +38,7 @@ def test_valid_recipe_matches_the_schema() -> None:
         {"processors": {"a": {}}},
         {"processors": {"a": {"source": {"git": "https://x.org/y", "code": "z"}}}},
         {"plugs": [{"from": "a.x"}]},
-        {"strategy": "wild"},
+        {"strategy": "very wild"},
     ],
 )
 def test_invalid_recipe_does_not_match_the_schema(wrong: dict[str, object]) -> None:

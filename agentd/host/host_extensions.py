@@ -1,0 +1,103 @@
+"""The facts and health checks of this host, from installed packages: each has a thread and a process."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from flowctl import decoding
+from flowctl.extensions.kinds import CHECK, FACTS, KINDS
+from flowctl.model.cluster.extensions import HostExtension
+from flowctl.process.hardening import keep_capabilities
+from flowctl.system import entry_points
+from flowctl.system.files import write_atomically
+
+_log = logging.getLogger(__name__)
+INTERVALS = {CHECK.name: 5.0, FACTS.name: 30.0}
+"""Seconds between calls."""
+TO_FAIL, TO_RECOVER = 3, 6
+"""Results in a row that make a host unhealthy, and healthy again."""
+
+
+class HostExtensions:
+    """The results of all extensions. They are kept in `file`: a restart must neither move work nor attract it."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._lock = threading.Lock()
+        self._stopping = threading.Event()
+        self._states = {
+            (kind.name, name): HostExtension(kind=kind.name, name=name, is_pending=kind is CHECK)
+            for kind in (CHECK, FACTS)
+            for name in entry_points.installed(kind.group)
+        }
+        with suppress(OSError, ValueError, msgspec.MsgspecError):
+            for state in decoding.decode(file.read_bytes(), list[HostExtension]):
+                if (state.kind, state.name) in self._states:
+                    self._states[state.kind, state.name] = replace(state, fault="")
+
+    def start(self) -> None:
+        """Call each extension periodically, until `stop` or the end of this process."""
+        for state in self.current():
+            threading.Thread(target=self._run, args=(state,), name=state.name, daemon=True).start()
+
+    def stop(self) -> None:
+        """End the threads and their processes soon."""
+        self._stopping.set()
+
+    def current(self) -> tuple[HostExtension, ...]:
+        """Return the present results."""
+        return tuple(self._states.values())
+
+    def _run(self, state: HostExtension) -> None:
+        from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
+
+        keep_capabilities()
+        process, streak = ExtensionProcess(KINDS[state.kind], state.name), 0
+        while not self._stopping.is_set():
+            try:
+                if not process.is_ready(wait=1.0):
+                    continue
+                result = process.call()
+            except ExtensionFailed as error:
+                state, streak = replace(state, fault=str(error), is_pending=False), 0
+            else:
+                state, streak = with_result(replace(state, fault=""), result, streak)
+            self._set(state)
+            self._stopping.wait(INTERVALS[CHECK.name if state.fault else state.kind])
+        process.close()
+
+    def _set(self, state: HostExtension) -> None:
+        with self._lock:
+            before = self._states[state.kind, state.name]
+            if state == before:
+                return
+            self._states[state.kind, state.name] = state
+            if (bool(state.fault), bool(state.reason)) != (bool(before.fault), bool(before.reason)):
+                news = state.fault or (f"fails: {state.reason}" if state.reason else "is in order")
+                _log.warning('%s "%s" %s', KINDS[state.kind].noun, state.name, news)
+            with suppress(OSError):  # a full disk is what checks are for
+                write_atomically(self._file, msgspec.json.encode(self.current()), is_durable=False)
+
+
+def with_result(
+    state: HostExtension, result: dict[str, str] | str, streak: int
+) -> tuple[HostExtension, int]:
+    """Return the state after a result, and how many results in a row contradict the verdict of a check."""
+    if isinstance(result, dict):
+        return replace(state, facts=result), 0
+    is_contrary = not state.is_pending and bool(result) != bool(state.reason)
+    if is_contrary and streak + 1 < (TO_FAIL if result else TO_RECOVER):
+        return state, streak + 1
+    return replace(state, reason=result, is_pending=False), 0
+
+
+def with_facts(labels: dict[str, str], extensions: Iterable[HostExtension]) -> dict[str, str]:
+    """Return the labels of an agent, and the facts whose names are not among them."""
+    return {key: value for found in extensions for key, value in found.facts.items()} | labels

@@ -1,0 +1,81 @@
+"""The process of one extension: `python -m flowctl.extensions KIND NAME PARENT_PID`.
+
+It writes one `Reply` when the function is imported, and one for each line of input.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+from collections.abc import Mapping
+from math import isfinite
+from typing import Any
+
+import msgspec
+
+from flowctl import decoding
+from flowctl.errors import Misconfigured
+from flowctl.extensions.kinds import KINDS, Kind, line
+from flowctl.extensions.process import Reply
+from flowctl.process.hardening import end_with_parent, hide
+from flowctl.system import entry_points
+
+_log = logging.getLogger("flowctl.extensions")
+
+
+def serve(kind: Kind, name: str) -> None:
+    """Import an extension, and call it until the input ends."""
+    with os.fdopen(os.dup(0), "rb") as requests, os.fdopen(os.dup(1), "wb") as replies:
+        # What the extension prints goes to the log of the daemon.
+        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+        os.dup2(2, 1)
+
+        def send(reply: bytes) -> None:
+            replies.write(reply + b"\n")
+            replies.flush()
+
+        try:
+            function = entry_points.load(kind.group, name, kind.noun)
+        except Misconfigured as error:
+            is_missing = name not in entry_points.installed(kind.group)
+            send(_fault("is not installed" if is_missing else f"cannot be loaded: {error}"))
+        except BaseException as error:  # noqa: BLE001 - third-party code
+            _log.exception('cannot import the %s "%s"', kind.noun, name)
+            send(_fault(f"cannot be imported: {_describe(error)}"))
+        else:
+            send(msgspec.json.encode(Reply()))
+            logged: set[str] = set()
+            for request in requests:
+                arguments = [decoding.decode(request, kind.input)] if kind.input else []
+                send(_call(function, arguments, logged))
+
+
+def _call(function: Any, arguments: list[Any], logged: set[str]) -> bytes:
+    try:
+        result = function(*arguments)
+    except BaseException as error:  # noqa: BLE001 - third-party code
+        if type(error).__name__ not in logged:  # it is called every few seconds
+            logged.add(type(error).__name__)
+            _log.exception("an extension failed")
+        return _fault(f"raised {_describe(error)}")
+    if isinstance(result, float) and not isfinite(result):  # JSON would turn it into null
+        return _fault(f"returned {result}")
+    try:
+        return msgspec.json.encode(Reply(dict(result) if isinstance(result, Mapping) else result))
+    except Exception:  # noqa: BLE001 - any object
+        return _fault(f"returned an invalid value of type {type(result).__name__}")
+
+
+def _describe(error: BaseException) -> str:
+    return f"{type(error).__name__}: {error}".removesuffix(": ")
+
+
+def _fault(cause: str) -> bytes:
+    return msgspec.json.encode(Reply(fault=line(cause)))
+
+
+if __name__ == "__main__":
+    hide()
+    end_with_parent(int(sys.argv[3]))
+    serve(KINDS[sys.argv[1]], sys.argv[2])

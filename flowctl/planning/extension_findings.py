@@ -1,0 +1,93 @@
+"""The findings about extensions: faulty ones, failing health checks, and schedulers that ignore them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from flowctl.extensions.kinds import CHECK, KINDS, POLICY, STRATEGY, Kind
+from flowctl.model.cluster.extensions import ExtensionFault, HostExtension, SchedulerExtensions
+from flowctl.model.cluster.findings import Finding, Severity
+from flowctl.model.cluster.fleet import Agent, Lease
+from flowctl.model.networks.flow import NetworkSpec, Processor
+from flowctl.text.formatting import first_of
+
+EXTENSIONS = "extensions"
+"""The name of the check."""
+
+
+def chosen(spec: NetworkSpec) -> dict[str, tuple[Kind, str]]:
+    """Return the extensions in a recipe that schedulers before 0.5.0 would ignore, by the path of their key."""
+    found = {
+        f"processors.{item.name}.scale.policy": (POLICY, item.scale.policy)
+        for item in spec.processors
+        if item.scale and item.scale.has_policy
+    }
+    strategy = spec.strategy.lower()
+    return found if strategy in STRATEGY.built_in else {"strategy": (STRATEGY, strategy)} | found
+
+
+def unhealthy(agent: Agent) -> Finding | None:
+    """Return a finding if health checks keep work away from an agent."""
+    if not (reason := agent.resources.health_problem):
+        return None
+    has_failed = any(found.reason for found in agent.resources.extensions)
+    severity = Severity.ERROR if has_failed else Severity.PENDING
+    text = f"agent {agent.name} gets no new work: {reason}"
+    return Finding(EXTENSIONS, severity, text, kind="agent", name=agent.name)
+
+
+def host_fault(agent: str, extension: HostExtension) -> Finding:
+    """Return the finding about a faulty extension of an agent."""
+    text = f'{KINDS[extension.kind].noun} "{extension.name}" of agent {agent} {extension.fault}'
+    kept = "verdict stays" if extension.kind == CHECK.name else "facts stay"
+    remedy = f"its last {kept}; repair or uninstall its package, and restart agentd"
+    return Finding(EXTENSIONS, Severity.ERROR, text, remedy, kind="agent", name=agent)
+
+
+def of_agent(agent: Agent) -> Iterator[Finding]:
+    """Yield the failing checks and the faulty extensions of an agent."""
+    yield from filter(None, [unhealthy(agent)])
+    yield from (host_fault(agent.name, item) for item in agent.resources.extensions if item.fault)
+
+
+def scheduler_fault(fault: ExtensionFault, processors: Sequence[str]) -> Finding:
+    """Return the finding about a faulty strategy or policy, for these of its processors."""
+    kind = KINDS[fault.kind]
+    text = f'{kind.noun} "{fault.name}" of {first_of(processors)} {fault.cause}'
+    remedy = f'"{next(iter(kind.built_in))}" is used instead; see the log of schedulerd'
+    return Finding(EXTENSIONS, Severity.ERROR, text, remedy)
+
+
+def of_scheduler(report: SchedulerExtensions, processors: Iterable[Processor]) -> Iterator[Finding]:
+    """Yield the faults of the leading scheduler's extensions that concern these processors."""
+    names = {f"{item.network}/{item.name}" for item in processors} if report.faults else set()
+    for fault in report.faults:
+        if own := [name for name in fault.processors if name in names]:
+            yield scheduler_fault(fault, own)
+
+
+def shadowed(report: SchedulerExtensions) -> Iterator[Finding]:
+    """Yield the installed extensions that have the name of a built-in one."""
+    for kind in (STRATEGY, POLICY):
+        for name in sorted(kind.built_in.keys() & (report.installed or {}).get(kind.name, ())):
+            text = f'an installed {kind.noun} is ignored: "{name}" is the name of a built-in one'
+            yield Finding(EXTENSIONS, Severity.NOTICE, text, "rename its entry point")
+
+
+def of_earlier_scheduler(
+    leader: Lease,
+    processors: Iterable[Processor],
+    strategies: Mapping[str, str],
+    agents: Iterable[Agent],
+) -> Iterator[Finding]:
+    """Yield what a leader of a release without extensions ignores."""
+    ignored: set[str] = set()
+    for item in processors:
+        if item.spec.scale and item.spec.scale.has_policy:
+            ignored.add(f"the scaling policy of {item.network}/{item.name}")
+        if strategies.get(item.network, "balanced").lower() not in STRATEGY.built_in:
+            ignored.add(f"the placement strategy of {item.network}")
+    ignored |= {f"the health checks of {a.name}" for a in agents if a.resources.health_problem}
+    if ignored:
+        text = f"scheduler {leader.holder} is too old for {first_of(sorted(ignored))}"
+        yield Finding(EXTENSIONS, Severity.ERROR, text, "upgrade all schedulers")

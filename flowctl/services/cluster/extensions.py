@@ -1,0 +1,69 @@
+"""The extensions of the leading scheduler: whether it has those of a recipe, and which of them fail."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from flowctl.errors import Problem, RecipeError, Refused
+from flowctl.extensions.kinds import Kind
+from flowctl.model.cluster.findings import Finding
+from flowctl.model.cluster.fleet import Agent, Lease
+from flowctl.model.networks.flow import NetworkSpec, Processor
+from flowctl.model.networks.naming import nearest
+from flowctl.planning import extension_findings
+from flowctl.services.cluster import fleet
+from flowctl.services.control import Control
+from flowctl.system import entry_points
+
+
+def check_names(
+    control: Control, spec: NetworkSpec, present: NetworkSpec | None, source: str
+) -> None:
+    """Check the strategy and the policies that a recipe newly chooses.
+
+    Without a leader, those of the last one and of this host count as installed.
+
+    Raises:
+        RecipeError: the scheduler has no extension of such a name.
+        Refused: the leading scheduler would ignore them.
+    """
+    before = extension_findings.chosen(present) if present else {}
+    chosen = extension_findings.chosen(spec)
+    if not (new := {path: found for path, found in chosen.items() if before.get(path) != found}):
+        return
+    leader, report = fleet.leader(control), control.store.scheduling.extensions()
+    if leader and leader.term != report.term:
+        kind, name = next(iter(new.values()))
+        text = f'scheduler {leader.holder} is too old for the {kind.noun} "{name}"'
+        raise Refused(text, remedy="upgrade all schedulers")
+    problems = []
+    for path, (kind, name) in new.items():
+        known = {*kind.built_in, *(report.installed or {}).get(kind.name, ())}
+        if name not in known and not (leader and report.installed):
+            known.update(entry_points.installed(kind.group))
+        if name not in known:
+            problems.append(_unknown(path, kind, name, sorted(known)))
+    if problems:
+        raise RecipeError(tuple(problems), source=source or spec.name)
+
+
+def _unknown(path: str, kind: Kind, name: str, known: Sequence[str]) -> Problem:
+    near = nearest(name, known)
+    others = f"use one of {', '.join(known)}, or install its package on all schedulers"
+    remedy = f'did you mean "{near}"?' if near else others
+    return Problem(f'the scheduler has no {kind.noun} "{name}"', path=path, remedy=remedy)
+
+
+def find_problems(
+    control: Control, leader: Lease | None, processors: Sequence[Processor], agents: Sequence[Agent]
+) -> Iterator[Finding]:
+    """Yield which extensions of the leader fail for these processors, or which it is too old for."""
+    if leader is None:
+        return
+    report = control.store.scheduling.extensions()
+    if report.term == leader.term:
+        yield from extension_findings.of_scheduler(report, processors)
+        yield from extension_findings.shadowed(report)
+    else:
+        strategies = {network.name: network.strategy for network in control.store.flows.networks()}
+        yield from extension_findings.of_earlier_scheduler(leader, processors, strategies, agents)

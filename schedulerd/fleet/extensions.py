@@ -1,0 +1,149 @@
+"""Calls the placement strategies and scaling policies of installed packages, and records their faults."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping
+from math import inf
+from typing import Any, NamedTuple
+
+from flowctl.clock import Clock
+from flowctl.extensions.kinds import POLICY, STRATEGY, Kind
+from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
+from flowctl.model.cluster.extensions import ExtensionFault, SchedulerExtensions
+from flowctl.services.control import Control
+from flowctl.system import entry_points
+
+log = logging.getLogger(__name__)
+
+Key = tuple[str, str]
+"""Network and name of a processor."""
+BUDGET = 2.0
+"""Seconds of one run after which no more calls begin; the remaining processors come first in the next."""
+RETRY_AFTER = 10.0
+"""Seconds after which a failed call is repeated, only to find out whether the extension works again."""
+SEARCH_INTERVAL = 10.0
+"""Seconds between searches for installed extensions."""
+
+
+class _Failure(NamedTuple):
+    name: str
+    cause: str
+    request: Any
+    """None if the extension failed before any call."""
+    at: float
+
+
+class Extensions:
+    """The extensions of one kind that processors use. One thread calls them; any may read `faults`."""
+
+    def __init__(self, kind: Kind, clock: Clock) -> None:
+        self._kind, self._clock = kind, clock
+        self._processes: dict[str, ExtensionProcess] = {}
+        self._failures: dict[Key, _Failure] = {}
+        self._used: Mapping[Key, str] = {}
+        self._spent = 0.0
+        self._called: set[Key] = set()
+        self._skipped: set[Key] = set()
+        """Processors that had their turn in the preceding runs, which exceeded the budget."""
+
+    def begin(self, names: Mapping[Key, str]) -> None:
+        """Begin a run in which processors use these extensions: start new ones, and end unused ones."""
+        self._used = {key: name for key, name in names.items() if name not in self._kind.built_in}
+        self._skipped = self._skipped | self._called if self._spent >= BUDGET else set()
+        self._spent, self._called = 0.0, set()
+        used = set(self._used.values())
+        for name in self._processes.keys() - used:
+            self._processes.pop(name).close()
+        for name in used - self._processes.keys():
+            self._processes[name] = ExtensionProcess(self._kind, name)
+        self._failures = {
+            key: failure
+            for key, failure in self._failures.items()
+            if self._used.get(key) == failure.name
+        }
+        self._check(self._clock.monotonic())
+
+    def call(self, name: str, request: Any) -> Any:
+        """Return the result of an extension, or of the default if it fails; None if it must be called later."""
+        if function := self._kind.built_in.get(name):
+            return function(request)
+        key = request.network, request.processor
+        if self._spent >= BUDGET or key in self._skipped:
+            return None
+        self._called.add(key)
+        began = self._clock.monotonic()
+        try:
+            return self._try(key, request)
+        except ExtensionFailed:
+            return next(iter(self._kind.built_in.values()))(request)
+        finally:
+            self._spent += self._clock.monotonic() - began
+
+    def faults(self) -> Iterator[ExtensionFault]:
+        """Yield each extension that does not work, with the cause for its first processor."""
+        found: dict[str, list[tuple[str, str]]] = {}
+        for key, failure in sorted(self._failures.copy().items()):
+            found.setdefault(failure.name, []).append(("/".join(key), failure.cause))
+        for name, failures in sorted(found.items()):
+            processors, causes = zip(*failures, strict=True)
+            yield ExtensionFault(
+                kind=self._kind.name, name=name, cause=causes[0], processors=processors
+            )
+
+    def _check(self, now: float) -> None:
+        """Find extensions that cannot be imported, and those that work again, without waiting for their use."""
+        for key in self._used:
+            failure = self._failures.get(key)
+            is_due = failure is None or now - failure.at >= RETRY_AFTER
+            if is_due and self._clock.monotonic() - now < BUDGET:
+                try:
+                    self._try(key, failure.request if failure else None)
+                except ExtensionFailed:
+                    continue
+
+    def _try(self, key: Key, request: Any) -> Any:
+        name = self._used[key]
+        process = self._processes[name]
+        try:
+            if not process.is_ready():
+                return None
+            result = None if request is None else process.call(request)
+        except ExtensionFailed as error:
+            if key not in self._failures:
+                log.warning('%s: %s "%s" %s', "/".join(key), self._kind.noun, name, error)
+            self._failures[key] = _Failure(name, str(error), request, self._clock.monotonic())
+            raise
+        self._failures.pop(key, None)
+        return result
+
+
+class ExtensionReporter:
+    """The extensions of one term, and their record in the database."""
+
+    def __init__(self, control: Control, term: int) -> None:
+        self.strategies = Extensions(STRATEGY, control.clock)
+        self.policies = Extensions(POLICY, control.clock)
+        self._control, self._term = control, term
+        self._installed: dict[str, tuple[str, ...]] = {}
+        self._searched_at = -inf
+        self._recorded: SchedulerExtensions | None = None
+
+    def record(self) -> None:
+        """Record which extensions are installed and which fail, if that has changed.
+
+        Raises:
+            Conflict: another term has begun.
+        """
+        now = self._control.clock.monotonic()
+        if now - self._searched_at >= SEARCH_INTERVAL:
+            self._searched_at = now
+            self._recorded = self._control.store.scheduling.extensions()  # a restore replaces it
+            self._installed = {
+                kind.name: tuple(entry_points.installed(kind.group)) for kind in (STRATEGY, POLICY)
+            }
+        faults = (*self.strategies.faults(), *self.policies.faults())
+        report = SchedulerExtensions(term=self._term, installed=self._installed, faults=faults)
+        if report != self._recorded:
+            self._control.store.scheduling.report_extensions(report)
+            self._recorded = report
