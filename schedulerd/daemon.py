@@ -71,7 +71,8 @@ class LeaderTasks:
         self.planner = Planner(control, policy, term, observe=observe)
         self.cron = Cron(control, self.flow_cache, term)
         snapshots = SnapshotReader(control, self.flow_cache)
-        self.autoscaler = Autoscaler(control, self.flow_cache, snapshots.quiet)
+        policies = self.planner.extensions.policies
+        self.autoscaler = Autoscaler(control, self.flow_cache, snapshots.quiet, policies)
         self.queues = QueueSync(control, self.flow_cache, policy.queues_every, snapshots.quiet)
         self.claims = LeasedCalls(control)
         self.timers = Dispatcher(control)

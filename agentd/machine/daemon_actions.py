@@ -116,6 +116,8 @@ class ReportWorker(Struct, frozen=True):
     """Processes whose CPU and memory count as the worker's."""
     measure: bool
     """Whether to measure again or to repeat the last measurement."""
+    starting: tuple[int, ...] = ()
+    """Those of `pids` that still import their code."""
 
 
 class DeleteWorker(Struct, frozen=True):

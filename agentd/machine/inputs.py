@@ -78,6 +78,7 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     at: float = 0.0
     """Seconds on the monotonic clock of this host; any change shows that the worker responds."""
     executor_pids: tuple[int, ...] = ()
+    starting_pids: tuple[int, ...] = ()
     executor_generation: int = -1
     """The generation that the executors serve; -1 from workers of older releases."""
     project_generation: int = -1

@@ -317,8 +317,8 @@ class Machine:
         state.beat_at, state.reported_work = now, state.work
         report = state.worker.report if state.worker else None
         pids = (state.worker.pid,) if state.worker and state.worker.pid else ()
-        executors = report.executor_pids if report else ()
-        return ReportWorker(self._worker_beat(state, report), pids + executors, measure)
+        executors, starting = (report.executor_pids, report.starting_pids) if report else ((), ())
+        return ReportWorker(self._worker_beat(state, report), pids + executors, measure, starting)
 
     def _worker_beat(self, state: DeploymentState, report: WorkerReport | None) -> WorkerBeat:
         worker = state.worker

@@ -13,6 +13,7 @@ import msgspec
 from agentd.machine.inputs import WorkerReport
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
+from agentd.worker.executors.process import Phase
 from flowctl.model.cluster.fleet import BLOCKED_LOOP
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
@@ -41,6 +42,7 @@ class WorkerSnapshot:
     """Whether executors cannot start until others have released their GPUs."""
     is_assigned: bool = True
     """Whether it consumes its queues; executors start before that."""
+    starting_pids: tuple[int, ...] = ()
     blocked_at: str = ""
     """The line that recently blocked the event loop of an executor with many calls."""
 
@@ -55,10 +57,12 @@ def snapshot(
 ) -> WorkerSnapshot:
     """Return the present state of a worker with these executors and this assignment."""
     pools = (pool, *canaries)
+    processes = [executor.process for side in pools for executor in side]
     return WorkerSnapshot(
         serving=len(pool.serving_executors()),
         busy=sum(map(Pool.count_running, pools)),
-        pids=tuple(executor.process.pid for side in pools for executor in side),
+        pids=tuple(process.pid for process in processes),
+        starting_pids=tuple(item.pid for item in processes if item.phase is Phase.STARTING),
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,
@@ -154,6 +158,7 @@ class StatusReporter:
                 failed=self._failed,
                 at=view.at,
                 executor_pids=view.pids,
+                starting_pids=view.starting_pids,
                 canary=canary[0],
                 canary_error=canary[1],
                 is_idle=self.is_idle,

@@ -26,7 +26,8 @@ class Environment(TypedDict, total=False):
 class NetworkOptions(Environment, total=False):
     """Options of `network`."""
 
-    strategy: Literal["balanced", "efficient"]
+    strategy: str
+    """`balanced`, `efficient`, or the name of an extension."""
     description: str
     run_as: str
     variables: Mapping[str, str]

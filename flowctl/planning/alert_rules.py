@@ -40,9 +40,11 @@ DEFAULTS = (
     Rule(name="host-memory", kind="agent", metric="memory", above=95, hold=60),
     Rule(name="host-disk", kind="agent", metric="disk", above=95, hold=60, severity="critical"),
     Rule(name="host-silent", kind="agent", metric="silent", above=0, severity="critical"),
+    Rule(name="host-unhealthy", kind="agent", metric="unhealthy", above=0, hold=10),
     Rule(name="schedule-missed", kind="schedule", metric="late", above=60),
     Rule(name="broker-blocked", kind="broker", metric="blocked", above=0, severity="critical"),
     Rule(name="adaptor-failing", kind="adaptor", metric="failing", above=30),
+    Rule(name="extension-faulty", kind="extension", metric="faulty", above=0),
     Rule(name="certificate-expiring", kind="certificate", metric="expires", below=14 * 86_400),
     Rule(name="canary-undecided", kind="rollout", metric="undecided", above=0),
     Rule(name="canary-withdrawn", kind="rollout", metric="withdrawn", above=0),
@@ -157,6 +159,7 @@ MEASUREMENTS = {
 """The text for the value and the object of each metric that only the scheduler measures."""
 CHECKED_RULES = frozenset(
     {"dead-letters", "no-worker", "failing", "host-silent", "broker-blocked", "canary-undecided"}
+    | {"host-unhealthy", "extension-faulty"}
 )
 """The default rules whose conditions the checks of `flowctl status` find themselves, without a delay."""
 

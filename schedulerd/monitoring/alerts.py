@@ -15,12 +15,13 @@ from msgspec.structs import replace
 from flowctl.broker.base import Depth, QueueSpec
 from flowctl.errors import InvalidInput
 from flowctl.model.cluster.alerts import METRICS, Alert, Rule
+from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import Processor, Socket
 from flowctl.model.networks.schedule import Catchup
 from flowctl.model.states import AgentStatus, Desired
-from flowctl.planning import findings, rollout_reports
+from flowctl.planning import extension_findings, findings, rollout_reports
 from flowctl.planning.alert_rules import MEASUREMENTS, sentence
 from flowctl.planning.alerts import (
     Key,
@@ -73,13 +74,14 @@ class AlertMonitor:
         raised = {_key(alert): alert for alert in self._control.store.alerts.list()}
         moment = self._control.clock.monotonic()
         seen, failures = self._snapshots.current(), checks.recent_failures(self._control)
-        canaries = dict(self._canaries(seen, now))
+        report = self._control.store.scheduling.extensions()
+        described = dict(self._canaries(seen, now)) | extension_readings(report, seen.fleet.agents)
         readings = self._readings(seen, failures, now, moment)
-        readings |= {subject: seconds for subject, (seconds, _) in canaries.items()}
+        readings |= {subject: value for subject, (value, _) in described.items()}
         verdict = judge(rules.values(), readings, frozenset(raised), self._since, moment)
         self._since = verdict.since
         texts = self._texts(seen, failures, now) if raised or verdict.raised else {}
-        texts = {**texts, **{subject: text for subject, (_, text) in canaries.items()}}
+        texts = {**texts, **{subject: text for subject, (_, text) in described.items()}}
         new = [_alert(rules[key[0]], key, value, now, texts) for key, value in verdict.raised]
         over = [raised.pop(key) for key in verdict.cleared]
         if new or over:
@@ -259,6 +261,26 @@ def agent_readings(agents: Iterable[Agent], now: datetime) -> Readings:
         seconds = max(1.0, (now - agent.heartbeat_at).total_seconds()) if silent else 0.0
         found["agent", "", agent.name, "silent"] = seconds
     return found
+
+
+def extension_readings(
+    report: SchedulerExtensions, agents: Iterable[Agent]
+) -> dict[Subject, tuple[float, str]]:
+    """Return 1 and the text for faulty extensions and unhealthy hosts, and 0 for the others."""
+    found: dict[Subject, Finding | None] = {
+        ("extension", "", f"{kind}.{name}", "faulty"): None
+        for kind, names in (report.installed or {}).items()
+        for name in names
+    }
+    for fault in report.faults:
+        finding = extension_findings.scheduler_fault(fault, fault.processors)
+        found["extension", "", f"{fault.kind}.{fault.name}", "faulty"] = finding
+    for agent in agents:
+        for item in agent.resources.extensions if agent.status is AgentStatus.RUNNING else ():
+            subject = "extension", "", f"{agent.name}.{item.kind}.{item.name}", "faulty"
+            found[subject] = extension_findings.host_fault(agent.name, item) if item.fault else None
+            found["agent", "", agent.name, "unhealthy"] = extension_findings.unhealthy(agent)
+    return {subject: (1.0, item.text) if item else (0.0, "") for subject, item in found.items()}
 
 
 def seconds_overdue(socket: Socket, last: datetime | None, now: datetime) -> float | None:

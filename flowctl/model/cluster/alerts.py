@@ -22,6 +22,7 @@ METRICS: dict[str, dict[str, str]] = {
         "memory": "percent",
         "disk": "percent",
         "silent": "seconds without a heartbeat, once the agent is suspect",
+        "unhealthy": "1 while health checks keep work away from it",
     },
     "rollout": {
         "undecided": "seconds for which its canary has been undecided",
@@ -30,6 +31,7 @@ METRICS: dict[str, dict[str, str]] = {
     "schedule": {"late": "seconds since it should have fired"},
     "broker": {"blocked": "seconds for which it has accepted no messages"},
     "adaptor": {"failing": "seconds for which it has taken no events"},
+    "extension": {"faulty": "1 while it gives no usable result"},
     "certificate": {"expires": "seconds until it expires"},
 }
 """The metrics of each kind."""
@@ -116,6 +118,6 @@ def subject(kind: str, name: str, alert: str) -> tuple[str, str]:
     >>> subject("schedule", "parse.tick", "schedule-missed:parse.tick")
     ('socket', 'parse.tick')
     """
-    if kind in ("adaptor", "broker", "certificate"):  # these are no objects: show the alert itself
+    if kind in ("adaptor", "broker", "certificate", "extension"):  # no objects: show the alert
         return "alert", alert
     return ("socket" if kind == "schedule" else kind), name

@@ -66,7 +66,7 @@ class Fleet(Struct, frozen=True, kw_only=True):
     deployments: tuple[Deployment, ...]
     workers: tuple[Worker, ...]
     strategies: dict[str, str]
-    """Name of each network to `BALANCED` or `EFFICIENT`."""
+    """Name of each network to that of its placement strategy, in upper case."""
 
 
 class PlacementStep(Struct, frozen=True, kw_only=True, tag_field="step"):

@@ -388,7 +388,7 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
         is_project = source.snapshot or source.dependencies or self.python or self.env_file
         levels = [int(bool(is_project or self.typed)), 2 * (self.calls_per_executor > 1)]
         levels += [2] * (self.type is ProcessorType.APPROVAL or bool(source.application))
-        levels += [2] * bool(self.interpreter)
+        levels += [2] * bool(self.interpreter) + [3] * bool(self.scale and self.scale.has_policy)
         levels += [3] * ("from flowctl.portable import mail" in source.code)  # send-email@3
         return max(levels + [socket.required_level for socket in self.sockets])
 

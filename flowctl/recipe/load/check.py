@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from flowctl.extensions.kinds import POLICY
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind, Track
-from flowctl.model.networks.limits import Retry
+from flowctl.model.networks.limits import HIGHEST_CPU_TARGET, Retry, Scale
 from flowctl.recipe.load.build import default_task
 from flowctl.recipe.load.nodes import check_nodes
 from flowctl.recipe.load.partitions import check_partitions
@@ -94,6 +95,20 @@ def _check_scale(path: str, processor: ProcessorSpec, notes: Notes) -> None:
     elif not scale.min <= concurrency <= scale.max:
         message = f"{concurrency} is outside the range of `scale`, {scale.min} to {scale.max}"
         notes.add(f"{path}.concurrency", message)
+    _check_policy(f"{path}.scale", scale, processor, notes)
+
+
+def _check_policy(path: str, scale: Scale, processor: ProcessorSpec, notes: Notes) -> None:
+    if scale.options and scale.policy in POLICY.built_in:
+        notes.add(f"{path}.options", f"the policy {scale.policy} has no options")
+    if scale.target and not scale.has_policy:
+        notes.add(f"{path}.target", "the policy backlog has no target", "add `policy: cpu`")
+    if scale.policy == "cpu" and not (scale.target == 0 or 1 <= scale.target <= HIGHEST_CPU_TARGET):
+        message = f"expected 1 to {HIGHEST_CPU_TARGET} percent of one core, got {scale.target:g}"
+        notes.add(f"{path}.target", message)
+    if scale.policy == "cpu" and processor.container.image:
+        message = "agents do not measure the CPU use of containers"
+        notes.add(f"{path}.policy", message, "use the policy backlog")
 
 
 def _check_canary(path: str, processor: ProcessorSpec, notes: Notes) -> None:

@@ -331,6 +331,8 @@ DESCRIPTION = Plain(
 SOME_TEXT = Plain("a text that is not empty", _some_text, {"type": "string", "minLength": 1})
 BOOLEAN = Plain("true or false", _boolean, {"type": "boolean"})
 NAMED = _name(NAME, "a name: a letter, then letters, digits, - and _, at most 63 in all")
+_EXTENSION = _name(r"[A-Za-z][A-Za-z0-9_.-]{0,62}", "the name of a strategy or policy")
+EXTENSION = replace(_EXTENSION, convert=lambda word: _EXTENSION.convert(word).lower())
 PLUG_NAME = _name(
     rf"(?:{NAME}|(?:{NAME}\.)?{_ADDRESS}-[A-Za-z0-9_.-]+)",
     f"{NAMED.expects}; or as derived from ends",

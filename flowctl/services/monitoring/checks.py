@@ -25,7 +25,7 @@ from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
 from flowctl.planning import findings, rollout_reports
 from flowctl.planning.alert_rules import CHECKED_RULES
-from flowctl.services.cluster import fleet, health, obstacles
+from flowctl.services.cluster import extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.monitoring import alerts, blocked_messages
 from flowctl.services.object_names import scope, unknown_network_error
@@ -116,6 +116,10 @@ def _daemons(seen: Observation) -> Iterator[Finding]:
     now, has_scheduler = seen.control.clock.now(), seen.leader is not None
     for agent in seen.agents:
         yield from findings.of_agent(agent, seen.workers, now, has_scheduler=has_scheduler)
+
+
+def _extensions(seen: Observation) -> Iterator[Finding]:
+    return extensions.find_problems(seen.control, seen.leader, seen.processors, seen.agents)
 
 
 def _processors(seen: Observation) -> Iterator[Finding]:
@@ -261,6 +265,7 @@ def _alerts(seen: Observation) -> Iterator[Finding]:
 CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _network,
     _daemons,
+    _extensions,
     _processors,
     _deployments,
     _rollouts,

@@ -31,6 +31,7 @@ from flowctl.recipe.changes.diff import Changes, diff, with_edited
 from flowctl.recipe.changes.renames import renames as renames_in
 from flowctl.recipe.load.tasks import text_of
 from flowctl.services import change_log
+from flowctl.services.cluster import extensions
 from flowctl.services.control import Control
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import affected, comments, operating_state, renamed_queues
@@ -295,6 +296,7 @@ def plan(
     """
     found, revision = since or _present(control, recipe.spec.name)
     recipe = _with_new_applications(control, recipe, found, origin)
+    extensions.check_names(control, recipe.spec, found, recipe.source)
     code = PlannedCode(control, origin, source_text)
     projects = ProjectCode(control, recipe.spec, recipe.blobs)
     spec, notes = code.fix(recipe.spec, found, projects), list[str]()

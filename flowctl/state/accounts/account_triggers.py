@@ -173,7 +173,10 @@ $$;
 -- The specification of a processor without its concurrency.
 CREATE OR REPLACE FUNCTION flowctl_unscaled(spec jsonb) RETURNS jsonb
 LANGUAGE sql IMMUTABLE AS $$
-    SELECT ('@defaults'::jsonb || spec) - 'cpus'
+    SELECT ('@defaults'::jsonb || spec) - 'cpus' - 'policy_scale'
+        -- See ProcessorSpecColumn; earlier releases stored no policy.
+        || jsonb_build_object('scale', '{"policy": "backlog", "target": 0, "options": {}}'::jsonb
+            || COALESCE(NULLIF(spec -> 'policy_scale', 'null'), spec -> 'scale', 'null'))
         -- Earlier releases stored sources without some keys.
         || jsonb_build_object('source', ('@defaults'::jsonb -> 'source') || (spec -> 'source'))
 $$;

@@ -13,6 +13,7 @@ from flowctl.model.calls.call_columns import CALL_COLUMNS, CallColumn
 from flowctl.model.calls.calls import Trait
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.cluster.charts import Traffic
+from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.journal import Difference, Shift
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.state.db.fields import BytesColumn, EnumColumn, JsonColumn, TextColumn, TimeColumn
@@ -277,6 +278,7 @@ class LeaseRow(Table):
     holder = TextField()
     term = BigIntegerField()
     expires_at = TimeColumn()
+    extensions = JsonColumn(SchedulerExtensions)
 
 
 class CallOwnerRow(Table):
