@@ -66,6 +66,7 @@ _KIND_MEANINGS = {
     "schedule": "times at which a socket is called",
     "change": "entry of the change history",
     "version": "recipe of a network at one time",
+    "rollout": "a canary beside the previous version, and its verdict",
     "alert": "alert rule whose condition is met",
 }
 
