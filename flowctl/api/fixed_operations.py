@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 from flowctl.model.calls.approvals import MAX_COMMENT
+from flowctl.model.calls.tags import MAX_TERM
 from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
+from flowctl.portable.tags import MAX_TAGS
 from flowctl.render.basics.kinds import KINDS
 
 Schema = dict[str, Any]
@@ -63,7 +65,24 @@ def _of_calls() -> dict[str, Schema]:
             "A worker did not confirm the cancellation and may still run the call"
         ),
     }
+    runs = {
+        "200": _json("The runs that were cancelled"),
+        "202": _json("The same, but a worker did not confirm the cancellation"),
+    }
+    rows = _query("rows", _count(1000), "Number of runs")
     return {
+        "/v1/runs": {
+            "get": _read_operation(
+                "list_runs", "List runs", {"200": _LISTING}, _NETWORK, _TAG, _RAN_BY, rows
+            ),
+            "delete": _read_operation(
+                "cancel_runs",
+                "Cancel the runs with these tags",
+                runs,
+                _NETWORK,
+                _TAG | {"required": True},
+            ),
+        },
         "/v1/calls/{id}": {
             "parameters": [call],
             "get": _read_operation("show_call", "Show a call", {"200": _json("The call")}),
@@ -136,6 +155,7 @@ def _of_streams() -> dict[str, Schema]:
                     "Only lines that match this regular expression",
                 ),
                 _query("limit", _count(10_000), "Number of lines"),
+                _TAG,
             )
         },
         "/v1/events/stream": {
@@ -189,6 +209,8 @@ def _of_objects() -> dict[str, Schema]:
                 _query("since", _TIME, f"calls: only since this time{_TIME_FORMATS}"),
                 _query("socket", _TEXT, "calls: only of this socket"),
                 _query("processor", _TEXT, "Only objects of this processor"),
+                _TAG,
+                _RAN_BY,
             ),
         },
         "/v1/{kind}/{name}": {
@@ -272,6 +294,16 @@ _TIME_FORMATS = (
     ": 10m (ago), 90 (seconds ago), 14:00 or 2026-11-05T14:00 (of the server's time zone)"
 )
 _NETWORK = _query("network", _TEXT, "Only objects of this network")
+_TAG = _query(
+    "tag",
+    _several(_TEXT | {"minLength": 1, "maxLength": MAX_TERM}) | {"maxItems": MAX_TAGS},
+    "Only of runs with all these tags, such as order=4711; a value alone matches any tag or key",
+)
+_RAN_BY = _query(
+    "ran_by",
+    _TEXT | {"pattern": "^([A-Za-z][A-Za-z0-9_-]*/)?[A-Za-z][A-Za-z0-9_-]*@[1-9][0-9]{0,8}$"},
+    "Only what this version ran, such as shop/price@7",
+)
 _LISTING: Schema = {
     "description": "The objects, as `flowctl ls -o json` prints them",
     "content": {"application/json": {"schema": {"$ref": "#/components/schemas/Listing"}}},

@@ -14,6 +14,7 @@ from flowctl.api.documents import json_response
 from flowctl.client.session import ClientSession
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.tags import selector
 from flowctl.model.cluster.access import Right, Token
 from flowctl.model.states import CallStatus
 from flowctl.presenters import kinds
@@ -25,6 +26,7 @@ from flowctl.render.calls.call_tables import messages
 from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
 from flowctl.services.queues import queues
+from flowctl.services.records.call_selectors import selecting
 
 MAX_ROWS = 1000
 ROWS = 100
@@ -79,6 +81,9 @@ class ReadHandlers:
             since=moment(given.get("since", ""), control.clock.now()),
             ascending="ascending" in given,
         )
+        tags, ran_by = given.getlist("tag"), given.get("ran_by", "")
+        if kind in ("call", "run"):
+            call_filter = selecting(control, call_filter, tags, ran_by)
         table = kinds.page(
             control,
             kind,
@@ -113,6 +118,7 @@ class ReadHandlers:
             until=moment(given.get("until", ""), now, is_end=True),
             grep=given.get("grep", ""),
             network=control.settings.network,
+            tags=selector(given.getlist("tag")),
         )
         log_filter = logs.restrict_filter(control, log_filter)
         hosts = remote_logs.request_logs(control, log_filter)

@@ -42,7 +42,7 @@ COMMANDS = {
         ("show", "show:show_app", "Show the details of objects."),
         ("why", "health:why_app", "Explain the state of a processor."),
         ("logs", "logs", "Show logs of daemons, workers and calls."),
-        ("trace", "calls:trace_app", "Show the calls of a run as a tree, with timings."),
+        ("trace", "traces", "Show the calls of a run as a tree, with timings."),
         ("top", "top", "Show resource usage of hosts, processors and queues."),
         ("graph", "graph", "Draw a network as a graph."),
         ("tree", "tree", "Show networks, processors and workers as a tree."),

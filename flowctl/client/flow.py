@@ -18,13 +18,19 @@ from flowctl.client.sockets import Processor, Socket
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.call_queries import CallFilter, Cancelled
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.replay_plans import ReplayPlan
+from flowctl.model.calls.tags import selector
 from flowctl.model.calls.waits import Wait
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.states import CallStatus
 from flowctl.portable.app import App
-from flowctl.services.calls import canvases
+from flowctl.services.calls import calls, cancellations, canvases
 from flowctl.services.cluster import processors
 from flowctl.services.networks import applying, rollouts, sockets
 from flowctl.services.networks.recipes import Recipe
+from flowctl.services.records.call_selectors import Tags, selecting
 
 
 class Flow:
@@ -134,6 +140,44 @@ class Flow:
         from flowctl.services.monitoring import waits  # its imports take time
 
         return waits.list_waits(self._session.control, processor=processor)
+
+    def find_calls(
+        self, tags: Tags = None, *, ran_by: str = "", failed: bool = False, limit: int = 100
+    ) -> list[Call]:
+        """Return the newest recorded calls of the runs with all these tags, and of a version such as `shop/price@7`.
+
+        Tags are `{"order": 4711}`, `"order=4711"`, only `"4711"`, or a list of such texts.
+        """
+        if limit < 1:
+            raise InvalidInput(f"invalid limit {limit}", remedy="give a positive number")
+        control, status = self._session.control, (CallStatus.FAILED,) if failed else ()
+        base = CallFilter(network=control.settings.network, status=status, limit=limit, most=0)
+        return calls.page(control, selecting(control, base, tags, ran_by))[0]
+
+    def cancel_runs(self, tags: Tags) -> list[Cancelled]:
+        """Cancel the runs with these tags that have not ended, as `flowctl cancel --tag` does.
+
+        Raises:
+            NotFound: no run has them.
+            Refused: all have ended.
+        """
+        return cancellations.cancel_tagged(self._session.control, selector(tags))
+
+    def replay_calls(
+        self, tags: Tags = None, *, ran_by: str = "", dry_run: bool = False
+    ) -> ReplayPlan:
+        """Repeat what a version ran, or the runs with these tags, as `flowctl replay` does; return the plan.
+
+        Raises:
+            NotFound: no call matches.
+        """
+        from flowctl.services.releases import replay_plans  # its imports take time
+
+        control = self._session.control
+        planned = replay_plans.plan(control, selecting(control, CallFilter(), tags, ran_by))
+        if not dry_run:
+            replay_plans.carry_out(control, planned)
+        return planned
 
     def apply(
         self,

@@ -117,6 +117,13 @@ PROCESSORS = (
     Field("retries", lambda processor: processor.spec.retry.max, wide=True, right=True),
     Field("track", lambda processor: processor.spec.track, wide=True),
     Field("generation", wide=True, right=True),
+    Field(
+        "network_version",
+        show=lambda value, _: f"@{value}" if value else NOTHING,
+        wide=True,
+        right=True,
+        title="VERSION",
+    ),
     Field("updated_at", show=age, wide=True, title="UPDATED"),
     Field("error", show=_short),
 )
