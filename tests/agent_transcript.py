@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from agentd.machine.daemon_actions import (
+    BuildCanary,
     BuildEnvironment,
     Command,
     CutWorkerShort,
@@ -24,6 +25,7 @@ from agentd.machine.daemon_actions import (
     Exit,
     FinishDeployment,
     KillWorker,
+    OfferCanary,
     RecordIdle,
     ReportAgent,
     ReportDeployment,
@@ -238,6 +240,8 @@ _WORDS: dict[type, Callable[[Any], str]] = {
         f"build {c.key.deployment} v{c.version.generation}.{c.version.restarts}"
     ),
     StartWorker: lambda c: f"start {c.name} v{c.version.generation}.{c.version.restarts}",
+    BuildCanary: lambda c: f"build canary {c.rollout}",
+    OfferCanary: lambda c: f"offer canary {c.build.rollout}",
     DrainWorker: lambda c: f"drain {c.key.deployment}",
     CutWorkerShort: lambda c: f"interrupt {c.key.deployment}",
     KillWorker: lambda c: f"kill {c.key.deployment}",

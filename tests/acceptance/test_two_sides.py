@@ -46,22 +46,21 @@ class Shop:
     flow: Flow
     folder: Path
 
-    def release(self, name: str, share: float, *, top: str = "", needed: str = "/") -> Rollout:
+    def release(self, name: str, share: float, *, top: str = "", needed: str = "/") -> None:
         ledger = str(self.folder.with_name("ledger"))
         code = CODE.format(name=name, top=top, needed=needed, ledger=ledger)
         (self.folder / "work.py").write_text(code)
         (planned,) = applying.plan(self.control, recipes.read(str(self.folder / "shop.yaml")))
         planned = canaries.with_canary(self.control, planned, share)
         applying.carry_out(self.control, [planned], wait=not share, timeout=TIMEOUT)
-        return next(iter(self.control.store.rollouts.latest("shop")), None)  # type: ignore[arg-type]
 
-    def await_division(self, rollout: Rollout) -> None:
-        def divides() -> bool:
-            assert not self.control.store.rollouts.observe(rollout)
-            since = self.control.store.rollouts.active()[0].serving_at
-            return since is not None and since < self.control.clock.now()
+    @property
+    def rollout(self) -> Rollout:
+        return self.control.store.rollouts.latest("shop")[0]
 
-        until(divides, "the canary is loaded")
+    def await_division(self) -> None:
+        now = self.control.clock.now
+        until(lambda: (since := self.rollout.serving_at) and since < now(), "the canary is loaded")
 
     def send(self, count: int) -> None:
         self.folder.with_name("ledger").write_text("")
@@ -93,28 +92,27 @@ def shop(tmp_path: Path) -> Iterator[Shop]:
 def test_runs_stay_on_their_side_until_the_rollout_ends(shop: Shop) -> None:
     control = shop.control
     shop.release("a", 0)
-    rollout = shop.release("b", 40)
-    shop.await_division(rollout)
+    shop.release("b", 40)
+    shop.await_division()
     os.kill(shop.cluster.workers(control)[0].pid, signal.SIGKILL)
     shop.send(40)
     assert set(shop.ended(40)) == {"a a", "b b"}
-    canaries.promote(control, rollout, "")
+    canaries.promote(control, shop.rollout, "")
 
     # A canary that hangs in its first call keeps its runs, and holds back no others.
     needed = shop.folder.with_name("needed")
-    rollout = shop.release("c", 25, needed=str(needed))
-    shop.await_division(rollout)
+    shop.release("c", 25, needed=str(needed))
+    shop.await_division()
     pids = {worker.pid for worker in shop.cluster.workers(control)}
     shop.send(100)
     assert set(shop.ended(45)) == {"b b"}
-    canaries.withdraw(control, rollout, "")
+    canaries.withdraw(control, shop.rollout, "")
     assert set(shop.ended(99)) == {"b b"}
     needed.touch()
     assert shop.ended(100).total() == 100
     assert {worker.pid for worker in shop.cluster.workers(control)} == pids
 
-    rollout = shop.release("d", 50, top="raise RuntimeError('no licence')")
-    found = control.store.rollouts
-    until(lambda: "no licence" in found.observe(rollout) + found.latest()[0].reason, "it fails")
+    shop.release("d", 50, top="raise RuntimeError('no licence')")
+    until(lambda: "no licence" in shop.rollout.reason, "it is withdrawn")
     shop.send(20)
     assert shop.ended(20) == {"b b": 20}

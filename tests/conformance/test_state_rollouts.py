@@ -122,6 +122,7 @@ def test_runs_are_divided_when_all_workers_have_loaded_the_canary(me: Control) -
     stores.beat(me.store, "h", resources=Resources(level=2))
     assert "agent h has flowctl 0.1" in rollouts.observe(rollout)
     canaries.withdraw(me, rollout, "")
+    assert sides(me) == [(OLD, 2, 3)], "that agent must replace its executors"
     with pytest.raises(Refused, match="agent h has flowctl"):
         apply(me, NEW, 10)
 

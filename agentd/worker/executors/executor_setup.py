@@ -92,6 +92,8 @@ def needs_new_executors(before: Assignment, after: Assignment, identity: Identit
         return False
     if was.generation != now.generation and _build_inputs(was.spec) == _build_inputs(now.spec):
         return True
+    if was.generation != now.generation and before.canary:
+        return False  # a promotion: the canary serves until the worker is replaced
     if was.generation == now.generation and was.spec.env != now.spec.env:
         return True  # GPUs are hidden from now on, or no longer: see `hidden_gpus`
     return setup_of(before, identity) != setup_of(after, identity)

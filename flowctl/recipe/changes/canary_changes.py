@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from flowctl.model.cluster.rollouts import CODE_FIELDS
-from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, SourceKind, Track
+from flowctl.model.networks.flow import PlugSpec, ProcessorSpec, Track
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.model.synonyms import current_of
 from flowctl.recipe.changes.diff import Change, Changes
-from flowctl.text.formatting import first_of
 
 _WITH_FUNCTIONS = frozenset({ProcessorType.TASK, ProcessorType.ROUTER, ProcessorType.GATE})
 _SHARED = {
@@ -73,11 +72,6 @@ def _processor_obstacles(change: Change) -> Iterator[str]:
     old, new, name = change.before, change.after, change.name
     assert isinstance(old, ProcessorSpec)
     assert isinstance(new, ProcessorSpec)
-    if change.edited and old.source.kind in (SourceKind.PATH, SourceKind.COMMAND):
-        yield (
-            f"the hosts of {name} no longer have the previous content of {first_of(change.edited)}"
-            " (`project`, `git` and `code` keep earlier versions)"
-        )
     if new.track is not Track.ALL:
         yield f"{name} does not record all its calls (`track: {new.track}`), so they cannot be compared"
     if new.resources:

@@ -23,12 +23,13 @@ from flowctl.recipe.changes import canary_changes
 from flowctl.services import change_log, waiting
 from flowctl.services.cluster.health import first_line
 from flowctl.services.control import Control
+from flowctl.services.networks import edited_files
 from flowctl.services.networks.recipes import Plan
 from flowctl.text.formatting import first_of
 
 START_SECONDS = 10.0
 """How long `apply` waits for a canary to get its first runs."""
-_AT_ONCE = "give it all traffic at once with --canary 0"
+_AT_ONCE = "to give the new version all runs at once, apply it with --canary 0"
 
 
 def with_canary(
@@ -52,14 +53,12 @@ def with_canary(
     if not chosen:
         return planned if names is not None else _without_code(planned, others)
     control.store.rollouts.check(changes.network, chosen)
-    if reasons := [
-        *canary_changes.obstacles(changes, chosen),
-        *_obstacles(control, planned, chosen),
-    ]:
+    reasons = [*canary_changes.obstacles(changes, chosen), *_obstacles(control, planned, chosen)]
+    if reasons:
         more = f"; and {len(reasons) - 3} more" * (len(reasons) > 3)
         raise Refused(
             f"network {changes.network} cannot have a canary: {'; '.join(reasons[:3])}{more}",
-            remedy=f"change that in a separate apply, or {_AT_ONCE}",
+            remedy=_AT_ONCE,
         )
     warnings = [f"not in the canary, and not undone with it: {first_of(others)}"] * bool(others)
     return replace(
@@ -95,11 +94,19 @@ def _obstacles(control: Control, planned: Plan, names: Collection[str]) -> Itera
     if planned.changes.names:
         yield "processors are renamed"
     replaced = planned.env_files.changed if planned.env_files else {}
-    for processor in control.store.flows.processors(planned.changes.network):
-        if processor.name in names:
-            yield from _lost_variables(processor.spec, replaced)
-            if processor.status is ProcessorStatus.ERROR:
-                yield f"the present version of {processor.name} is in error"
+    network = planned.changes.network
+    present = [item for item in control.store.flows.processors(network) if item.name in names]
+    # The plan knows only the edits of the new sources.
+    edited = edited_files.find_edited(control, network, [item.spec for item in present])
+    for name, files in edited.files.items():
+        yield (
+            f"the hosts of {name} no longer have the previous content of {first_of(files)}"
+            " (sources with `project`, `git` or `code` keep earlier versions)"
+        )
+    for processor in present:
+        yield from _lost_variables(processor.spec, replaced)
+        if processor.status is ProcessorStatus.ERROR:
+            yield f"the present version of {processor.name} is in error"
 
 
 def _lost_variables(spec: ProcessorSpec, replaced: Collection[str]) -> Iterator[str]:

@@ -85,7 +85,7 @@ class Rollouts(Repository):
                 f"another network uses {network} as a processor, and would get the new version at once",
                 remedy="apply it with --canary 0",
             )
-        if reason := self._older_agent(self._deployments(network, names)):
+        if reason := self._older_agent(_serving(self._deployments(network, names))):
             raise Refused(reason, remedy="upgrade the agent, or apply it with --canary 0")
 
     @writing
@@ -133,7 +133,7 @@ class Rollouts(Repository):
 
     @snapshot
     def _readiness(self, rollout: Rollout) -> tuple[str, bool]:
-        deployments = self._deployments(rollout.network, rollout.previous)
+        deployments = _serving(self._deployments(rollout.network, rollout.previous))
         fields = WorkerRow.deployment, WorkerRow.agent, WorkerRow.canary_error
         mine = WorkerRow.network == rollout.network, WorkerRow.canary == rollout.id
         reports = select(self.database, fields, *mine, order=(WorkerRow.deployment,))
@@ -149,13 +149,8 @@ class Rollouts(Repository):
             bump_revision(self.database)
 
     def _deployments(self, network: str, names: Collection[str]) -> list[Deployment]:
-        """Return the deployments of these processors that have, or are to get, a worker."""
         where = DeploymentRow.network == network, DeploymentRow.processor.in_(list(names))
-        return [
-            item
-            for item in load(self.database, Deployment, DeploymentRow, *where)
-            if item.requested_status not in HALTED and item.status is not DeploymentStatus.LOST
-        ]
+        return load(self.database, Deployment, DeploymentRow, *where)
 
     def _older_agent(self, deployments: Collection[Deployment]) -> str:
         names = AgentRow.name.in_(sorted({item.agent for item in deployments}))
@@ -202,9 +197,11 @@ class Rollouts(Repository):
         database, network = self.database, rollout.network
         mine = [ProcessorRow.network == network, ProcessorRow.rollout == rollout.id]
         changes = None if is_promoted else self._restore(network, mine)
+        # Older agents know no stable side: they have run the canary, until the next generation.
+        is_next = is_promoted or self._older_agent(self._deployments(network, rollout.previous))
         update(
             database, ProcessorRow, mine, rollout="", stable=None,
-            generation=ProcessorRow.generation + int(is_promoted), **write_stamp(database),
+            generation=ProcessorRow.generation + int(bool(is_next)), **write_stamp(database),
         )  # fmt: skip
         bump_revision(database, network)
         return changes
@@ -222,3 +219,12 @@ class Rollouts(Repository):
     def _record(self, rollout: Rollout, action: str, note: str) -> None:
         name = f"{rollout.network}@{rollout.version}"
         record(self.database, "rollout", name, action, note, rollout.network)
+
+
+def _serving(deployments: Collection[Deployment]) -> list[Deployment]:
+    """Return the deployments that have a worker, or are to get one."""
+    return [
+        item
+        for item in deployments
+        if item.requested_status not in HALTED and item.status is not DeploymentStatus.LOST
+    ]
