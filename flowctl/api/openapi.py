@@ -12,6 +12,7 @@ from flowctl import __version__
 from flowctl.api.fixed_operations import (
     LAST_VALUE,
     PROBLEM,
+    SENT_TAGS,
     VALUES,
     Schema,
     accepted_response,
@@ -154,6 +155,7 @@ def _call_of(socket: Socket, name: str, components: dict[str, Schema]) -> Schema
                 "The call fails unless it starts within this time, such as 5m",
                 pattern="^[1-9][0-9]{0,2}[smh]?$",
             ),
+            SENT_TAGS,
             *_named_parameters(socket),
             *[LAST_VALUE] * is_stream(socket),
         ],

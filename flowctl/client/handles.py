@@ -36,6 +36,8 @@ from flowctl.services.monitoring import events
 if TYPE_CHECKING:
     from typing_extensions import TypeVar
 
+    from flowctl.model.calls.tags import Tag
+
     T_co = TypeVar("T_co", covariant=True, default=Any)  # a bare `Handle` stays valid
 else:
     from typing import TypeVar
@@ -55,6 +57,7 @@ class Trace:
     calls: tuple[Call, ...]
     waits: Mapping[str, str] = field(default_factory=dict)
     """What its waiting calls wait for, by ID."""
+    tags: tuple[Tag, ...] = ()
 
     def __iter__(self) -> Iterator[Call]:
         return iter(self.calls)
@@ -63,7 +66,7 @@ class Trace:
         return len(self.calls)
 
     def __str__(self) -> str:
-        return trace_text(self.calls, waits=self.waits)
+        return trace_text(self.calls, waits=self.waits, tags=self.tags)
 
 
 def recorded_call(call_id: str) -> RecordedCall:
@@ -287,10 +290,13 @@ class Handle(Generic[T_co]):
             NotFound: no call of the run is recorded yet.
         """
         from flowctl.services.calls import queued
-        from flowctl.services.monitoring import waits  # their imports take time
+        from flowctl.services.monitoring import waits
+        from flowctl.services.records import tags  # their imports take time
 
-        found = queued.run(self._session.control, self.id)
-        return Trace(tuple(found), waits.explain(self._session.control, found))
+        control = self._session.control
+        found = queued.run(control, self.id)
+        tagged = tuple(tags.of_run(control, found[0].run_id))
+        return Trace(tuple(found), waits.explain(control, found), tagged)
 
     def cancel(self, *, run: bool = False) -> bool:
         """Cancel the call; waiting for its result then raises `CallFailed` of the kind `cancelled`.

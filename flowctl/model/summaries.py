@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from flowctl.model.calls.calls import Call, Event, Result
+from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.findings import Finding
 from flowctl.model.cluster.fleet import Agent, Lease
@@ -288,6 +289,8 @@ class CallRecords(Struct, frozen=True):
     again: Sequence[Call]
     """Its replays."""
     events: Sequence[Event]
+    tags: Sequence[Tag] = ()
+    """Those of its run."""
 
 
 class RunRow(Struct, frozen=True):

@@ -18,7 +18,7 @@ def start_sample(home: Path) -> Iterator[Command]:
     try:
         command.ok("up", "-d")
         command.ok("apply", "-", "--wait", stdin=RECIPE)
-        command.ok("call", "p.one", "1")
+        command.ok("call", "p.one", "1", "--tag", "order=4711")
         assert command("call", "p.fail", "1").code == 1
         until(lambda: command("ls", "join", "-o", "json").json["items"], "the join has a value")
         until(lambda: command("ls", "alert", "-o", "json").json["items"], "an alert is raised")

@@ -10,6 +10,7 @@ import re
 import zlib
 from collections.abc import Iterable, Mapping
 from datetime import datetime
+from enum import StrEnum
 from typing import NamedTuple
 
 from msgspec import Struct
@@ -37,11 +38,6 @@ class Tag(Struct, frozen=True, order=True):
     value: str
     from_input: bool = False
 
-    @property
-    def text(self) -> str:
-        """The tag as in a selector."""
-        return f"{self.name}={self.value}"
-
 
 class Match(NamedTuple):
     """A run that a selector has found; it may have no recorded call yet."""
@@ -56,6 +52,50 @@ class Match(NamedTuple):
     """The idempotency key, if that has matched."""
 
 
+class RunStatus(StrEnum):
+    """Where a run is; one that is in several places has the first of them."""
+
+    RUNNING = "running"
+    RETRYING = "retrying"
+    APPROVAL = "approval"
+    JOIN = "join"
+    HELD = "held"  # by a limit, for its turn, or by a debounce
+    DELAYED = "delayed"
+    QUEUED = "queued"
+    DEAD = "dead letter"
+    FAILED = "failed"
+    CANCELLED = "cancelled"
+    DONE = "done"
+    UNKNOWN = "unknown"
+
+
+class RunPlace(Struct, frozen=True):
+    """A call of a run that has not finished, or the last one of a run that is done."""
+
+    status: RunStatus
+    network: str
+    socket: str
+    call: str
+    """Empty if its ID is not known."""
+    detail: str
+
+
+class FoundRun(Struct, frozen=True, kw_only=True):
+    """A run that a selector has found, and where it is now."""
+
+    id: RunId
+    network: str
+    socket: str
+    """The first socket."""
+    began_at: datetime | None
+    calls: int
+    status: RunStatus
+    places: tuple[RunPlace, ...]
+    tags: tuple[Tag, ...]
+    key: str
+    """The idempotency key, if that has matched."""
+
+
 class KeyedCall(NamedTuple):
     """The call that an idempotency key would have started."""
 
@@ -64,7 +104,12 @@ class KeyedCall(NamedTuple):
     """Empty for a canvas, which is recorded when it is sent."""
 
 
-def selector(texts: Iterable[object] | Mapping[str, object] | str | None) -> Selector:
+def tags_text(tags: Iterable[Tag]) -> str:
+    """Return tags in one line: `order=4711 shop=ch`."""
+    return " ".join(f"{tag.name}={tag.value}" for tag in tags)
+
+
+def selector(texts: object) -> Selector:
     """Return the selector for what a user has given.
 
     >>> selector(["order=4711", 7]), selector({"order": 4711.0}), selector("4711")
@@ -75,7 +120,9 @@ def selector(texts: Iterable[object] | Mapping[str, object] | str | None) -> Sel
     """
     if isinstance(texts, Mapping):
         texts = [f"{name}={_text(value)}" for name, value in texts.items()]
-    terms = tuple(dict.fromkeys(map(_text, [texts] if isinstance(texts, str) else texts or ())))
+    elif isinstance(texts, str) or not isinstance(texts, Iterable):
+        texts = [] if texts is None else [texts]
+    terms = tuple(dict.fromkeys(map(_text, texts)))
     if len(terms) > MAX_TAGS:
         raise InvalidInput(f"a search has at most {MAX_TAGS} tags, got {len(terms):,}")
     for term in terms:

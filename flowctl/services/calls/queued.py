@@ -31,6 +31,7 @@ from flowctl.services.cluster import health
 from flowctl.services.control import Control
 from flowctl.services.monitoring import events, waits
 from flowctl.services.queues import queues, trash
+from flowctl.services.records import tags
 from flowctl.services.waiting import ConditionState
 from flowctl.text.formatting import clock_time, plural
 
@@ -164,6 +165,7 @@ def records(control: Control, call: Call) -> CallRecords:
         sent=children,
         again=control.store.traffic.calls.replays([call.id]),
         events=events.newest(control, events.EventQuery(kind="call", object=call.id), limit=50),
+        tags=tags.of_run(control, call.run_id),
     )
 
 

@@ -9,14 +9,15 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Sequence
+from contextlib import suppress
 
-from flowctl.errors import NotFound, Refused
+from flowctl.errors import Denied, NotFound, Refused, Unavailable
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.plug_messages import SKIPPED
 from flowctl.model.ids import CallId
-from flowctl.model.networks.flow import Plug, Track
+from flowctl.model.networks.flow import Plug, PlugKind, Track
 from flowctl.model.networks.naming import socket_queue, target_place
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services.calls import calls, queued
@@ -63,7 +64,7 @@ class RunProgress:
         if unfinished := self._count_unfinished(found):
             self._active_at = now
             return ConditionState(False, f"{unfinished} of {len(found)} calls not finished")
-        missing = _missing_calls(found)
+        missing = missing_calls(found)
         is_open = missing > 0 and not control.store.traffic.cancels.are_dropped([found[0].run_id])
         if is_open and (names := _next_queues(control, found)):
             if len(found) != self._recorded or _may_be_queued(control, found, names):
@@ -118,10 +119,29 @@ def _consumers(control: Control, names: set[str]) -> Places:
     return [health.consumer_of(control, name) for name in queues.count_waiting(control, names)]
 
 
-def _missing_calls(found: Sequence[Call]) -> int:
+def missing_calls(found: Sequence[Call]) -> int:
     """Return the number of outputs without a record; a retry is not the output of a call."""
     resulted = sum(bool(call.parent and not call.replays) for call in found)
     return sum(call.outputs for call in found) - resulted
+
+
+def queued_outputs(control: Control, found: Sequence[Call]) -> list[tuple[str, str]]:
+    """Return the networks and sockets for which the `missing_calls` of a run wait; none if they will stay missing."""
+    names, now = _next_queues(control, found), control.clock.now()
+    ends = [(now - call.finished_at).total_seconds() for call in found if call.finished_at]
+    with suppress(Unavailable, Denied):
+        is_recent = min(ends, default=0.0) < queued.RECORDED_WITHIN
+        if not (names and (is_recent or _may_be_queued(control, found, names))):
+            return []
+    used, plugs = {call.plug for call in found}, control.store.flows.plugs()
+    plugs = [plug for plug in plugs if plug.queue in names]
+    if not any(call.failure for call in found):
+        plugs = [plug for plug in plugs if plug.spec.kind is not PlugKind.ERROR]
+    unused = [plug for plug in plugs if plug.name not in used]
+    others = [name.partition(".")[::2] for name in names if name.endswith(f".{COMPLETE}")]
+    return sorted(
+        {target_place(plug.network, plug.spec) for plug in unused or plugs} or set(others)
+    )
 
 
 def _may_be_queued(control: Control, found: Sequence[Call], names: set[str]) -> bool:

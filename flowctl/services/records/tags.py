@@ -97,16 +97,18 @@ def runs(control: Control, selector: Selector, limit: int = 1000) -> list[RunId]
     return [match.run_id for match in matches(control, selector, limit)]
 
 
-def matches(control: Control, selector: Selector, limit: int) -> list[Match]:
+def matches(
+    control: Control, selector: Selector, limit: int, *, in_queues: bool = True
+) -> list[Match]:
     """Return the newest matches of a selector in the selected network, or in all.
 
-    If the database has none for a single value, the queues are searched for a message with that key.
+    If the database has none for a single value, `in_queues` searches them for a message with that key.
     """
     if not selector:
         return []
     network = scope(control)
     found = control.store.tags.matches(selector, network, limit)
-    if found or len(selector) > 1 or split_term(selector[0])[0]:
+    if found or not in_queues or len(selector) > 1 or split_term(selector[0])[0]:
         return found
     with suppress(Denied, Unavailable):
         found = list(_queued_keys(control, selector[0], network))

@@ -26,7 +26,7 @@ from flowctl.state.db.database import (
 )
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import delete, expire, select, update, within
-from flowctl.state.db.tables import SocketRow, TaskRow
+from flowctl.state.db.tables import NetworkRow, SocketRow, TaskRow
 from flowctl.state.db.traffic_tables import CallRow, EventRow, HeldCallRow, RunTagRow, TimerRow
 
 FEW = 500
@@ -60,19 +60,26 @@ class Tags(Repository):
 
     @writing
     def copy(self, source: str, target: str, network: str, socket: str) -> None:
-        """Give a new run the tags that another has in a network."""
-        tags = _of_run(self.database, source, None, RunTagRow.network == network)
+        """Give a new run at a socket the tags of another. Those of other networks stay in them."""
+        database, row = self.database, RunTagRow
+        others = {name for (name,) in select(database, [NetworkRow.name])} - {network}
+        fields = [row.network, row.name, row.value, *[row.input_value] * _reads_inputs(database)]
         rows = [
-            (target, tag.name, *(("", tag.value) if tag.from_input else (tag.value, "")))
-            for tag in tags
+            (target, name, value, "".join(from_input), home if home in others else network, socket)
+            for home, name, value, *from_input in select(database, fields, row.run_id == source)
+            if value or from_input
         ]
-        now = self.database.clock.now()
-        _insert(self.database, [(*row, network, socket) for row in rows], now)
+        _insert(database, rows, database.clock.now())
 
     @reading
     def of_run(self, run_id: str, limit: int) -> list[Tag]:
         """Return the tags of a run that this account may read, by name."""
-        return _of_run(self.database, run_id, limit)
+        row = RunTagRow
+        fields = [row.name, row.value, *[row.input_value] * _reads_inputs(self.database)]
+        rows = select(self.database, fields, row.run_id == run_id, order=fields, limit=limit)
+        # A tag that is both given and in the input counts as given: its row is the later one.
+        found = {(name, "".join(values)): not values[0] for name, *values in rows if any(values)}
+        return sorted(Tag(name, value, from_input) for (name, value), from_input in found.items())
 
     @reading
     def matches(self, selector: Selector, network: str, limit: int) -> list[Match]:
@@ -134,15 +141,6 @@ def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:
 
 def _reads_inputs(database: Database) -> bool:
     return not database.driver.has_accounts or database.execute(_READS_INPUTS).fetchone()[0]
-
-
-def _of_run(database: Database, run_id: str, limit: int | None, *where: Any) -> list[Tag]:
-    fields = [RunTagRow.name, RunTagRow.value]
-    fields += [RunTagRow.input_value] if _reads_inputs(database) else []
-    rows = select(database, fields, RunTagRow.run_id == run_id, *where, order=fields, limit=limit)
-    # A tag that is both given and in the input counts as given: its row is the later one.
-    found = {(name, "".join(values)): not values[0] for name, *values in rows if any(values)}
-    return sorted(Tag(name, value, from_input) for (name, value), from_input in found.items())
 
 
 class _Search:

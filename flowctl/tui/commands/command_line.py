@@ -207,6 +207,8 @@ class CommandLine:
         self._navigation.go(place, inside=True)
 
     def _target(self, kind: str, name: str) -> Target:
+        if kind == commands.TAGS:
+            return Target(kind, name)
         network, slash, own = name.rpartition("/")
         return Target(kind, own if slash else name, network or self._screen.network)
 

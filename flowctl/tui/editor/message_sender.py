@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import json
+import re
+import shlex
+from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
 
 from flowctl.errors import InvalidInput, Refused
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Payload
+from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.render.basics.tones import Tone
 from flowctl.services.calls import calls
@@ -57,7 +60,7 @@ class MessageSender:
         what = f"JSON object with {', '.join(names)}" if names else 'JSON, such as {"id": 7}'
         self._screen.open_prompt(
             Question(
-                sign=f"send to {socket}: ", hint=what, start=typed,
+                sign=f"send to {socket}: ", hint=f"{what}; may end with --tag order=7", start=typed,
                 done=partial(self._read, spec, socket),
             )
         )  # fmt: skip
@@ -68,7 +71,9 @@ class MessageSender:
             self._screen.show_message("nothing was sent")
             return
         try:
-            payload = with_arguments(spec, socket, calls.json_payload(text))
+            data, tags = split_tags(text)
+            options = SendOptions().with_tags(tags)
+            payload = with_arguments(spec, socket, calls.json_payload(data))
         except InvalidInput as error:
             self._screen.show_message(error.message, Tone.WARN)
             self._prompt(spec, socket, text)
@@ -76,10 +81,26 @@ class MessageSender:
         address = f"{spec.name}/{socket}"
 
         def act(control: Control) -> str:
-            (call_id,) = calls.send(control, sockets.find(control, address), [payload])
+            (call_id,) = calls.send(control, sockets.find(control, address), [payload], options)
             return f"sent to {socket}: call {call_id[:12]}"
 
-        self._action_runner.carry_out(act, line("flowctl", "send", address, *_words(payload)))
+        words = [*_words(payload), *(f"--tag={tag}" for tag in options.tags)]
+        self._action_runner.carry_out(act, line("flowctl", "send", address, *words))
+
+
+def split_tags(text: str) -> tuple[str, list[str]]:
+    """Return the JSON of a typed message, and the tags after it.
+
+    >>> split_tags('"a --tag b=c" --tag order=7 --tag="city=New York"')
+    ('"a --tag b=c"', ['order=7', 'city=New York'])
+    """
+    text = text.strip()
+    with suppress(ValueError, RecursionError):  # the check of the JSON reports it
+        end = json.JSONDecoder().raw_decode(text)[1]
+        words = shlex.split(re.sub(r"(?<=\s--tag)=", " ", text[end:]))
+        if words and set(words[::2]) == {"--tag"} and len(words) % 2 == 0:
+            return text[:end], words[1::2]
+    return text, []
 
 
 def _words(payload: Payload) -> list[str]:

@@ -1,0 +1,44 @@
+"""`find`: search runs by their tags and idempotency keys."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+import typer
+
+from flowctl.cli.frame.lazy import command_app
+from flowctl.cli.frame.output import show_table
+from flowctl.cli.frame.session import session_of
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.tags import selector
+from flowctl.render.calls.found_runs import found_runs
+from flowctl.services.records.call_selectors import no_match
+from flowctl.services.search import found_runs as search
+
+app = command_app()
+
+
+@app.command(name="find", epilog="flowctl find 4711\nflowctl find order=4711 shop=ch -o json")
+def find(
+    ctx: typer.Context,
+    terms: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="[NAME=]VALUE...",
+            help="A tag, or the value of any tag or an idempotency key; a run must match all.",
+        ),
+    ],
+    rows: Annotated[
+        int, typer.Option("-r", "--rows", min=1, max=1000, help="Number of runs.")
+    ] = search.ROWS,
+) -> None:
+    """Find runs by tags and idempotency keys, and show where each is now.
+
+    Senders give tags with --tag, and the key `tags` of a socket takes them from inputs. Values must
+    match exactly. Runs that are still queued or delayed are found, too. Without a match, the exit code is 4.
+    """
+    session, chosen = session_of(ctx), selector(terms)
+    with session.control() as control:
+        if not (found := search.find(control, chosen, rows + 1)):
+            raise no_match(control, CallFilter(tags=chosen))
+        show_table(found_runs(found, rows, control.clock.now()), session.flags)

@@ -1,0 +1,45 @@
+"""The table of runs that a search has found."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from datetime import datetime
+
+from flowctl.model.calls.tags import FoundRun, RunPlace, tags_text
+from flowctl.render.basics.table import Field, Table, attributes, build
+from flowctl.text.formatting import NOTHING, age, one_line, printable
+
+_PLACES = 3
+
+
+def _where(places: Sequence[RunPlace], _now: datetime) -> str:
+    """Return the first places; calls with the same status at one socket are counted."""
+    counts = Counter((place.status, place.socket) for place in places)
+    details = {(place.status, place.socket): place.detail for place in reversed(places)}
+    parts = []
+    for (status, socket), count in [*counts.items()][:_PLACES]:
+        other = "" if status is places[0].status else f"{status} at "
+        detail = one_line(details[status, socket], 100)
+        parts.append(
+            f"{other}{socket}" + f" ({count:,} calls)" * (count > 1) + f": {detail}" * bool(detail)
+        )
+    more = [f"{len(counts) - _PLACES:,} more"] * (len(counts) > _PLACES)
+    return printable("; ".join(parts + more))
+
+
+_FIELDS = (
+    Field("id", show=lambda value, _now: value[:12], title="RUN"),
+    Field("began_at", show=age, title="BEGAN"),
+    Field("tags", show=lambda tags, _now: one_line(tags_text(tags), 60) or NOTHING),
+    Field("status"),
+    Field("places", show=_where, title="WHERE"),
+    *attributes("network socket key", wide=True),
+    Field("calls", right=True, wide=True),
+)
+
+
+def found_runs(found: Sequence[FoundRun], rows: int, now: datetime) -> Table:
+    """Return the table of the first `rows` runs; its footer reports that there are more."""
+    footer = f"the newest {rows:,}; more runs match" if len(found) > rows else ""
+    return build("runs", _FIELDS, found[:rows], now, name=lambda run: run.id, footer=footer)

@@ -1,0 +1,1 @@
+"""Searches for runs by their business keys."""

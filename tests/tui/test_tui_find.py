@@ -1,0 +1,22 @@
+"""`:find` lists the runs of a tag, and Enter opens the timeline of one."""
+
+from tests import stores
+from tests.screen import Home, Screen
+
+
+def test_a_run_is_found_and_opened(home: Home) -> None:
+    store = home.control.store
+    store.traffic.recorder.commit([stores.finished_commit("a" * 32)])
+    call = store.traffic.calls.get("a" * 32)
+    store.tags.add([(call.run_id, "order", "2026/47 11", "", "shop", call.socket)], stores.NOON)
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run(":find 4712")
+        await screen.until_shows("no run has such a tag or key")
+        screen.main_screen.command_line.run(":find '2026/47 11'")
+        await screen.until_shows("order=2026/47 11")
+        assert "done" in screen.text
+        await screen.press("enter")
+        await screen.until_shows("1 call")
+
+    home.play(play, size=(120, 24))
