@@ -67,22 +67,24 @@ def compose(given: Mapping[str, Any], unique: str, *, is_automatic: bool = False
     return Mail(sender, recipients, head.encode() + _body(given))
 
 
-def _addresses(key: str, value: object) -> list[tuple[str, str]]:
+def _addresses(key: str, value: Any) -> list[tuple[str, str]]:
     """Return names and addresses of a text with commas, or of a list of such texts."""
     found = []
     for text in (value if isinstance(value, list) else [value]) if value else ():
         try:
             header = policy.default.header_factory("To", _line(key, text).strip().rstrip(","))
             defects = [defect for defect in header.defects if not isinstance(defect, _HARMLESS)]
-            is_valid = header.addresses and not defects and all(a.domain for a in header.addresses)
+            parsed = (
+                header.addresses if not defects and all(a.domain for a in header.addresses) else ()
+            )
         except (ValueError, IndexError, AttributeError, TypeError, errors.HeaderParseError):
-            is_valid = False  # the parser raises all of these
-        if not is_valid:
+            parsed = ()  # the parser raises all of these
+        if not parsed:
             raise ValueError(
                 f"{key}: invalid address {text!r}; write ana@example.org or "
                 '"Lopez, Ana" <ana@example.org>, with commas between addresses'
             )
-        found += [(item.display_name, _ascii_domain(item.addr_spec)) for item in header.addresses]
+        found += [(item.display_name, _ascii_domain(item.addr_spec)) for item in parsed]
     return found
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+from abc import ABC, abstractmethod
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import dataclass
@@ -45,7 +46,7 @@ class ChannelOptions:
     """The name of the cluster in subjects."""
 
 
-class Channel:
+class Channel(ABC):
     """Where messages about alerts are sent."""
 
     def __init__(self, control: Control, url: SplitResult) -> None:
@@ -61,9 +62,9 @@ class Channel:
         is_chosen = not networks or alert.network in ("", *networks)
         return is_chosen and self.options.severity in ("warning", alert.severity)
 
+    @abstractmethod
     def send(self, message: AlertMessage, key: str) -> str:
         """Send a message, whose repetitions have the same key; return who did not get it, and why."""
-        raise NotImplementedError
 
     def confirm(self, message: AlertMessage, key: str) -> str:
         """Send a message, and check as far as possible that it has arrived."""
