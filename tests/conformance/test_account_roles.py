@@ -142,7 +142,11 @@ def lead(store: Store) -> None:
     store.alerts.change([alert], [], term=lease.term)
     store.alerts.reword([replace(alert, sentence="changed")], term=lease.term)
     assert replace(alert, sentence="changed") in store.alerts.list()
+    start, _ = store.alerts.add_channel(alert.rule, term=lease.term)
     store.alerts.change([], [alert], term=lease.term)
+    end = store.alerts.changes(alert.rule, start, 99)[-1].id
+    store.alerts.advance(alert.rule, end, end, term=lease.term)
+    assert store.alerts.position(alert.rule) == (end, end)
     store.traffic.calls.expire(now - timedelta(days=30), 10, with_cancellations=True)
     store.retention.propose({"calls": float(next(_NUMBERS))})
 

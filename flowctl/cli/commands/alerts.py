@@ -81,7 +81,10 @@ def set_(
 def try_channels(
     ctx: typer.Context,
     channel: Annotated[
-        str, typer.Argument(help="Part of the address of the channels to test. Default: all.")
+        str,
+        typer.Argument(
+            metavar="[CHANNEL]", help="Part of the address of the channels to test. Default: all."
+        ),
     ] = "",
 ) -> None:
     """Send a test message to the channels for alerts, and show why any of them fails.
