@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import msgspec
 from agentd.machine.inputs import WorkerReport
 from agentd.worker.call.status_file import notify_agent
 from agentd.worker.executors.pool import Pool
+from agentd.worker.executors.process import Phase
 from flowctl.model.cluster.fleet import BLOCKED_LOOP
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import Desired, WorkerStatus
@@ -40,18 +42,27 @@ class WorkerSnapshot:
     """Whether executors cannot start until others have released their GPUs."""
     is_assigned: bool = True
     """Whether it consumes its queues; executors start before that."""
+    starting_pids: tuple[int, ...] = ()
     blocked_at: str = ""
     """The line that recently blocked the event loop of an executor with many calls."""
 
 
 def snapshot(
-    pool: Pool, assignment: Assignment | None, now: float, *, is_draining: bool
+    pool: Pool,
+    assignment: Assignment | None,
+    now: float,
+    *,
+    is_draining: bool,
+    canaries: Sequence[Pool] = (),
 ) -> WorkerSnapshot:
     """Return the present state of a worker with these executors and this assignment."""
+    pools = (pool, *canaries)
+    processes = [executor.process for side in pools for executor in side]
     return WorkerSnapshot(
         serving=len(pool.serving_executors()),
-        busy=pool.count_running(),
-        pids=tuple(executor.process.pid for executor in pool),
+        busy=sum(map(Pool.count_running, pools)),
+        pids=tuple(process.pid for process in processes),
+        starting_pids=tuple(item.pid for item in processes if item.phase is Phase.STARTING),
         is_draining=is_draining,
         is_paused=is_paused(assignment),
         waits_for_gpus=pool.is_waiting,
@@ -128,8 +139,8 @@ class StatusReporter:
             self._store_trouble = why
             log.warning("%s", why or "the value store is available again")
 
-    def write(self, view: WorkerSnapshot) -> None:
-        """Write the file."""
+    def write(self, view: WorkerSnapshot, canary: tuple[str, str] = ("", "")) -> None:
+        """Write the file; `canary` is the rollout that it reports on, and its error."""
         self._put(
             WorkerReport(
                 pid=os.getpid(),
@@ -147,6 +158,9 @@ class StatusReporter:
                 failed=self._failed,
                 at=view.at,
                 executor_pids=view.pids,
+                starting_pids=view.starting_pids,
+                canary=canary[0],
+                canary_error=canary[1],
                 is_idle=self.is_idle,
             ),
         )

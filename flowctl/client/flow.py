@@ -6,24 +6,31 @@ import logging
 from collections.abc import Iterable, Mapping
 from os import PathLike
 from types import MappingProxyType, TracebackType
-from typing import Self
+from typing import Literal, Self
 
 from flowctl.client.durations import Duration, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.local import LocalRun, read, read_one, run_local
 from flowctl.client.patterns import Pattern
+from flowctl.client.rollouts import RolloutHandle
 from flowctl.client.session import ClientSession
 from flowctl.client.sockets import Processor, Socket
 from flowctl.clock import within
 from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.call_queries import CallFilter, Cancelled
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.replay_plans import ReplayPlan
+from flowctl.model.calls.tags import selector
 from flowctl.model.calls.waits import Wait
 from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.states import CallStatus
 from flowctl.portable.app import App
-from flowctl.services.calls import canvases
+from flowctl.services.calls import calls, cancellations, canvases
 from flowctl.services.cluster import processors
-from flowctl.services.networks import applying, sockets
+from flowctl.services.networks import applying, rollouts, sockets
 from flowctl.services.networks.recipes import Recipe
+from flowctl.services.records.call_selectors import Tags, selecting
 
 
 class Flow:
@@ -134,6 +141,44 @@ class Flow:
 
         return waits.list_waits(self._session.control, processor=processor)
 
+    def find_calls(
+        self, tags: Tags = None, *, ran_by: str = "", failed: bool = False, limit: int = 100
+    ) -> list[Call]:
+        """Return the newest recorded calls of the runs with all these tags, and of a version such as `shop/price@7`.
+
+        Tags are `{"order": 4711}`, `"order=4711"`, only `"4711"`, or a list of such texts.
+        """
+        if limit < 1:
+            raise InvalidInput(f"invalid limit {limit}", remedy="give a positive number")
+        control, status = self._session.control, (CallStatus.FAILED,) if failed else ()
+        base = CallFilter(network=control.settings.network, status=status, limit=limit, most=0)
+        return calls.page(control, selecting(control, base, tags, ran_by))[0]
+
+    def cancel_runs(self, tags: Tags) -> list[Cancelled]:
+        """Cancel the runs with these tags that have not ended, as `flowctl cancel --tag` does.
+
+        Raises:
+            NotFound: no run has them.
+            Refused: all have ended.
+        """
+        return cancellations.cancel_tagged(self._session.control, selector(tags))
+
+    def replay_calls(
+        self, tags: Tags = None, *, ran_by: str = "", dry_run: bool = False
+    ) -> ReplayPlan:
+        """Repeat what a version ran, or the runs with these tags, as `flowctl replay` does; return the plan.
+
+        Raises:
+            NotFound: no call matches.
+        """
+        from flowctl.services.releases import replay_plans  # its imports take time
+
+        control = self._session.control
+        planned = replay_plans.plan(control, selecting(control, CallFilter(), tags, ran_by))
+        if not dry_run:
+            replay_plans.carry_out(control, planned)
+        return planned
+
     def apply(
         self,
         recipe: str | PathLike[str] | NetworkSpec | App | type = "",
@@ -143,6 +188,8 @@ class Flow:
         wait: bool = False,
         timeout: Duration = 0.0,
         comment: str = "",
+        canary: str | Literal[0] = "",
+        decide_within: Duration = 0.0,
     ) -> bool:
         """Apply recipes, and return whether anything changed.
 
@@ -151,10 +198,15 @@ class Flow:
         with `django.tasks`, in the working directory. With `wait` it returns when all processors are ready. `flowctl versions`
         shows the `comment`. Warnings go to the logger `flowctl`.
 
+        With a `canary` such as `"10%"`, new code gets that share of the runs until its verdict, for which `wait`
+        waits; `0` overrides the `canary` of the recipe. After `decide_within` (default 15 minutes) it is undecided.
+
         Raises:
             RecipeError: the recipe is invalid. Nothing was changed.
             InvalidInput: the recipe is for another network than this flow.
             Conflict: another user changed the network at the same time.
+            Withdrawn: with `wait`, the canary was withdrawn.
+            Undecided: with `wait`, the canary got no verdict in time.
             TimedOut: with `wait`, the processors were not ready in time.
             Refused: the code does not exist or, with `wait`, a processor cannot start; the message has the reason.
         """
@@ -171,11 +223,22 @@ class Flow:
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
             plans = applying.plan(control, found)
+            plans = rollouts.with_canaries(
+                control, plans, str(canary), timeout_seconds(decide_within)
+            )
             for planned in plans:
                 _warn(planned.warnings)
             return applying.carry_out(
                 control, plans, wait=wait, timeout=timeout, on_applied=self._on_applied
             )
+
+    def rollout(self, name: str = "") -> RolloutHandle:
+        """Return the active or latest rollout of a canary, or one by its name: `flow.rollout("shop@8")`.
+
+        Raises:
+            NotFound: there is none.
+        """
+        return RolloutHandle(self._session, name)
 
     def _on_applied(self, applied: applying.Applied) -> None:
         self._session.forget()

@@ -23,9 +23,9 @@ from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.webhooks import REFUSED
 from flowctl.model.states import CallStatus, DeploymentStatus
 from flowctl.model.summaries import QueueRow
-from flowctl.planning import findings
+from flowctl.planning import findings, rollout_reports
 from flowctl.planning.alert_rules import CHECKED_RULES
-from flowctl.services.cluster import fleet, health, obstacles
+from flowctl.services.cluster import extensions, fleet, health, obstacles
 from flowctl.services.control import Control
 from flowctl.services.monitoring import alerts, blocked_messages
 from flowctl.services.object_names import scope, unknown_network_error
@@ -118,6 +118,10 @@ def _daemons(seen: Observation) -> Iterator[Finding]:
         yield from findings.of_agent(agent, seen.workers, now, has_scheduler=has_scheduler)
 
 
+def _extensions(seen: Observation) -> Iterator[Finding]:
+    return extensions.find_problems(seen.control, seen.leader, seen.processors, seen.agents)
+
+
 def _processors(seen: Observation) -> Iterator[Finding]:
     yield from filter(None, map(findings.undesired_state, seen.processors))
     yield from filter(None, map(findings.closed_gate, seen.processors))
@@ -127,6 +131,12 @@ def _deployments(seen: Observation) -> Iterator[Finding]:
     for deployment in fleet.deployments(seen.control, seen.network):
         if deployment.status is DeploymentStatus.LOST:
             yield findings.failed_deployment(deployment)
+
+
+def _rollouts(seen: Observation) -> Iterator[Finding]:
+    if any(processor.rollout for processor in seen.processors):
+        for rollout in seen.control.store.rollouts.active(seen.network):
+            yield from rollout_reports.findings(rollout)
 
 
 def _queues(seen: Observation) -> Iterator[Finding]:
@@ -255,8 +265,10 @@ def _alerts(seen: Observation) -> Iterator[Finding]:
 CHECKS: tuple[Callable[[Observation], Iterable[Finding]], ...] = (
     _network,
     _daemons,
+    _extensions,
     _processors,
     _deployments,
+    _rollouts,
     _queues,
     _calls,
     _joins,
