@@ -103,8 +103,13 @@ class LocalFlow:
             if kind is None:
                 self.check()
 
-    def load(self, recipe: str | PathLike[str] | NetworkSpec | App | type) -> None:
-        """Add a network, and start its schedules. The first send of a task does this for its `App`."""
+    def load(
+        self, recipe: str | PathLike[str] | NetworkSpec | App | type, *, isolated: bool = False
+    ) -> None:
+        """Add a network, and start its schedules. The first send of a task does this for its `App`.
+
+        If `isolated`, it has no plugs and starts no schedules: only the sockets that are sent to run.
+        """
         with self._lock:
             if isinstance(recipe, App) and recipe.name in self._networks:
                 return
@@ -113,6 +118,7 @@ class LocalFlow:
             found, _ = embedded_recipes.whole(found, (), lambda: nullcontext(self._control))
             found = imported_code.in_place(found)
             spec = replace(found.spec, processors=tuple(map(_for_test, found.spec.processors)))
+            spec = replace(spec, plugs=()) if isolated else spec
             if spec.name in self._networks:
                 raise InvalidInput(f"network {spec.name} is loaded already")
             run_recipe.apply(self._control, replace(found, spec=spec))
@@ -122,13 +128,20 @@ class LocalFlow:
             self._unloaded[spec.name] = recipe
             for processor in spec.processors:
                 for own in processor.sockets:
-                    if own.schedule and not own.schedule.paused:
+                    if own.schedule and not (own.schedule.paused or isolated):
                         socket = self._socket(f"{spec.name}/{processor.name}.{own.name}")
                         self._schedules[socket.id] = socket, self._now
 
-    def send(self, socket: str, value: object = None, *, argument: str = "") -> Handle[Any]:
-        """Send a JSON value or bytes to a socket of a loaded network, such as `price.total`, or to one argument."""
-        given = payload(value, argument)
+    def send(
+        self, socket: str, value: object = None, *, argument: str = "", named: bool = False
+    ) -> Handle[Any]:
+        """Send a JSON value or bytes to a socket of a loaded network, such as `price.total`, or to one argument.
+
+        With `named`, the value is a dictionary of all arguments of the function.
+        """
+        if named and (argument or not isinstance(value, dict)):
+            raise InvalidInput("`named` needs a dictionary of all arguments, and no `argument`")
+        given = arguments(value) if named and isinstance(value, dict) else payload(value, argument)
         return self._send(self._socket(socket), given, SendOptions(is_checked=True))
 
     def deliver(

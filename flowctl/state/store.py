@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from flowctl.state.backup.dumps import Dumps
     from flowctl.state.calls.approvals import Approvals
     from flowctl.state.calls.call_owners import CallOwners
+    from flowctl.state.calls.call_samples import CallSamples
     from flowctl.state.calls.calls import Calls
     from flowctl.state.calls.cancels import Cancels
     from flowctl.state.calls.commit import Recorder
@@ -193,6 +194,8 @@ class Store:
     """Tags of runs."""
     call_totals: CallTotals = _repository("records.call_totals", "CallTotals")
     """Numbers of ended calls by processor."""
+    call_samples: CallSamples = _repository("calls.call_samples", "CallSamples")
+    """Random samples of recorded calls."""
     learned_sends: LearnedSends = _repository("records.learned_sends", "LearnedSends")
     """Which socket sends to which."""
     scheduling: Scheduling = _repository("fleet.scheduling", "Scheduling")

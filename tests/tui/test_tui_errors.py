@@ -93,3 +93,26 @@ def test_deleting_failures_requires_typing_the_name(failed: Home) -> None:
 
     failed.play(play, size=(120, 30))
     assert len(replays.failures(failed.control, replays.Choice())) == 3
+
+
+def test_what_failures_have_in_common_is_beside_the_error(home: Home) -> None:
+    batch = []
+    for number in range(60):
+        failure = None if number % 5 else Failure(type="KeyError", message="'CH'")
+        made = stores.finished_commit(
+            f"{number:032x}", socket="parse.do", failure=failure, run_id=f"{number:032x}",
+            status=CallStatus.FAILED if failure else CallStatus.FINISHED,
+        )  # fmt: skip
+        made.given = keep(Value(b'{"id": %d, "to": "%s"}' % (number, b"CH" if failure else b"DE")))
+        batch.append(made)
+    home.control.store.traffic.recorder.commit(batch)
+
+    async def play(screen: Screen) -> None:
+        screen.main_screen.command_line.run("errors")
+        await screen.until_shows("all 12 have to=CH; none of the others do")
+        await screen.until(
+            lambda: any("'CH'" in row and "have to=CH" in row for row in screen.content()),
+            "the row",
+        )
+
+    home.play(play, size=(120, 30))

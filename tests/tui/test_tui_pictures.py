@@ -95,6 +95,8 @@ async def open_view(shown: Screen, word: str) -> None:
     shown.main_screen.command_line.run(ABOUT.get(word, f":{word}"))
     await shown.until(lambda: shown.main_screen.view.word == word, word)
     await shown.ready()
+    if word == "errors":
+        await shown.until_shows("against successful calls")
     if word == "clusters":
         await shown.until_shows("default  error")
 

@@ -259,6 +259,7 @@ _SENTENCES = frozenset(
     {
         "error",
         "reason",
+        "cause",
         "failure",
         "sentence",
         "source",

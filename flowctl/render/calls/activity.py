@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.values import Value
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import Activity, LatestFailure
@@ -64,12 +65,16 @@ def _preview(given: Value, width: int) -> str:
     return short.replace("{ ", "{")[1:].removesuffix("}")
 
 
-def failure_lines(failures: Sequence[LatestFailure], width: int, height: int) -> list[Line]:
-    """Return error, input and traceback of each failure; the innermost frame of the first is within `height`."""
-    return [row for failure in failures for row in (*_failure(failure, width, height), EMPTY)][:-1]
+def failure_lines(
+    failures: Sequence[tuple[LatestFailure, Explanation | None]], width: int, height: int
+) -> list[Line]:
+    """Return error, causes, input and traceback of each failure; the innermost frame of the first is within `height`."""
+    return [row for failure in failures for row in (*_failure(*failure, width, height), EMPTY)][:-1]
 
 
-def _failure(latest: LatestFailure, width: int, height: int) -> Iterator[Line]:
+def _failure(
+    latest: LatestFailure, explained: Explanation | None, width: int, height: int
+) -> Iterator[Line]:
     call, is_low = latest.call, height < 10
     error = wrap_words(line((_error(call, width * (1 if is_low else 3)), Tone.BAD)), width)
     about = f"{plural(latest.calls, 'call')}, last {_time(call)}, {call.socket}"
@@ -80,8 +85,10 @@ def _failure(latest: LatestFailure, width: int, height: int) -> Iterator[Line]:
     )
     joined = " ".join(row.strip() for row in whole).replace("{ ", "{").replace(" }", "}")
     given = one_line(joined, max(8, width * max(1, height // 5) - 8))
+    causes = explained.causes[: 1 if is_low else None] if explained else ()
     head = [
         *error,
+        *(row for one in causes for row in wrap_words(line((one.sentence, Tone.STRONG)), width)),
         *([] if is_low else [line((about, Tone.DIM)), EMPTY]),
         *wrap_words(line(("input ", Tone.TITLE), given), width),
         *([] if is_low else [EMPTY]),

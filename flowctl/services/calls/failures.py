@@ -1,15 +1,22 @@
-"""Failures grouped by socket and exception, with their dead letters."""
+"""Failures grouped by socket and exception, with their dead letters and what they have in common."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
 
-from flowctl.errors import BrokerUnavailable, NotFound
+from msgspec.structs import replace
+
+from flowctl.errors import BrokerUnavailable, NotFound, StateDenied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.causes import CallSample, Explanation, SampledCall
 from flowctl.model.calls.messages import Failure
+from flowctl.model.networks.flow import Track
 from flowctl.model.networks.naming import dead_queue
+from flowctl.model.states import CallStatus
 from flowctl.model.summaries import FailureGroup
+from flowctl.planning.causes.explaining import compare
 from flowctl.services.calls import replays
 from flowctl.services.control import Control
 from flowctl.services.object_names import scope
@@ -17,16 +24,21 @@ from flowctl.services.object_names import scope
 MOST = 2_000
 """The maximum number of failures that are grouped, newest first."""
 ALL = 100_000
+MOST_EXPLAINED = 10
+"""Kinds of errors that one request explains."""
+_SAMPLES = {CallStatus.FAILED: 1_000, CallStatus.FINISHED: 2_000}
+_SAMPLE_BYTES = 8 << 20
+"""Of inputs, after which a sample ends early."""
+_CHUNK = 100
+
+ErrorKind = tuple[str, str, str]
+"""Network, socket and exception."""
 
 
 def groups(control: Control, network: str = "") -> list[FailureGroup]:
     """Return the failures of a network, or of all, the newest first; `letters` None is unknown."""
     chosen = scope(control, network)
-    found = replays.failures(control, replays.Choice(filter=CallFilter(network=chosen, limit=MOST)))
-    summed: dict[tuple[str, str, str], list[Call]] = {}
-    for call in found:
-        kind = call.failure.type if call.failure else ""
-        summed.setdefault((call.network, call.socket, kind), []).append(call)
+    summed = _by_kind(control, replays.Choice(filter=CallFilter(network=chosen)))
     letters = _letters(control, chosen)
     shown = [_group(*key, calls, letters) for key, calls in summed.items()]
     shown_sockets = {(group.network, group.socket) for group in shown}
@@ -35,6 +47,18 @@ def groups(control: Control, network: str = "") -> list[FailureGroup]:
         for (name, socket), count in (letters or {}).items()
         if count and (name, socket) not in shown_sockets
     ]
+
+
+def kind_of(call: Call) -> ErrorKind:
+    """Return the group of a failed call."""
+    return call.network, call.socket, call.failure.type if call.failure else ""
+
+
+def _by_kind(control: Control, which: replays.Choice) -> dict[ErrorKind, list[Call]]:
+    found: dict[ErrorKind, list[Call]] = {}
+    for call in replays.failures(control, replace(which, filter=replace(which.filter, limit=MOST))):
+        found.setdefault(kind_of(call), []).append(call)
+    return found
 
 
 def _group(
@@ -74,3 +98,59 @@ def of_letter(control: Control, name: str) -> Failure | None:
         return control.store.traffic.calls.get(name).failure
     except NotFound:
         return None
+
+
+def explain(control: Control, which: replays.Choice) -> tuple[list[Explanation], str]:
+    """Explain each kind of error among the newest selected failures, the most frequent first.
+
+    The second value names what was left out, if anything.
+    """
+    found = _by_kind(control, which)
+    # The failure of a canvas without a socket only repeats that of its step.
+    kinds = sorted((kind for kind in found if "." in kind[1]), key=lambda kind: -len(found[kind]))
+    explained = [
+        explain_kind(control, kind, failure.message if failure else "", which.filter)
+        for kind in kinds[:MOST_EXPLAINED]
+        for failure in [found[kind][0].failure]
+    ]
+    if more := len(kinds[MOST_EXPLAINED:]):
+        return explained, f"{more} more of the {len(kinds)} kinds of errors were not explained"
+    is_cut = sum(map(len, found.values())) == MOST and not (which.socket and which.type)
+    return explained, f"only errors among the newest {MOST:,} failures were explained" * is_cut
+
+
+def explain_kind(
+    control: Control, kind: ErrorKind, error: str = "", within: CallFilter | None = None
+) -> Explanation:
+    """Compare the failed calls of a kind with the successful calls of their socket; both match `within`."""
+    network, socket, exception = kind
+    processor = socket.partition(".")[0]
+    which = replace(within or CallFilter(), network=network, processor=processor, socket=socket)
+    samples = [
+        control.store.call_samples.draw(
+            replace(which, status=(status,)), size, exception if status is CallStatus.FAILED else ""
+        )
+        for status, size in _SAMPLES.items()
+    ]
+    try:
+        found = compare(*(replace(one, calls=[*_with_inputs(control, one)]) for one in samples))
+    except StateDenied:
+        found = compare(*samples, has_inputs=False)
+    with suppress(NotFound):
+        if control.store.flows.processor(processor, network).spec.track is not Track.ALL:
+            note = f"successful calls are recorded only with `track: all`, which {processor} lacks"
+            found = found._replace(notes=(*found.notes, note))
+    return Explanation(
+        network=network, socket=socket, type=exception, error=error, **found._asdict()
+    )
+
+
+def _with_inputs(control: Control, sample: CallSample) -> Iterator[SampledCall]:
+    size = 0
+    for start in range(0, len(sample.calls), _CHUNK):
+        if size > _SAMPLE_BYTES:
+            return
+        some = sample.calls[start : start + _CHUNK]
+        inputs = control.store.traffic.calls.inputs([call.id for call in some])
+        size += sum(len(value.body) for value in inputs.values() if value)
+        yield from (replace(call, input=inputs[call.id]) for call in some if call.id in inputs)

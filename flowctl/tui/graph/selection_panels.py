@@ -21,7 +21,7 @@ from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.activity import call_lines, failure_lines
 from flowctl.render.cluster import overview
 from flowctl.render.cluster.log_lines import Book, Style, names_width
-from flowctl.services.calls import activity
+from flowctl.services.calls import activity, failures
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
 from flowctl.services.logs.logs import Filter
@@ -30,6 +30,7 @@ from flowctl.services.monitoring import metrics
 from flowctl.services.monitoring.folded_graphs import fold_copies
 from flowctl.text.formatting import duration, printable
 from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.explanations import Explanations
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.tile_reads import TileFeed
 from flowctl.tui.graph import drafted_graph, trial_notes
@@ -60,6 +61,7 @@ class SelectionPanels:
         self._book = Book(_LOG_LINES)
         self._tail: MergedLogs | None = None
         self._redraw = redraw
+        self._explanations = Explanations(view, partial(redraw, "errors"))
         self.contents: dict[str, Callable[[int, int], Sequence[Line]]] = {
             "state": self._state, "charts": self._charts, "calls": self._calls, "errors": self._errors,
             "log": self._own_log, "code": self._code, "live log": self._log, "hosts": self._hosts,
@@ -103,6 +105,10 @@ class SelectionPanels:
             self._tail = None  # its request to other hosts expires meanwhile
         for feed in {self.feeds[panel] for panel in visible if panel in self.feeds}:
             feed.poll(self._view, stamps.get(feed, numbers), ticks=ticks)
+        shown = self.feeds["errors"].value if "errors" in visible else None
+        self._explanations.request(
+            (failures.kind_of(latest.call), latest.calls) for latest in shown or ()
+        )
 
     def _read_calls(self) -> Read:
         return partial(activity.latest, subject=self.subject, before=self.feeds["calls"].value)
@@ -199,7 +205,8 @@ class SelectionPanels:
         if not found:
             text = "The calls of these dead letters are no longer on record."
             return [*head, *wrap_words(line((text, Tone.DIM)), width)]
-        return [*head, *failure_lines(found, width, height - len(head))]
+        explained = [(one, self._explanations.of(failures.kind_of(one.call))) for one in found]
+        return [*head, *failure_lines(explained, width, height - len(head))]
 
     def _own_log(self, width: int, height: int) -> list[Line]:
         names = "|".join(map(re.escape, self.subject.processors))

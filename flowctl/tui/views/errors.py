@@ -1,22 +1,29 @@
-"""Failures grouped by socket and exception, with retry and delete."""
+"""Failures grouped by socket and exception, with what they have in common, retry and delete."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
-from flowctl.render.basics.listing import Board, board
+from textual.widget import Widget
+
+from flowctl.render.basics.lines import Line, Span, wrap_words
+from flowctl.render.basics.listing import Board, Row, board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.failures import cause_lines
 from flowctl.render.calls.failures import failures as table
 from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
-from flowctl.text.formatting import plural
+from flowctl.text.formatting import plural, printable
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.explanations import Explanations
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.canvas import Canvas
 
 
 def _parts(target: Target) -> tuple[str, str]:
@@ -75,14 +82,31 @@ CHANGES = (
 )  # fmt: skip
 
 
+def _kind(row: Row) -> failures.ErrorKind:
+    socket, _, exception = row.name.partition(" ")
+    return row.network, socket, exception
+
+
 class Failures(ListView):
-    """A row for each socket and exception."""
+    """A row for each socket and exception, and below them the explanation of the selected one."""
+
+    DEFAULT_CSS = "Failures > .explanation { layer: content; height: 0; margin: 0 2 1 2; }"
 
     word, also = "errors", ("failures", "dead")
     none = "no failures on record"
     words = "Failed calls and dead letters by socket and exception"
     kind, shell = "failure", "errors"
     period = 2.0
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self._explanations = Explanations(self, self.read_again)
+        self._panel = Canvas().add_class("explanation")
+
+    def compose(self) -> Iterator[Widget]:
+        """Add the panel."""
+        yield from super().compose()
+        yield self._panel
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -91,15 +115,40 @@ class Failures(ListView):
 
     def reader(self) -> Read:
         """Sum the newest failures."""
-        selected = self.selection()
+        selected, explained = self.selection(), self._explanations.of
 
         def read(control: Control) -> Board:
             found = failures.groups(control, selected.network)
             if selected.processor:
                 found = [item for item in found if item.socket.startswith(f"{selected.processor}.")]
-            return board(table(found, control.clock.now()))
+            now = control.clock.now()
+            return board(table(found, now, lambda g: explained((g.network, g.socket, g.type))))
 
         return read
+
+    def paint_frame(self) -> None:
+        """Explain the selected error first, then the newest ones; called whenever something may have changed."""
+        if self._panel.is_attached:
+            rows = [*filter(None, [self.grid.row]), *self.grid.rows[: failures.MOST_EXPLAINED]]
+            self._explanations.request((_kind(row), row.document["calls"]) for row in rows)
+            lines = self._explanation(self.size.width - 4)[: self.size.height // 2 - 1]
+            self._panel.styles.height = len(lines)
+            self._panel.paint(lines)
+        super().paint_frame()
+
+    def _explanation(self, width: int) -> list[Line]:
+        if (row := self.grid.row) is None:
+            return []
+        reading = self._explanations.reading(_kind(row))
+        if reading.at is None and reading.error is None:
+            return []
+        found = (
+            [Line((Span(reading.error.message, Tone.BAD),))]
+            if reading.error
+            else cause_lines(reading.value)
+        )
+        title = Line((Span(f"{printable(row.name)}, against successful calls", Tone.TITLE),))
+        return [title, *(piece for whole in found for piece in wrap_words(whole, width))]
 
     def do_enter(self) -> None:
         """Open the calls of the group, or its dead letters if no call is recorded."""

@@ -1,0 +1,260 @@
+"""The conditions that may distinguish calls: by fields of the input, version, host and time.
+
+Calls are numbered, and a set of them is an integer with a bit for each. The conditions about one thing, such as
+the values of a field, are a family. Its `size` counts all that could have been chosen, whichever calls failed.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import islice, pairwise
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from flowctl import decoding
+from flowctl.model.calls.causes import CallCondition, SampledCall
+from flowctl.model.calls.field_paths import MAX_TEXT, FieldPlace, path_text, walk
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.values import JSON, Value
+from flowctl.portable.references import KEY
+from flowctl.regex import lazy_compile
+
+LEAST_CALLS = 3
+"""Fewer calls have nothing in common."""
+MOST_FIELDS = 300
+"""Fields and list items that are read of one input, the outer ones first."""
+MOST_PATHS = 150
+"""Different fields that are compared, the most frequent first."""
+_CUTS = 24
+"""Thresholds that are tried before the best is refined."""
+_MOST_LISTED = 12
+_IDENTIFIER = lazy_compile(
+    r"(?:^|[._-])(?i:id|uuid|guid|pk)s?(?:\[\])?$|[a-z](?:Id|ID)s?(?:\[\])?$"
+)
+_TYPES = {
+    type(None): "null", bool: "a boolean", int: "an integer", float: "a decimal number",
+    str: "text", list: "a list", dict: "an object", bytes: "bytes",
+}  # fmt: skip
+UNRECORDED: Any = object()
+"""In place of an input that is not on record."""
+
+
+class Candidate(NamedTuple):
+    """A condition with the calls that meet it."""
+
+    condition: CallCondition
+    calls: int
+    family: Family
+
+
+@dataclass(eq=False)
+class Family:
+    """Conditions that are listed in advance."""
+
+    size: int
+    listed: list[tuple[CallCondition, int]] = field(default_factory=list)
+
+    def candidates(self, _failed: int) -> list[Candidate]:
+        """Return the conditions to try for these failed calls."""
+        return [Candidate(condition, calls, self) for condition, calls in self.listed]
+
+
+@dataclass(eq=False, kw_only=True)
+class Thresholds(Family):
+    """Lower and upper bounds of a number, a length or the time; of a list, any item may meet one."""
+
+    about: CallCondition
+    """Its `test` is the beginning of theirs."""
+    ordered: list[tuple[Any, int]]
+    """Each value with the number of its call, ascending."""
+
+    def candidates(self, failed: int, cuts: int = _CUTS) -> list[Candidate]:
+        """Return bounds at about `cuts` of the values of failed calls, in both directions."""
+        values = [value for value, call in self.ordered if failed >> call & 1]
+        bounds = {*values[:: max(1, len(values) // cuts)], *values[-1:]}
+        found = []
+        for test, ordered in (("<=", self.ordered), (">=", self.ordered[::-1])):
+            calls = 0
+            for (value, call), (following, _) in pairwise(ordered):
+                calls |= 1 << call
+                if value != following and value in bounds:
+                    condition = replace(self.about, test=self.about.test + test, value=value)
+                    found.append(Candidate(condition, calls, self))
+        return found
+
+    def rounded(self, bound: CallCondition, among: int) -> CallCondition:
+        """Return the bound with the shortest number that selects the same of these calls."""
+        sign = 1 if bound.test.endswith(">=") else -1
+        values = sorted(sign * value for value, call in self.ordered if among >> call & 1)
+        inside = sign * bound.value
+        outside = values[max(0, bisect_left(values, inside) - 1)]
+        if bound.subject == "time" or outside >= inside:
+            return bound
+        if bound.test == "length <=" and inside == 0:
+            return replace(bound, test="length =")
+        number = _roundest(outside, inside)
+        test = bound.test if number == inside else bound.test.removesuffix("=")
+        return replace(bound, test=test, value=sign * number)
+
+
+def _roundest(low: float, high: float) -> float:
+    """Return the number with the fewest digits between two, inclusive.
+
+    >>> _roundest(987.5, 1003.2), _roundest(-3, 2), _roundest(0.1234, 0.1311), _roundest(1000, 1001)
+    (1000, 0, 0.13, 1000)
+    """
+    for digits in range(-18, 18):
+        for number in (round(high, digits), round(low, digits)):
+            if low <= number <= high:
+                return int(number) if digits <= 0 else number
+    return high
+
+
+def as_set(calls: Iterable[int]) -> int:
+    """Return the set of the calls with these numbers."""
+    found = 0
+    for call in calls:
+        found |= 1 << call
+    return found
+
+
+def _values(
+    about: CallCondition, pairs: Iterable[tuple[Any, int]], failed: int
+) -> Iterator[Family]:
+    """Yield the family of the values that several calls share, and that of the values that never succeed."""
+    groups = defaultdict[tuple[bool, Any], list[int]](list)
+    for value, call in pairs:
+        groups[value is True or value is False, value].append(call)  # True equals 1
+    shared = [(value, calls) for (_, value), calls in groups.items() if len(calls) >= LEAST_CALLS]
+    if shared and len(groups) > 1:
+        listed = [(replace(about, value=_shown(value)), as_set(calls)) for value, calls in shared]
+        yield Family(len(listed), listed)
+    if 2 < len(groups) <= 8 * _MOST_LISTED:
+        bad = {key: calls for key, some in groups.items() if not (calls := as_set(some)) & ~failed}
+        if 2 <= len(bad) <= _MOST_LISTED:
+            values = sorted((_shown(value) for _, value in bad), key=str)
+            calls = as_set(call for key in bad for call in groups[key])
+            yield Family(2 ** len(groups), [(replace(about, test="in", value=values), calls)])
+
+
+def _shown(value: Any) -> Any:
+    return f"{value[:MAX_TEXT]}…" if isinstance(value, str) and len(value) > MAX_TEXT else value
+
+
+def _thresholds(about: CallCondition, pairs: list[tuple[Any, int]]) -> Iterator[Family]:
+    if (different := len({value for value, _ in pairs})) > 1:
+        yield Thresholds(2 * (different - 1), about=about, ordered=sorted(pairs))
+
+
+def circumstances(calls: Sequence[SampledCall], failed: int) -> list[Family]:
+    """Return the families about version, host and time."""
+    numbered = [*enumerate(calls)]
+    found = [
+        *_values(CallCondition("version", "", "="), ((c.version, n) for n, c in numbered), failed),
+        *_values(CallCondition("host", "", "="), ((c.agent, n) for n, c in numbered), failed),
+        *_thresholds(CallCondition("time", "", ""), [(c.at.timestamp(), n) for n, c in numbered]),
+    ]
+    for family in found:  # calls of older workers have no version, and those that never ran no host
+        family.listed = [(about, some) for about, some in family.listed if about.value]
+    return found
+
+
+def decoded_inputs(values: Sequence[Value | None]) -> list[Any]:
+    """Return inputs as Python values; a single argument has the same form however it was sent."""
+    found = [_decoded(value) for value in values]
+    named = [n for n, value in enumerate(values) if value and value.content_type == ARGUMENTS]
+    named = [n for n in named if isinstance(found[n], dict)]
+    for n in named:  # `$celery` and `$django` are no arguments
+        found[n] = {name: item for name, item in found[n].items() if name[:1] != "$"}
+    has_plain = any(value and value.content_type != ARGUMENTS for value in values)
+    if has_plain and len({name for n in named for name in found[n]}) == 1:
+        for n in named:
+            found[n] = next(iter(found[n].values()), None)
+    return found
+
+
+def _decoded(value: Value | None) -> Any:
+    if value is None:
+        return UNRECORDED
+    if value.content_type.startswith("text/"):
+        return value.body.decode(errors="replace")
+    try:
+        is_json = value.content_type in (JSON, ARGUMENTS)
+        return decoding.json_value(value.body) if is_json else value.body
+    except (msgspec.DecodeError, UnicodeError):
+        return value.body
+
+
+class InputFields:
+    """The fields of many inputs; all items of a list have one path."""
+
+    def __init__(self, inputs: Sequence[Any]) -> None:
+        self._fields = defaultdict[FieldPlace, list[tuple[Any, int]]](list)
+        self.cut: set[int] = set()
+        """The calls with more than `MOST_FIELDS` fields."""
+        for call, value in enumerate(inputs):
+            fields = walk(value)
+            for place, found in islice(fields, MOST_FIELDS):
+                path = tuple([step if type(step) is str else 0 for step in place])
+                self._fields[path].append((found, call))
+            if next(fields, None):
+                self.cut.add(call)
+        common = [path for path, found in self._fields.items() if len(found) >= LEAST_CALLS]
+        self._paths = sorted(common, key=lambda path: (-len(self._fields[path]), len(path)))
+        self.left_out = len(self._paths[MOST_PATHS:])
+
+    def families(self, failed: int) -> list[Family]:
+        """Return the families about all fields, those of outer fields first."""
+        paths = sorted(self._paths[:MOST_PATHS], key=len)
+        return [family for path in paths for family in self._of_field(path, failed)]
+
+    def _of_field(self, path: FieldPlace, failed: int) -> Iterator[Family]:
+        name, found = path_text(path, any_index=True), self._fields[path]
+        about = CallCondition("input", name, "=")
+        scalars = [pair for pair in found if isinstance(pair[0], str | int | float)]
+        yield from _values(about, scalars, failed)
+        yield from self._forms(about, path)
+        if _IDENTIFIER.search(name):  # their order and their length only repeat the time
+            return
+        numbers = [pair for pair in found if type(pair[0]) in (int, float)]
+        yield from _thresholds(replace(about, test=""), numbers)
+        lengths = [(size, call) for value, call in found if (size := _length(value)) is not None]
+        yield from _thresholds(replace(about, test="length "), lengths)
+
+    def _forms(self, about: CallCondition, path: FieldPlace) -> Iterator[Family]:
+        """Yield the family about the presence and the type of a field."""
+        found = self._fields[path]
+        types = defaultdict[str, list[int]](list)
+        for value, call in found:
+            types[_type(value)].append(call)
+            if type(value) is str and not value.isascii():
+                types["text with non-ASCII characters"].append(call)
+        listed = [(replace(about, test="is", value=name), as_set(types[name])) for name in types]
+        listed *= len(listed) > 1
+        if path and isinstance(path[-1], str):
+            objects = Counter(
+                call for value, call in self._fields[path[:-1]] if type(value) is dict
+            )
+            lacking = (objects - Counter(call for _, call in found)).keys() - self.cut
+            if lacking:
+                present = replace(about, test="present"), as_set(call for _, call in found)
+                listed = [(replace(about, test="missing"), as_set(lacking)), present, *listed]
+        if listed:
+            yield Family(len(listed), listed)
+
+
+def _type(value: Any) -> str:
+    if type(value) is dict and KEY in value:
+        return "a large or binary value"
+    return _TYPES.get(type(value), "not recorded")
+
+
+def _length(value: Any) -> int | None:
+    if type(value) is dict:  # of a reference, the bytes
+        return size if KEY in value and type(size := value.get("size")) is int else None
+    return len(value) if isinstance(value, str | list | bytes) else None

@@ -1,0 +1,156 @@
+"""Compares a sample of failed calls with one of successful calls, and names what it could not see."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from flowctl.model.calls.causes import CallCondition, CallSample, Cause, ComparedCalls, SampledCall
+from flowctl.model.calls.values import Value
+from flowctl.planning.causes import candidates
+from flowctl.planning.causes.candidates import LEAST_CALLS, InputFields
+from flowctl.planning.causes.search import CauseSearch, FoundCause
+from flowctl.planning.causes.sentences import cause_text, count_text
+from flowctl.portable.references import full_size
+from flowctl.text.formatting import one_line, plural, printable
+
+_UNIQUE = 0.9
+"""Share of different inputs among successful calls from which equal inputs are taken as repeats."""
+
+
+class CallComparison(NamedTuple):
+    """The fields of `Explanation` that follow from the calls."""
+
+    summary: str
+    causes: tuple[Cause, ...]
+    failed: ComparedCalls
+    successful: ComparedCalls
+    notes: tuple[str, ...]
+    example: str
+
+
+def compare(
+    failed: CallSample, successful: CallSample, *, has_inputs: bool = True
+) -> CallComparison:
+    """Return what failed calls have in common; without `has_inputs`, only by version, host and time."""
+    good = _without_replays(successful.calls)
+    bad = _without_replays(failed.calls)
+    bad, resent = _without_resent(bad, good)
+    calls, bad_set = [*bad, *good], (1 << len(bad)) - 1
+    sides = _side(failed, bad), _side(successful, good)
+    fields = InputFields(candidates.decoded_inputs([c.input for c in calls]) if has_inputs else [])
+    families = [*fields.families(bad_set), *candidates.circumstances(calls, bad_set)]
+    found = [*CauseSearch(families, bad_set, [call.run_id for call in calls]).causes()]
+    causes = tuple(_cause(item, bad_set, *sides) for item in found)
+    typical = [call for n, call in enumerate(bad) if found and found[0].calls >> n & 1]
+    notes = [
+        *_sample_notes(*sides),
+        *_repeat_notes(len(failed.calls) - len(bad), resent, bad),
+        *_blind_spots(calls, fields, has_inputs=has_inputs),
+    ]
+    summary = (
+        causes[0].sentence if causes else _no_cause(len(bad), len(good), has_inputs=has_inputs)
+    )
+    return CallComparison(
+        summary, causes, *sides, tuple(notes), _smallest(typical) or _smallest(bad)
+    )
+
+
+def _without_replays(calls: Sequence[SampledCall]) -> list[SampledCall]:
+    """Keep one of the calls that repeat each other. The attempts of a call have only one record."""
+    origins = {call.id: call.replays for call in calls if call.replays}
+    kept: dict[str, SampledCall] = {}
+    for call in calls:
+        first = call.id
+        for _ in range(len(origins)):
+            if first not in origins:
+                break
+            first = origins[first]
+        kept.setdefault(first, call)
+    return [*kept.values()]
+
+
+def _without_resent(
+    bad: list[SampledCall], good: Sequence[SampledCall]
+) -> tuple[list[SampledCall], Value | None]:
+    """Keep one failed call of each input if inputs are otherwise unique; also return the most repeated input."""
+    inputs = [call.input for call in good if call.input]
+    successful = set(inputs)
+    if len(inputs) < LEAST_CALLS or len(successful) < _UNIQUE * len(inputs):
+        return bad, None
+    counts = Counter(call.input for call in bad if call.input and call.input not in successful)
+    kept = {call.input if call.input in counts else call.id: call for call in bad}
+    return [*kept.values()], next((value for value, n in counts.most_common(1) if n > 1), None)
+
+
+def _side(sample: CallSample, compared: Sequence[SampledCall]) -> ComparedCalls:
+    is_sample = sample.is_estimate or len(sample.calls) < sample.total
+    return ComparedCalls(len(compared), sample.total, sample.is_estimate, is_sample)
+
+
+def _cause(found: FoundCause, bad_set: int, *sides: ComparedCalls) -> Cause:
+    cause = Cause(
+        conditions=tuple(map(_with_time, found.conditions)),
+        failed=(found.calls & bad_set).bit_count(),
+        successful=(found.calls & ~bad_set).bit_count(),
+        alike=tuple(map(_with_time, found.alike)),
+    )
+    return replace(cause, sentence=cause_text(cause, *sides))
+
+
+def _with_time(condition: CallCondition) -> CallCondition:
+    if condition.subject != "time":
+        return condition
+    return replace(condition, value=datetime.fromtimestamp(condition.value, UTC))
+
+
+def _no_cause(bad: int, good: int, *, has_inputs: bool) -> str:
+    if not good:
+        return "no successful call to compare with"
+    if bad < LEAST_CALLS:
+        return f"too few to compare: {plural(bad, 'different failed call')}"
+    return f"nothing stands out in {'input, ' * has_inputs}version, host or time"
+
+
+def _smallest(calls: Sequence[SampledCall]) -> str:
+    """Return the ID of the call with the smallest input that a worker has run."""
+    known = [(full_size(call.input.body), call.id) for call in calls if call.input and call.agent]
+    return min(known, default=(0, ""))[1]
+
+
+def _sample_notes(failed: ComparedCalls, successful: ComparedCalls) -> Iterator[str]:
+    for side, outcome in ((failed, "failed"), (successful, "successful")):
+        if side.is_sample:
+            yield f"compared a random sample of {side.compared:,} of {count_text(side, outcome)}"
+        if side.is_estimate and side.compared < 100:
+            yield f"few {outcome} calls were found among so many records; a shorter period finds more"
+
+
+def _repeat_notes(repeats: int, resent: Value | None, bad: Sequence[SampledCall]) -> Iterator[str]:
+    if repeats:
+        text = one_line(printable(resent.body[:400].decode(errors="replace"))) if resent else ""
+        most = f", most often {text}" if text else ""
+        yield f"not counted: {plural(repeats, 'repeat')} of a failed call or its input{most}"
+    if 2 * (runs := len({call.run_id for call in bad})) < len(bad):
+        yield f"the failed calls belong to {plural(runs, 'run')}; a field that is the same in a run counts once"
+
+
+def _blind_spots(
+    calls: Sequence[SampledCall], fields: InputFields, *, has_inputs: bool
+) -> Iterator[str]:
+    if not has_inputs:
+        yield "inputs were not compared: your account may not read them"
+    elif unrecorded := sum(call.input is None for call in calls):
+        yield f"{plural(unrecorded, 'call')} without a recorded input: over 64 KiB, or a join of bytes"
+    if large := sum(full_size(c.input.body) != len(c.input.body) for c in calls if c.input):
+        yield f"{plural(large, 'call')} with large values, of which only the size was compared"
+    if fields.cut:
+        yield f"only the first {candidates.MOST_FIELDS} fields of {plural(len(fields.cut), 'input')} were read"
+    if fields.left_out:
+        yield f"not compared: {plural(fields.left_out, 'field')} beyond the {candidates.MOST_PATHS} most frequent"
+    if unknown := sum(not call.version for call in calls if call.agent):
+        yield f"{plural(unknown, 'call')} without a recorded version"

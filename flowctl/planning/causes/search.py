@@ -1,0 +1,186 @@
+"""Finds the conditions that failed calls meet more often than chance explains.
+
+The test is Fisher's exact one. `FALSE_ALARMS` is divided among the families, and the part of each among its
+conditions (Bonferroni), so of two conditions that select the same calls the one from fewer choices wins: a version
+before a time. A combination pays for all its conditions, and each must be significant among the calls that the
+others select. The calls of a cause are removed before the next is searched, so correlated conditions make one cause.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from functools import reduce
+from itertools import accumulate
+from math import inf, log
+from operator import and_, itemgetter
+from typing import NamedTuple
+
+from flowctl.model.calls.causes import CallCondition
+from flowctl.planning.causes.candidates import LEAST_CALLS, Candidate, Family, Thresholds, as_set
+
+FALSE_ALARMS = 0.01
+"""Upper bound of the probability that failures at random get a cause."""
+MOST_CONDITIONS = 3
+"""Of one cause; a period of time takes two."""
+MOST_CAUSES = 4
+_LEAST_SHARE = 0.05
+"""Of all failed calls, that a cause explains."""
+_LEAST_ODDS = 3
+"""Factor by which a condition raises the odds of a failure; among thousands of calls, less is significant, too."""
+_BEAM = 6
+"""Combinations that are extended by a further condition."""
+_FINE_CUTS = 1_000
+_ALIKE, _MOST_ALIKE = 0.9, 2
+_NEEDED = log(MOST_CONDITIONS / FALSE_ALARMS)
+
+Combination = tuple[Candidate, ...]
+
+
+class FoundCause(NamedTuple):
+    """Conditions, the set of the calls that meet them, and other conditions for nearly the same set."""
+
+    conditions: tuple[CallCondition, ...]
+    calls: int
+    alike: tuple[CallCondition, ...]
+
+
+class CauseSearch:
+    """The search among calls of which those in the set `failed` failed; `runs` has the run of each."""
+
+    def __init__(self, families: Sequence[Family], failed: int, runs: Sequence[str]) -> None:
+        self._families, self._failed = families, failed
+        self._open = (1 << len(runs)) - 1
+        """The calls that no cause has selected."""
+        self._least = max(LEAST_CALLS, _LEAST_SHARE * failed.bit_count())
+        self._log_factorials = [0.0, *accumulate(map(log, range(1, len(runs) + 1)))]
+        self._costs = {family: log(len(families) * family.size) for family in families}
+        members = defaultdict[str, list[int]](list)
+        for call, run in enumerate(runs):
+            members[run].append(call)
+        self._runs = [as_set(calls) for calls in members.values() if len(calls) > 1]
+
+    def causes(self) -> Iterator[FoundCause]:
+        """Yield the causes, the clearest first."""
+        for _ in range(MOST_CAUSES):
+            failed = self._failed & self._open
+            if failed.bit_count() < self._least:
+                return
+            pool = [
+                candidate
+                for family in self._families
+                for candidate in family.candidates(failed)
+                if (candidate.calls & failed).bit_count() >= self._least
+            ]
+            if not (best := self._best(pool)):
+                return
+            best = self._refined(best)
+            calls = reduce(and_, (part.calls for part in best))
+            conditions = (self._rounded(part, self._select(best, part)) for part in best)
+            yield FoundCause(tuple(conditions), calls, self._alike(best, pool))
+            self._open &= ~calls
+
+    def _best(self, pool: Sequence[Candidate]) -> Combination:
+        """Return the significant combination with the highest score; empty if there is none."""
+        best: Combination = ()
+        best_score, beam = _NEEDED, [best]
+        for _ in range(MOST_CONDITIONS):
+            extended = [found for start in beam for found in self._extensions(start, pool)]
+            extended.sort(key=itemgetter(0), reverse=True)
+            by_calls: dict[int, Combination] = {}
+            for score, parts in extended:
+                by_calls.setdefault(self._select(parts), parts)
+                if score > best_score and self._is_significant(parts):
+                    best_score, best = score, parts
+            beam = [*by_calls.values()][:_BEAM]
+        return best
+
+    def _extensions(
+        self, start: Combination, pool: Sequence[Candidate]
+    ) -> list[tuple[float, Combination]]:
+        """Return the best extension by each family and test, with its score."""
+        among = self._select(start)
+        cost = sum(self._costs[part.family] for part in start)
+        before = self._surprise(among, self._open) if start else 0.0
+        best: dict[tuple[Family, str], tuple[float, Candidate | None]] = {}
+        for candidate in pool:
+            key = candidate.family, candidate.condition.test
+            surprise = self._surprise(among & candidate.calls, self._open, self._least)
+            if surprise > best.get(key, (before,))[0]:
+                best[key] = surprise, candidate
+        return [
+            (surprise - cost - self._costs[added.family], (*start, added))
+            for surprise, added in best.values()
+            if added
+        ]
+
+    def _select(self, parts: Combination, without: Candidate | None = None) -> int:
+        return reduce(and_, (part.calls for part in parts if part is not without), self._open)
+
+    def _surprise(self, calls: int, among: int, least: float = LEAST_CALLS) -> float:
+        """Return -log p of so many failures in a part of some calls; -inf if they are too few to matter."""
+        a, failed = (calls & self._failed).bit_count(), (among & self._failed).bit_count()
+        b, others = calls.bit_count() - a, among.bit_count() - failed
+        c, d = failed - a, others - b
+        if a < least or a * d <= _LEAST_ODDS * b * c:
+            return -inf
+        logs = self._log_factorials
+        table = logs[failed] + logs[others] + logs[a + b] + logs[c + d]
+        table -= logs[failed + others] + logs[a] + logs[b] + logs[c] + logs[d]
+        # The probabilities of more extreme tables fall faster than a geometric series.
+        return log(1 - b * c / ((a + 1) * (d + 1))) - table
+
+    def _is_significant(self, parts: Combination) -> bool:
+        calls = self._select(parts)
+        for part in parts:
+            among = self._select(parts, part)
+            if part.condition.subject == "input":
+                among = self._independent(part.calls, among)
+            if self._surprise(calls & among, among) - self._costs[part.family] < _NEEDED:
+                return False
+        return True
+
+    def _independent(self, meeting: int, among: int) -> int:
+        """Keep one failed and one successful call of each run if a condition never differs within a run.
+
+        The calls of a run inherit such a field, and often share their fate: they are one observation.
+        """
+        if any(run & meeting not in (0, run) for run in self._runs):
+            return among
+        for run in self._runs:
+            for side in (run & among & self._failed, run & among & ~self._failed):
+                among ^= side & (side - 1)  # all but the lowest bit
+        return among
+
+    def _refined(self, parts: Combination) -> Combination:
+        """Return a combination whose thresholds are the best of all values."""
+        for place, part in enumerate(parts):
+            if isinstance(part.family, Thresholds):
+                among = self._select(parts, part)
+                bounds = part.family.candidates(self._failed & among, _FINE_CUTS)
+                bounds = [part, *(b for b in bounds if b.condition.test == part.condition.test)]
+                scores = [self._surprise(among & b.calls, self._open, self._least) for b in bounds]
+                parts = (*parts[:place], bounds[scores.index(max(scores))], *parts[place + 1 :])
+        return parts
+
+    def _rounded(self, part: Candidate, among: int) -> CallCondition:
+        family = part.family
+        is_bound = isinstance(family, Thresholds)
+        return family.rounded(part.condition, among) if is_bound else part.condition
+
+    def _alike(self, parts: Combination, pool: Sequence[Candidate]) -> tuple[CallCondition, ...]:
+        """Return conditions about other things that select nearly the same failed and successful calls."""
+        calls, failed = self._select(parts), self._failed
+        seen = {(part.condition.subject, part.condition.field) for part in parts}
+        found: list[CallCondition] = []
+        for other in sorted(pool, key=lambda item: (item.calls & self._open ^ calls).bit_count()):
+            differing = other.calls & self._open ^ calls
+            is_near = differing.bit_count() <= (1 - _ALIKE) * calls.bit_count()
+            if not is_near or len(found) == _MOST_ALIKE:
+                break
+            about = other.condition.subject, other.condition.field
+            lost = (differing & failed).bit_count()
+            if about not in seen and lost <= (1 - _ALIKE) * (calls & failed).bit_count():
+                seen.add(about)
+                found.append(self._rounded(other, self._open))
+        return tuple(found)

@@ -1,0 +1,86 @@
+"""Conditions and causes in words. Texts from inputs are quoted, short and printable."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from typing import Any
+
+from flowctl.model.calls.causes import CallCondition, Cause, ComparedCalls
+from flowctl.regex import lazy_compile
+from flowctl.text.formatting import clock_time, one_line, percent, plural
+
+_ORDER = {"input": 0, "version": 1, "host": 2, "time": 3}
+_WORD = lazy_compile(r"(?!(?:true|false|null)\Z)[^\W\d][\w.@/-]{0,59}")
+
+
+def cause_text(cause: Cause, failed: ComparedCalls, successful: ComparedCalls) -> str:
+    """Return a sentence such as `all 214 have country=CH; 2% of the others do`."""
+    some = "all" if cause.failed == failed.compared else f"{cause.failed:,} of"
+    calls = f"{some} {failed.compared:,}{' sampled' * failed.is_sample}"
+    verb = "do" if any(part.subject == "input" for part in cause.conditions) else "did"
+    others = f"{_share(cause.successful, successful.compared)} of the {'sampled ' * successful.is_sample}"
+    return f"{calls} {conditions_text(cause.conditions)}; {others}others {verb}"
+
+
+def _share(part: int, whole: int) -> str:
+    if part == 0:
+        return "none"
+    return percent(part, whole) if 100 * part >= whole else f"{100 * part / whole:.1g}%"
+
+
+def conditions_text(conditions: Sequence[CallCondition]) -> str:
+    """Return what calls that meet all conditions do, such as `have country=CH and total > 100`."""
+    ordered = sorted(conditions, key=lambda one: (_ORDER[one.subject], one.field, "<" in one.test))
+    parts = [_phrase(one) for one in ordered if one.subject != "time"]
+    if times := [one for one in ordered if one.subject == "time"]:
+        parts.append(("arrived", _period(times)))
+    phrases, before = [], ""
+    for verb, rest in parts:
+        phrases.append(rest if verb == before else f"{verb} {rest}")
+        before = verb
+    return " and ".join(phrases)
+
+
+def _period(bounds: Sequence[CallCondition]) -> str:
+    first, last = (clock_time(one.value, "seconds") for one in (bounds[0], bounds[-1]))
+    if bounds[0].test != bounds[-1].test:
+        return f"between {first} and {last.removeprefix(first[:11])}"
+    return f"{'since' if bounds[0].test == '>=' else 'until'} {first}"
+
+
+def _phrase(condition: CallCondition) -> tuple[str, str]:
+    test, value = condition.test, condition.value
+    if condition.subject != "input":
+        names = " or ".join(map(_literal, value if test == "in" else [value]))
+        return "ran", f"{'on host' if condition.subject == 'host' else 'with version'} {names}"
+    name = "input" if condition.field == "." else one_line(condition.field, 100)
+    name = f"input{name}" if name.startswith("[") else name
+    if test.startswith("length "):
+        name, test = f"len({name})", test.removeprefix("length ")
+    if test in ("missing", "present"):
+        return "have", f"{'no' if test == 'missing' else 'a field'} {name}"
+    if test == "is":
+        plain = {"null": f"{name}=null", "not recorded": "no recorded input"}
+        return "have", plain.get(value, f"{name} as {value}")
+    if test == "in":
+        return "have", f"{name} in ({', '.join(map(_literal, value))})"
+    return "have", f"{name}{test if test == '=' else f' {test} '}{_literal(value)}"
+
+
+def _literal(value: Any) -> str:
+    r"""Return a value so that its type is clear.
+
+    >>> print(*map(_literal, ["CH", "7", 7, "true", True, "", "a\x1b"]))
+    CH "7" 7 "true" true "" "a\u001b"
+    """
+    if isinstance(value, str) and _WORD.fullmatch(value) and value.isprintable():
+        return value
+    return one_line(json.dumps(value, ensure_ascii=not str(value).isprintable()))
+
+
+def count_text(side: ComparedCalls, outcome: str) -> str:
+    """Return the number of calls on record, such as `about 2,100,000 successful calls`."""
+    if not side.is_estimate:
+        return plural(side.total, f"{outcome} call")
+    return f"about {plural(round(side.total, 2 - len(str(side.total))), f'{outcome} call')}"

@@ -1,0 +1,144 @@
+"""Writes a failed call as a pytest case for the fixture `local_flow`.
+
+All that comes from records enters the source through `repr`, so it remains text.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from pprint import pformat
+
+from flowctl import decoding
+from flowctl.config.paths import expand
+from flowctl.errors import InvalidInput, Refused
+from flowctl.model.calls.causes import Explanation
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.values import JSON, Value
+from flowctl.portable.references import full_size
+from flowctl.services.calls import replays
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
+from flowctl.services.values.payloads import self_contained
+from flowctl.text.formatting import one_line, printable
+
+MOST_BYTES = 4 << 20
+"""Of an input in a test, with its large values."""
+_DEEPEST = 50
+"""Levels of a Python literal; the parser refuses 200."""
+_APPLICATION = r"--(celery|django) .+|[\w./]+:\w+"
+_SOURCE = '''\
+"""A recorded call that failed; written by `flowctl errors explain --test`."""
+
+{imports}# Call {call} raised {error}
+# {summary}
+INPUT = {value}
+
+
+def test_{name}(local_flow):
+    local_flow.load({recipe}, isolated=True)
+    local_flow.send({socket!r}, INPUT{named}).result()
+'''
+
+
+def write_test(
+    control: Control, explained: Sequence[Explanation], place: str, recipe: str = ""
+) -> Explanation:
+    """Write the example of an error into a new file, and return that error; those caused by inputs come first.
+
+    `recipe` is what the test loads; by default what the network was applied from.
+
+    Raises:
+        Refused: the file exists, or no failed call has an input that fits.
+        InvalidInput: the file cannot be written, or the recipe is not found.
+        StateDenied: the account may not read inputs.
+    """
+    file = expand(place)
+    if file.suffix != ".py":
+        raise InvalidInput(
+            f'"{place}" is not a Python file', remedy="use a name such as test_price.py"
+        )
+    usable = [found for found in explained if found.example]
+    if not usable:
+        raise Refused(
+            "no test was written: no failed call has an input that you can read",
+            remedy="`flowctl errors show CALL` shows what is on record",
+        )
+    found = max(usable, key=is_caused_by_input)
+    call = control.store.traffic.calls.get(found.example)
+    network, socket = renamed_queues.present_sockets(control, [call])[call.id]
+    control.store.flows.socket(socket, network)
+    given = replays.read_input(control, call)
+    if full_size(given.body) > MOST_BYTES:
+        raise Refused(
+            f"the input of {call.id} is over the limit of {MOST_BYTES >> 20} MiB for a test",
+            remedy=f"flowctl try RECIPE --from {call.id} runs it",
+        )
+    loaded = _recipe(recipe or control.store.flows.network(network).recipe, network, file)
+    _create(file, source(found, f"{network}/{socket}", self_contained(control, given), loaded))
+    return found
+
+
+def is_caused_by_input(found: Explanation) -> bool:
+    """Return whether the first cause of an error is about the input, so that a test probably repeats it."""
+    return any(part.subject == "input" for cause in found.causes[:1] for part in cause.conditions)
+
+
+def source(found: Explanation, socket: str, given: Value, recipe: str | Path) -> str:
+    """Return the source of a test; a `Path` of a recipe is relative to the folder of the test."""
+    value, is_file = _literal(given), isinstance(recipe, Path)
+    imports = ["import json\n"] * value.startswith("json.") + [
+        "from pathlib import Path\n"
+    ] * is_file
+    return _SOURCE.format(
+        imports="".join(imports) + "\n" * bool(imports),
+        call=printable(found.example),
+        error=repr(one_line(f"{found.type}: {found.error}", 200)),
+        summary=printable(found.summary),
+        value=value,
+        name=re.sub(r"[^a-z0-9]+", "_", f"{found.socket} raises no {found.type}".lower()),
+        recipe=f"Path(__file__).parent / {str(recipe)!r}" if is_file else repr(recipe),
+        socket=socket,
+        named=", named=True" * (given.content_type == ARGUMENTS),
+    )
+
+
+def _literal(given: Value) -> str:
+    if given.content_type.startswith("text/"):
+        return repr(given.body.decode(errors="replace"))
+    if given.content_type not in (JSON, ARGUMENTS):
+        return repr(given.body)
+    if decoding.depth(given.body, above=_DEEPEST) > _DEEPEST:
+        return f"json.loads({given.body!r})"
+    try:
+        value = json.loads(given.body)
+        json.dumps(value, allow_nan=False)
+    except ValueError as error:
+        raise Refused(f"no test was written: the input is not valid JSON: {error}") from error
+    return pformat(value, width=90, sort_dicts=False).replace("\n", "\n" + " " * len("INPUT = "))
+
+
+def _recipe(place: str, network: str, test: Path) -> str | Path:
+    """Return an application as it is named, or the path of a recipe from the folder of the test."""
+    for file in (expand(place), Path(Path(place).name)) if place else ():
+        if os.path.exists(file):  # noqa: PTH110 - also False for a name that is too long
+            return Path(os.path.relpath(file.resolve(), test.resolve().parent))
+    if re.fullmatch(_APPLICATION, place):
+        return place
+    raise InvalidInput(
+        f"no test was written: the recipe of {network} is not found{place and f' at {printable(place)}'}",
+        remedy=f"name it with --recipe; `flowctl export {network}` prints one",
+    )
+
+
+def _create(file: Path, text: str) -> None:
+    try:
+        with file.open("x", encoding="utf-8") as stream:
+            stream.write(text)
+    except FileExistsError as error:
+        raise Refused(f"{file} exists already", remedy="choose another name") from error
+    except OSError as error:
+        raise InvalidInput(f"cannot write {file}: {error.strerror}") from error

@@ -1,0 +1,116 @@
+"""Random samples of recorded calls, in a time that does not depend on their number.
+
+If an index narrows the search to `MOST_READ` rows, all of them are candidates. Otherwise rows are probed by
+random numbers: the calls are then so frequent that some of the probes find one.
+"""
+
+from __future__ import annotations
+
+from functools import reduce
+from hashlib import blake2b
+from heapq import nsmallest
+from operator import and_
+from random import Random
+from typing import Any
+
+from peewee import SQL, Case, fn
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.causes import CallSample, SampledCall
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.calls import _conditions
+from flowctl.state.db.database import Repository, reading
+from flowctl.state.db.rows import select
+from flowctl.state.db.tables import columns
+from flowctl.state.db.traffic_tables import CallRow
+
+MOST_READ = 100_000
+"""Rows that one sample examines."""
+_PROBES = 2_000
+"""Rows in one statement."""
+_NAMES = tuple(name for name in SampledCall.__struct_fields__ if name != "input")
+
+
+class CallSamples(Repository):
+    """Draws calls at random; the same records give the same sample."""
+
+    def draw(self, which: CallFilter, size: int, exception: str = "") -> CallSample:
+        """Return up to `size` of the calls that match a filter and raised an exception, in random order.
+
+        They have no inputs. A socket with few of the calls of a very busy processor may get a smaller sample.
+        """
+        indexed = next(filter(self._is_narrow, _indexed_parts(which)), None)
+        if indexed is None:
+            found, total = self._probe(which, exception, size)
+        else:
+            found = self._numbers(which, exception, indexed)
+            total = len(found)
+        return CallSample(self._calls(nsmallest(size, found, key=_rank)), total, indexed is None)
+
+    @reading
+    def _is_narrow(self, which: CallFilter) -> bool:
+        some = CallRow.select(SQL("1")).where(*_conditions(which)).limit(MOST_READ + 1)
+        # The order keeps Postgres from a scan of the table, in the hope of early matches.
+        some = some.order_by(CallRow.at.desc())
+        return int(self.database.rows(some.select_from(fn.COUNT(SQL("*"))))[0][0]) <= MOST_READ
+
+    def _probe(self, which: CallFilter, exception: str, size: int) -> tuple[list[int], int]:
+        """Return the numbers of matching calls among random ones, and an estimate of all matches."""
+        numbers = self._all_numbers()
+        probes = Random(0).sample(numbers, min(MOST_READ, len(numbers)))
+        found: list[int] = []
+        done = 0
+        while done < len(probes) and len(found) < size:
+            some = probes[done : done + _PROBES]
+            found += self._numbers(which, exception, some)
+            done += len(some)
+        return found, len(found) * len(numbers) // max(1, done)
+
+    @reading
+    def _all_numbers(self) -> range:
+        # Two statements: SQLite uses the index only for a single MIN or MAX.
+        ends = (CallRow.select(end(CallRow.seq)) for end in (fn.MIN, fn.MAX))
+        first, last = (self.database.rows(query)[0][0] or 0 for query in ends)
+        return range(first, last + 1)
+
+    @reading
+    def _numbers(
+        self, which: CallFilter, exception: str, among: CallFilter | list[int]
+    ) -> list[int]:
+        where = _conditions(which)
+        if exception:
+            where.append(fn.SUBSTR(CallRow.error, 1, len(exception) + 1) == f"{exception}:")
+        # Inside of CASE, conditions cannot make the database choose another index.
+        matches = Case(None, [(reduce(and_, where), 1)], 0) == 1
+        rows = _conditions(among) if isinstance(among, CallFilter) else [self._one_of(among)]
+        query = CallRow.select(CallRow.seq).where(*rows, matches)
+        return [number for (number,) in self.database.execute(*self.database.write(query))]
+
+    @reading
+    def _calls(self, numbers: list[int]) -> list[SampledCall]:
+        if not numbers:
+            return []
+        rows = select(
+            self.database, [CallRow.seq, *columns(CallRow, _NAMES)], self._one_of(numbers)
+        )
+        found = {seq: SampledCall(**dict(zip(_NAMES, row, strict=True))) for seq, *row in rows}
+        return [found[number] for number in numbers if number in found]
+
+    def _one_of(self, numbers: list[int]) -> Any:
+        """Return `seq IN (...)`; peewee would take longer to write it than the database to run it."""
+        marks = ", ".join([self.database.compiler.param] * len(numbers))
+        return SQL(f"seq IN ({marks})", numbers)
+
+
+def _rank(number: int) -> bytes:
+    """Return the place of a call in a random order that further calls do not change."""
+    return blake2b(number.to_bytes(8), digest_size=8).digest()
+
+
+def _indexed_parts(which: CallFilter) -> list[CallFilter]:
+    """Return the parts of a filter that an index serves, the most selective first."""
+    since, until = which.since, which.until
+    parts = []
+    if which.status and CallStatus.FINISHED not in which.status:
+        parts.append(CallFilter(status=which.status, since=since, until=until))
+    return [*parts, CallFilter(processor=which.processor, since=since, until=until)]

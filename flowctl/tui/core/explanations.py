@@ -1,0 +1,77 @@
+"""What the failures on a screen have in common: computed in a thread, one error at a time, and remembered."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from datetime import datetime, timedelta
+from functools import partial
+from typing import NamedTuple
+
+from flowctl.model.calls.causes import Explanation
+from flowctl.services.calls import failures
+from flowctl.services.calls.failures import ErrorKind
+from flowctl.services.control import Control
+from flowctl.tui.core.background_reads import FeedReading, read_once
+from flowctl.tui.core.view import View
+
+_LIFETIME = timedelta(minutes=2)
+_GROWTH = 1.25
+"""Factor by which the number of failures changes before they are explained again within `_LIFETIME`."""
+
+
+class _Explained(NamedTuple):
+    reading: FeedReading
+    calls: int
+    at: datetime
+
+
+class Explanations:
+    """The explanations for a view; `show` is called when another one is known."""
+
+    def __init__(self, view: View, show: Callable[[], None]) -> None:
+        self._view, self._show = view, show
+        self._known: dict[ErrorKind, _Explained] = {}
+        self._pending: list[tuple[ErrorKind, int]] = []
+        self._is_running = False
+
+    def reading(self, kind: ErrorKind) -> FeedReading:
+        """Return the explanation or the error that prevented it; neither while it is computed."""
+        return self._known[kind].reading if kind in self._known else FeedReading()
+
+    def of(self, kind: ErrorKind) -> Explanation | None:
+        """Return the explanation of an error, if it is known."""
+        found: Explanation | None = self.reading(kind).value
+        return found
+
+    def request(self, errors: Iterable[tuple[ErrorKind, int]]) -> None:
+        """Explain these errors, given with their numbers of calls, in this order unless they are up to date."""
+        self._pending = [error for error in errors if "." in error[0][1] and error[0][2]]
+        self._start_next()
+
+    def _start_next(self) -> None:
+        screen = self._view.main_screen
+        due = next((error for error in self._pending if self._is_due(*error, screen.now())), None)
+        if self._is_running or due is None:
+            return
+        self._is_running = True
+
+        def deliver(reading: FeedReading) -> None:
+            self._view.call_later(self._take, *due, reading)
+
+        def job(control: Control) -> None:
+            deliver(read_once(control, partial(failures.explain_kind, kind=due[0]), FeedReading()))
+
+        screen.threads.submit(job, lambda error: deliver(FeedReading(error=error)))
+
+    def _is_due(self, kind: ErrorKind, calls: int, now: datetime) -> bool:
+        if (known := self._known.get(kind)) is None:
+            return True
+        lifetime = _LIFETIME / 12 if known.reading.error else _LIFETIME
+        has_changed = max(calls, known.calls) > _GROWTH * min(calls, known.calls)
+        return has_changed or now - known.at > lifetime
+
+    def _take(self, kind: ErrorKind, calls: int, reading: FeedReading) -> None:
+        self._known[kind] = _Explained(reading, calls, self._view.main_screen.now())
+        self._is_running = False
+        self._show()
+        self._start_next()
