@@ -125,7 +125,9 @@ def explain_kind(
     """Compare the failed calls of a kind with the successful calls of their socket; both match `within`."""
     network, socket, exception = kind
     processor = socket.partition(".")[0]
-    which = replace(within or CallFilter(), network=network, processor=processor, socket=socket)
+    which = replace(
+        within or CallFilter(), network=network, processor=processor, socket=socket, ran_by=()
+    )
     samples = [
         control.store.call_samples.draw(
             replace(which, status=(status,)), size, exception if status is CallStatus.FAILED else ""

@@ -49,9 +49,11 @@ class CallSamples(Repository):
 
     @reading
     def _is_narrow(self, which: CallFilter) -> bool:
-        some = CallRow.select(SQL("1")).where(*_conditions(which)).limit(MOST_READ + 1)
+        some = (
+            CallRow.select(SQL("1")).where(*_conditions(self.database, which)).limit(MOST_READ + 1)
+        )
         # The order keeps Postgres from a scan of the table, in the hope of early matches.
-        some = some.order_by(CallRow.at.desc())
+        some = some if which.tags else some.order_by(CallRow.at.desc())
         return int(self.database.rows(some.select_from(fn.COUNT(SQL("*"))))[0][0]) <= MOST_READ
 
     def _probe(self, which: CallFilter, exception: str, size: int) -> tuple[list[int], int]:
@@ -77,12 +79,16 @@ class CallSamples(Repository):
     def _numbers(
         self, which: CallFilter, exception: str, among: CallFilter | list[int]
     ) -> list[int]:
-        where = _conditions(which)
+        where = _conditions(self.database, which)
         if exception:
             where.append(fn.SUBSTR(CallRow.error, 1, len(exception) + 1) == f"{exception}:")
         # Inside of CASE, conditions cannot make the database choose another index.
         matches = Case(None, [(reduce(and_, where), 1)], 0) == 1
-        rows = _conditions(among) if isinstance(among, CallFilter) else [self._one_of(among)]
+        rows = (
+            _conditions(self.database, among)
+            if isinstance(among, CallFilter)
+            else [self._one_of(among)]
+        )
         query = CallRow.select(CallRow.seq).where(*rows, matches)
         return [number for (number,) in self.database.execute(*self.database.write(query))]
 
@@ -110,7 +116,7 @@ def _rank(number: int) -> bytes:
 def _indexed_parts(which: CallFilter) -> list[CallFilter]:
     """Return the parts of a filter that an index serves, the most selective first."""
     since, until = which.since, which.until
-    parts = []
+    parts = [CallFilter(tags=which.tags)] if which.tags else []
     if which.status and CallStatus.FINISHED not in which.status:
         parts.append(CallFilter(status=which.status, since=since, until=until))
     return [*parts, CallFilter(processor=which.processor, since=since, until=until)]
