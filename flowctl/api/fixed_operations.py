@@ -30,6 +30,7 @@ def fixed_operations() -> dict[str, Schema]:
         **_of_calls(),
         **_of_approvals(),
         **_of_rollouts(),
+        **_of_errors(),
         **_of_streams(),
         **_of_objects(),
     }
@@ -134,6 +135,23 @@ def _of_approvals() -> dict[str, Schema]:
         }
         for verb in ("approve", "reject")
     }
+
+
+def _of_errors() -> dict[str, Schema]:
+    operation = _read_operation(
+        "explain_errors",
+        "Show what failed calls have in common",
+        {"200": _json("The explanations, as `flowctl errors explain -o json` prints them")},
+        _NETWORK,
+        _query("processor", _TEXT, "Only errors of this processor"),
+        _query("socket", _TEXT, "Only errors of this socket"),
+        _query("type", _TEXT, "Only this exception, such as KeyError"),
+        _query("since", _TIME, f"Start time{_TIME_FORMATS}"),
+        _query("before", _TIME, f"End time{_TIME_FORMATS}"),
+        _TAG,
+        _RAN_BY,
+    )
+    return {"/v1/errors/explain": {"get": operation}}
 
 
 def _of_streams() -> dict[str, Schema]:

@@ -23,6 +23,8 @@ from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.kinds import kind_of
 from flowctl.render.basics.table import VERSION, Document, builtin, listing, single
 from flowctl.render.calls.call_tables import messages
+from flowctl.render.calls.failures import explanations
+from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
 from flowctl.services.queues import queues
@@ -55,6 +57,10 @@ class ReadHandlers:
     async def logs(self, request: Request) -> Response:
         """Return the newest lines of the logs of all hosts."""
         return await self._answer(request, self._logs)
+
+    async def explanations(self, request: Request) -> Response:
+        """Return what failed calls have in common."""
+        return await self._answer(request, self._explanations)
 
     async def _answer(
         self, request: Request, read: Callable[[Request, Control], Document]
@@ -109,6 +115,17 @@ class ReadHandlers:
         full = queues.find(control, request.path_params["name"])
         found = queues.peek(control, full, limit=_number(request, "limit", 50, MAX_ROWS))
         return listing(messages(found, control.clock.now()))
+
+    def _explanations(self, request: Request, control: Control) -> Document:
+        given, now = request.query_params, control.clock.now()
+        since, until = (moment(given.get(name, ""), now) for name in ("since", "before"))
+        span = CallFilter(since=since, until=until)
+        which = replays.Choice(
+            processor=given.get("processor", ""), socket=given.get("socket", ""), type=given.get("type", ""),
+            filter=selecting(control, span, given.getlist("tag"), given.get("ran_by", "")),
+        )  # fmt: skip
+        found, left_out = failures.explain(control, which)
+        return listing(explanations(found, now)) | {"left_out": left_out}
 
     def _logs(self, request: Request, control: Control) -> Document:
         given, now = request.query_params, control.clock.now()

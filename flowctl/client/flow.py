@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Mapping
+from datetime import datetime
 from os import PathLike
 from types import MappingProxyType, TracebackType
 from typing import Literal, Self
@@ -20,12 +21,14 @@ from flowctl.config.settings import load
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.replay_plans import ReplayPlan
 from flowctl.model.calls.tags import selector
 from flowctl.model.calls.waits import Wait
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
 from flowctl.portable.app import App
+from flowctl.recipe.syntax.times import moment
 from flowctl.services.calls import calls, cancellations, canvases
 from flowctl.services.cluster import processors
 from flowctl.services.networks import applying, rollouts, sockets
@@ -178,6 +181,39 @@ class Flow:
         if not dry_run:
             replay_plans.carry_out(control, planned)
         return planned
+
+    def explain_errors(
+        self,
+        processor: str = "",
+        *,
+        socket: str = "",
+        type: str = "",  # noqa: A002
+        since: str | datetime = "",
+        before: str | datetime = "",
+        tags: Tags = None,
+        ran_by: str = "",
+    ) -> list[Explanation]:
+        """Return what failed calls have in common, by socket and exception, as `flowctl errors explain` does.
+
+        A time is a `datetime`, or a text such as `1h` (ago).
+
+        >>> from tempfile import TemporaryDirectory
+        >>> with TemporaryDirectory() as folder, Flow(state=f"sqlite:///{folder}/state.db") as flow:
+        ...     [error.summary for error in flow.explain_errors(type="KeyError", since="1h")]
+        []
+        """
+        from flowctl.services.calls import failures, replays  # its imports take time
+
+        control = self._session.control
+        start, end = (
+            moment(time, control.clock.now()) if isinstance(time, str) else time.astimezone()
+            for time in (since, before)
+        )
+        span = selecting(control, CallFilter(since=start, until=end), tags, ran_by)
+        which = replays.Choice(processor=processor, socket=socket, type=type, filter=span)
+        found, left_out = failures.explain(control, which)
+        _warn(filter(None, [left_out]))
+        return found
 
     def apply(
         self,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -44,15 +44,18 @@ def failures(
     return build("failures", fields, groups, now)
 
 
-def explanation_lines(found: Explanation) -> list[Line]:
+def explanations(found: Sequence[Explanation], now: datetime) -> Table:
+    """Return explanations as a listing for programs."""
+    fields = attributes(" ".join(Explanation.__struct_fields__))
+    return build("explanations", fields, found, now, name=lambda one: f"{one.network}/{one.socket}")
+
+
+def explanation_text(found: Explanation) -> str:
     """Return an error with its numbers of calls, its causes and the notes."""
     counts = f"{count_text(found.failed, 'failed')}, {count_text(found.successful, 'successful')}"
-    error = printable(one_line(f"{found.type}: {found.error}".removesuffix(": "), 100))
-    return [
-        line((f"{found.network}/{found.socket}", Tone.NAME), "  ", (error, Tone.BAD)),
-        line((f"  {counts}", Tone.DIM)),
-        *(line("  ", *row.spans) for row in cause_lines(found)),
-    ]
+    error = one_line(f"{found.type}: {found.error}".removesuffix(": "), 100)
+    rows = [counts, *(row.text for row in cause_lines(found))]
+    return "\n  ".join([printable(f"{found.network}/{found.socket}  {error}"), *rows]) + "\n"
 
 
 def cause_lines(found: Explanation) -> list[Line]:

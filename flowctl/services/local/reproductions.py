@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 from collections.abc import Sequence
 from pathlib import Path
 from pprint import pformat
@@ -46,8 +47,8 @@ def test_{name}(local_flow):
 
 def write_test(
     control: Control, explained: Sequence[Explanation], place: str, recipe: str = ""
-) -> Explanation:
-    """Write the example of an error into a new file, and return that error; those caused by inputs come first.
+) -> str:
+    """Write the example of an error into a new file, and return a message; errors caused by inputs come first.
 
     `recipe` is what the test loads; by default what the network was applied from.
 
@@ -67,7 +68,7 @@ def write_test(
             "no test was written: no failed call has an input that you can read",
             remedy="`flowctl errors show CALL` shows what is on record",
         )
-    found = max(usable, key=is_caused_by_input)
+    found = max(usable, key=_is_caused_by_input)
     call = control.store.traffic.calls.get(found.example)
     network, socket = renamed_queues.present_sockets(control, [call])[call.id]
     control.store.flows.socket(socket, network)
@@ -79,10 +80,12 @@ def write_test(
         )
     loaded = _recipe(recipe or control.store.flows.network(network).recipe, network, file)
     _create(file, source(found, f"{network}/{socket}", self_contained(control, given), loaded))
-    return found
+    doubt = "" if _is_caused_by_input(found) else "; no input stands out, so the test may pass"
+    error = printable(f"{found.type} in {socket}")
+    return f"wrote {file} with the real input of call {call.id} ({error}){doubt}\nrun it: pytest {shlex.quote(str(file))}"
 
 
-def is_caused_by_input(found: Explanation) -> bool:
+def _is_caused_by_input(found: Explanation) -> bool:
     """Return whether the first cause of an error is about the input, so that a test probably repeats it."""
     return any(part.subject == "input" for cause in found.causes[:1] for part in cause.conditions)
 

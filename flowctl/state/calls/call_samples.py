@@ -6,6 +6,7 @@ random numbers: the calls are then so frequent that some of the probes find one.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from functools import reduce
 from hashlib import blake2b
 from heapq import nsmallest
@@ -113,10 +114,10 @@ def _rank(number: int) -> bytes:
     return blake2b(number.to_bytes(8), digest_size=8).digest()
 
 
-def _indexed_parts(which: CallFilter) -> list[CallFilter]:
-    """Return the parts of a filter that an index serves, the most selective first."""
-    since, until = which.since, which.until
-    parts = [CallFilter(tags=which.tags)] if which.tags else []
+def _indexed_parts(which: CallFilter) -> Iterator[CallFilter]:
+    """Yield the parts of a filter that an index serves."""
     if which.status and CallStatus.FINISHED not in which.status:
-        parts.append(CallFilter(status=which.status, since=since, until=until))
-    return [*parts, CallFilter(processor=which.processor, since=since, until=until)]
+        yield CallFilter(status=which.status, since=which.since, until=which.until)
+    yield CallFilter(processor=which.processor, since=which.since, until=which.until)
+    if which.tags:
+        yield CallFilter(tags=which.tags)

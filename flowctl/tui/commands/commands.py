@@ -72,7 +72,7 @@ NEED_TERMINAL = frozenset({"demo", "dev", "run", "ui"})
 SUBCOMMANDS = {
     "agent": frozenset({"drain", "resume", "stop", "rm"}),
     "alerts": frozenset({"ls", "rules", "set", "test"}),
-    "errors": frozenset({"ls", "show", "retry", "rm"}),
+    "errors": frozenset({"ls", "show", "explain", "retry", "rm"}),
     "host": frozenset({"install", "upgrade", "status", "remove", "passwd"}),
     "library": frozenset({"ls", "search", "show", "add", "insert", "update", "delete"}),
     "queue": frozenset({"ls", "peek", "purge", "rm", "trash", "retry", "move"}),
