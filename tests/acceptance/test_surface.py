@@ -44,6 +44,7 @@ why surface/p
 logs
 logs p --grep ValueError
 errors ls
+errors explain
 errors show FAILED
 trace FAILED
 errors retry FAILED

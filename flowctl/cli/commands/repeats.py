@@ -34,6 +34,7 @@ from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.errors import InvalidInput
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.messages import Payload
 from flowctl.presenters import empty_listing, kinds
 from flowctl.presenters.selection import Selection
@@ -64,6 +65,14 @@ Processor = Annotated[
         "--processor", help="Only calls of this processor.", autocompletion=complete_processor
     ),
 ]
+OfProcessor = Annotated[
+    str,
+    typer.Argument(
+        metavar="[PROCESSOR]",
+        help="Only calls of this processor.",
+        autocompletion=complete_processor,
+    ),
+]
 Socket = Annotated[str, typer.Option("-s", "--socket", help="Only calls of this socket.")]
 Type = Annotated[
     str, typer.Option("--type", help="Only calls that raised this exception, such as KeyError.")
@@ -77,19 +86,28 @@ Input = Annotated[
 ]
 Text = Annotated[bool, typer.Option("--text", help="Treat the input as text instead of JSON.")]
 Edit = Annotated[bool, typer.Option("--edit", help="Edit the input in $EDITOR first.")]
+NewTest = Annotated[
+    str,
+    typer.Option(
+        "--test",
+        metavar="FILE",
+        help="Write a typical failed call as a pytest case into this new file.",
+    ),
+]
+TestRecipe = Annotated[
+    str,
+    typer.Option(
+        "--recipe",
+        metavar="RECIPE",
+        help="Recipe file or App that the test loads (default: the one that was applied).",
+    ),
+]
 
 
 @app.command(name="ls", epilog=("flowctl errors\nflowctl errors ls price --since 1h --full"))
 def ls(
     ctx: typer.Context,
-    processor: Annotated[
-        str,
-        typer.Argument(
-            metavar="[PROCESSOR]",
-            help="Only calls of this processor.",
-            autocompletion=complete_processor,
-        ),
-    ] = "",
+    processor: OfProcessor = "",
     socket: Socket = "",
     type_: Type = "",
     since: Since = "",
@@ -139,6 +157,63 @@ def show(ctx: typer.Context, names: Names = None) -> None:
     with session.control() as control:
         for call in replays.failures(control, Choice(names=_bare(names))):
             show_sheet(kinds.sheet(control, "call", call.id), session.flags)
+
+
+@app.command(
+    name="explain",
+    epilog=(
+        "flowctl errors explain\nflowctl errors explain price --since 1h\n"
+        "flowctl errors explain --type KeyError --test tests/test_price.py"
+    ),
+)
+def explain(
+    ctx: typer.Context,
+    processor: OfProcessor = "",
+    socket: Socket = "",
+    type_: Type = "",
+    since: Since = "",
+    before: Before = "",
+    tag: Tagged = None,
+    ran_by: RanBy = "",
+    test: NewTest = "",
+    recipe: TestRecipe = "",
+) -> None:
+    """Show what failed calls have in common, compared with the successful calls of their socket.
+
+    For each socket and exception, it compares fields of the input, version, host and time, and reports only
+    what chance does not explain. Times, tags and the version limit both sides.
+    """
+    from flowctl.services.calls import failures  # other commands here do not need it
+
+    session = session_of(ctx)
+    if recipe and not test:
+        raise InvalidInput("--recipe needs --test", remedy="add --test FILE")
+    with session.control() as control:
+        span = call_filter_of(control, since, before, tag, ran_by)
+        which = Choice(processor=processor, socket=socket, type=type_, filter=span)
+        found, left_out = failures.explain(control, which)
+        if not found:
+            _refuse_unknown(control, which)
+        _show_explanations(session, control, found, left_out)
+        if test:
+            from flowctl.services.local import reproductions
+
+            print_message(session.flags, reproductions.write_test(control, found, test, recipe))
+
+
+def _show_explanations(
+    session: Session, control: Control, found: list[Explanation], left_out: str
+) -> None:
+    from flowctl.render.calls.failures import explanation_text, explanations
+
+    if is_for_programs(session.flags):
+        show_table(explanations(found, control.clock.now()), session.flags)
+    elif found:
+        emit("\n".join(map(explanation_text, found)))
+    else:
+        print_message(session.flags, "no failed calls")
+    if left_out:
+        print_message(session.flags, f"{left_out}; select others with --socket and --type")
 
 
 @app.command(
