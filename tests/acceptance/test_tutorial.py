@@ -18,7 +18,7 @@ from tests.warm_cli import flowctl
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-VARYING = re.compile(r"\b(?:[0-9a-f]{32}|[0-9a-f]{12}|[\d.]+m?s|myhost)\b")
+VARYING = re.compile(r"\b(?:[0-9a-f]{32}|[0-9a-f]{12}|[\d.]+m?s|myhost)\b|(?<= @)\d+")
 FILE = re.compile(r"# (\S+\.py)(, continued)?\n")
 
 

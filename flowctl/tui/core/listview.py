@@ -137,7 +137,7 @@ class ListView(View):
             key = keys.key_label(self.main_screen.cockpit.registry["list.faults"])
             return f"no problems; `{key}` shows all ({hidden})"
         if any(self.selectors()):
-            return f"no {self.word} match {' '.join(self.selectors().options())}; `Esc` clears the filter"
+            return f"no {self.word} match {self.selectors().terms()}; `Esc` clears the filter"
         return self.none or f"no {self.word}; {FIRST_NETWORK}"
 
     def headline(self) -> list[Span]:

@@ -24,8 +24,16 @@ class Selectors(NamedTuple):
 
     def options(self) -> list[str]:
         """Return them as options of a command."""
-        pairs = [*(("--tag", tag) for tag in self.tags), ("--ran-by", self.ran_by)]
-        return [word for pair in pairs if pair[1] for word in pair]
+        return [word for key, value in self._pairs() for word in (f"--{key}", value)]
+
+    def terms(self) -> str:
+        """Return them as the text of a filter."""
+        found = map("=".join, self._pairs())
+        return " ".join(f'"{term}"' if " " in term else term for term in found)
+
+    def _pairs(self) -> list[tuple[str, str]]:
+        pairs = [*(("tag", tag) for tag in self.tags), ("ran-by", self.ran_by)]
+        return [pair for pair in pairs if pair[1]]
 
 
 def split_selectors(text: str) -> tuple[Selectors, str]:

@@ -1,0 +1,118 @@
+"""The number that the calls of a processor record, and filters by it, on both databases."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.commits import Finished
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.recipe.changes.diff import with_edited
+from flowctl.services.cluster import processors
+from flowctl.services.control import Control
+from flowctl.services.networks import networks, recipes, renaming, undo, versions
+from flowctl.services.records.call_selectors import selecting
+from flowctl.state.store import Store, open_store
+from tests.conformance.test_state_embedded_networks import billing, user
+from tests.conformance.test_state_released import RELEASED
+from tests.conformance.test_state_versions import log_in
+from tests.stores import NOON, call, shop
+
+
+@pytest.fixture
+def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
+    with log_in(state_url, tmp_path) as made:
+        yield made
+
+
+def apply(control: Control, spec: NetworkSpec, edited: str = "") -> None:
+    planned = recipes.plan(control, recipes.Recipe(spec=spec, source="recipe.yaml"))
+    files = {edited: ("work.py",)} if edited else {}
+    recipes.apply(control, replace(planned, changes=with_edited(planned.changes, spec, files)))
+
+
+def numbers(store: Store, network: str = "shop") -> dict[str, int]:
+    return {item.name: item.network_version for item in store.flows.processors(network)}
+
+
+def test_a_processor_has_the_version_that_last_changed_what_it_does(control: Control) -> None:
+    parse, store = shop().processors
+    apply(control, shop())
+    apply(control, shop(processors=(replace(parse, timeout=5.0), store)))
+    processors.scale(control, "parse", "3")
+    assert numbers(control.store) == {"parse": 2, "store": 1}
+    versions.restore(control, "shop/parse@1")
+    assert numbers(control.store) == {"parse": 4, "store": 1}
+    undo.undo(control, versions.list_versions(control, "shop")[0].id)
+    renaming.rename_processor(control, "store", "depot")
+    assert numbers(control.store) == {"parse": 5, "depot": 6}
+    assert versions.export(control, "shop/depot@6")
+
+
+def test_edited_files_make_a_version_that_cannot_be_undone(control: Control) -> None:
+    apply(control, shop())
+    apply(control, shop(), edited="store")
+    assert numbers(control.store) == {"parse": 1, "store": 2}
+    newest = versions.list_versions(control, "shop", "store")[0]
+    assert (newest.version, newest.can_be_undone) == (2, False)
+    assert versions.export(control, "shop@1") == versions.export(control, "shop@2")
+
+
+def test_numbers_follow_the_versions_of_a_renamed_network(control: Control) -> None:
+    apply(control, shop(name="mall"))
+    networks.delete(control, "mall")
+    apply(control, shop())
+    renaming.rename_network(control, "shop", "mall")
+    assert numbers(control.store, "mall") == {"parse": 3, "store": 3}
+    assert [entry.version for entry in versions.list_versions(control, "mall", "parse")][:1] == [3]
+
+
+def test_a_version_selects_the_calls_of_its_copies(control: Control) -> None:
+    for spec in (billing(), user(), billing(timeout=5.0)):
+        apply(control, spec)
+    assert numbers(control.store) == {
+        "parse": 1,
+        "pay": 1,
+        "pay-book": 1,
+        "pay-till": 2,
+        "store": 1,
+    }
+    made = (
+        call("own", network="billing", socket="till.charge", version=2),
+        call("copy", socket="pay-till.charge", version=2, run_id="tagged"),
+        call("earlier", socket="pay-till.charge", version=1, run_id="tagged"),
+        call("other", version=2),
+    )
+    control.store.traffic.recorder.commit([Finished(call=record) for record in made])
+    control.store.tags.add([("tagged", "order", "4711", "", "shop", "parse.rows")], NOON)
+
+    def selected(ran_by: str, tag: str = "") -> set[str]:
+        which = selecting(control, CallFilter(network="billing"), tag, ran_by)
+        return {found.id for found in control.store.traffic.calls.page(which)[0]}
+
+    assert selected("billing/till@2") == selected("billing@2") == {"own", "copy"}
+    assert selected("billing/till@2", "4711") == selected("shop/pay@2") == {"copy"}
+    assert selected("shop@2") == {"other"}
+
+
+def test_a_dump_of_schema_35_gets_the_numbers_of_its_processors(
+    state_url: str, tmp_path: Path, request: pytest.FixtureRequest
+) -> None:
+    is_file = state_url.startswith("sqlite")
+    url = (
+        f"sqlite:///{tmp_path}/old.db" if is_file else request.getfixturevalue("postgres_empty_url")
+    )
+    with closing(open_store(url)) as store, (RELEASED / "schema_35.dump").open() as lines:
+        store.dumps.load(lines, "dump")
+        assert numbers(store) == {"pay": 1, "pay-till": 3, "price": 2, "price_list": 4}
+        found, _ = store.traffic.calls.page(CallFilter())
+        assert sorted((record.socket, record.status, record.version) for record in found) == [
+            ("pay-till.charge", "finished", 0),
+            ("price.total", "failed", 0),
+            ("price.total", "finished", 0),
+        ]
