@@ -24,6 +24,7 @@ from flowctl.services.object_names import scope
 MOST = 2_000
 """The maximum number of failures that are grouped, newest first."""
 ALL = 100_000
+_ANY = CallFilter()
 MOST_EXPLAINED = 10
 """Kinds of errors that one request explains."""
 _SAMPLES = {CallStatus.FAILED: 1_000, CallStatus.FINISHED: 2_000}
@@ -35,17 +36,17 @@ ErrorKind = tuple[str, str, str]
 """Network, socket and exception."""
 
 
-def groups(control: Control, network: str = "") -> list[FailureGroup]:
+def groups(control: Control, network: str = "", within: CallFilter = _ANY) -> list[FailureGroup]:
     """Return the failures of a network, or of all, the newest first; `letters` None is unknown."""
     chosen = scope(control, network)
-    summed = _by_kind(control, replays.Choice(filter=CallFilter(network=chosen)))
+    summed = _by_kind(control, replays.Choice(filter=replace(within, network=chosen)))
     letters = _letters(control, chosen)
     shown = [_group(*key, calls, letters) for key, calls in summed.items()]
     shown_sockets = {(group.network, group.socket) for group in shown}
     return shown + [
         FailureGroup(name, socket, "", 0, count, None, "calls no longer on record")
         for (name, socket), count in (letters or {}).items()
-        if count and (name, socket) not in shown_sockets
+        if count and (name, socket) not in shown_sockets and within == _ANY
     ]
 
 
@@ -81,13 +82,19 @@ def _letters(control: Control, network: str) -> dict[tuple[str, str], int] | Non
 
 
 def of_group(
-    control: Control, network: str, socket: str, kind: str, *, repeated: bool = False
+    control: Control,
+    network: str,
+    socket: str,
+    kind: str,
+    within: CallFilter = _ANY,
+    *,
+    repeated: bool = False,
 ) -> list[Call]:
     """Return all failed calls of a socket that ended with one exception.
 
     Those that ran again are left out, unless `repeated` is set.
     """
-    call_filter = CallFilter(network=network, limit=ALL)
+    call_filter = replace(within, network=network, limit=ALL)
     which = replays.Choice(socket=socket, type=kind, filter=call_filter, repeated=repeated)
     return replays.failures(control, which)
 

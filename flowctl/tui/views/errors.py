@@ -6,6 +6,8 @@ from collections.abc import Callable, Iterator
 
 from textual.widget import Widget
 
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
 from flowctl.render.basics.lines import Line, Span, wrap_words
 from flowctl.render.basics.listing import Board, Row, board
 from flowctl.render.basics.tones import Tone
@@ -21,6 +23,7 @@ from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
 from flowctl.tui.core.explanations import Explanations
 from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewPlace
 from flowctl.tui.widgets.canvas import Canvas
@@ -31,6 +34,16 @@ def _parts(target: Target) -> tuple[str, str]:
     return socket, kind
 
 
+def _selectors(target: Target) -> Selectors:
+    """Return the selectors of the listing: a group consists only of the calls that they match."""
+    return split_selectors(str(target.document.get("filter", "")))[0]
+
+
+def _calls(control: Control, target: Target, *, repeated: bool = False) -> list[Call]:
+    within = _selectors(target).applied(control, CallFilter())
+    return failures.of_group(control, target.network, *_parts(target), within, repeated=repeated)
+
+
 def _retry(control: Control, target: Target, _argument: str) -> str:
     socket, kind = _parts(target)
     if not kind:
@@ -38,8 +51,7 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
-    found = failures.of_group(control, target.network, socket, kind)
-    found, ended = replays.by_cancelled_run(control, found)
+    found, ended = replays.by_cancelled_run(control, _calls(control, target))
     skipped = f"; {plural(len(ended), 'call')} of cancelled runs skipped" if ended else ""
     count = len(replays.retry(control, found))
     return f"{target.name}: {plural(count, 'call')} retried{skipped}"
@@ -50,7 +62,7 @@ def _forget(control: Control, target: Target, _argument: str) -> str:
     if not kind:
         dead = queues.find(control, f"{target.network}/{socket}", dead=True)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
-    found = failures.of_group(control, target.network, socket, kind, repeated=True)
+    found = _calls(control, target, repeated=True)
     return f"{target.name}: {plural(replays.remove(control, found), 'failure')} deleted"
 
 
@@ -61,7 +73,8 @@ def _command(verb: str, dead: str) -> Callable[[Target, str], str]:
         sure = ["-y"] if verb == "rm" else []
         if not kind:
             return line("flowctl", "queue", dead, f"{target.network}.{socket}.dead", *sure)
-        return line("flowctl", *scope, "errors", verb, "--socket", socket, "--type", kind, *sure)
+        which = "--socket", socket, "--type", kind, *_selectors(target).options()
+        return line("flowctl", *scope, "errors", verb, *which, *sure)
 
     return format_command
 
@@ -97,6 +110,7 @@ class Failures(ListView):
     words = "Failed calls and dead letters by socket and exception"
     kind, shell = "failure", "errors"
     period = 2.0
+    takes_selectors = True
 
     def __init__(self, place: ViewPlace) -> None:
         super().__init__(place)
@@ -116,15 +130,23 @@ class Failures(ListView):
     def reader(self) -> Read:
         """Sum the newest failures."""
         selected, explained = self.selection(), self._explanations.of
+        selectors = self.selectors()
 
         def read(control: Control) -> Board:
-            found = failures.groups(control, selected.network)
+            found = failures.groups(
+                control, selected.network, selectors.applied(control, CallFilter())
+            )
             if selected.processor:
                 found = [item for item in found if item.socket.startswith(f"{selected.processor}.")]
             now = control.clock.now()
             return board(table(found, now, lambda g: explained((g.network, g.socket, g.type))))
 
         return read
+
+    def row_target(self, row: Row) -> Target:
+        """Return a group, with the filter that selected its calls."""
+        document = {**row.document, "filter": self.grid.filter.text}
+        return Target(self.kind, row.name, row.network, document)
 
     def paint_frame(self) -> None:
         """Explain the selected error first, then the newest ones; called whenever something may have changed."""
@@ -157,7 +179,8 @@ class Failures(ListView):
             kind = _parts(target)[1]
             about = Target("failure", target.name, target.network)
             self.main_screen.navigation.go(
-                ViewPlace("calls" if kind else "peek", about), inside=True
+                ViewPlace("calls" if kind else "peek", about, filter=self.selectors().terms()),
+                inside=True,
             )
 
     def do_open(self, word: str) -> None:
