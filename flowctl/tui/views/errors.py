@@ -1,27 +1,47 @@
-"""Failures grouped by socket and exception, with retry and delete."""
+"""Failures grouped by socket and exception, with what they have in common, retry and delete."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
-from flowctl.render.basics.listing import Board, board
+from textual.widget import Widget
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.render.basics.lines import Line, Span, wrap_words
+from flowctl.render.basics.listing import Board, Row, board
+from flowctl.render.basics.tones import Tone
+from flowctl.render.calls.failures import cause_lines
 from flowctl.render.calls.failures import failures as table
 from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.queues import queues
 from flowctl.services.queues.cancelled_runs import describe_left_out
-from flowctl.text.formatting import plural
+from flowctl.text.formatting import plural, printable
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
+from flowctl.tui.core.explanations import Explanations
 from flowctl.tui.core.listview import ListView
+from flowctl.tui.core.selector_terms import Selectors, split_selectors
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewPlace
+from flowctl.tui.widgets.canvas import Canvas
 
 
 def _parts(target: Target) -> tuple[str, str]:
     socket, _, kind = target.name.partition(" ")
     return socket, kind
+
+
+def _selectors(target: Target) -> Selectors:
+    """Return the selectors of the listing: a group consists only of the calls that they match."""
+    return split_selectors(str(target.document.get("filter", "")))[0]
+
+
+def _calls(control: Control, target: Target, *, repeated: bool = False) -> list[Call]:
+    within = _selectors(target).applied(control, CallFilter())
+    return failures.of_group(control, target.network, *_parts(target), within, repeated=repeated)
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
@@ -31,8 +51,7 @@ def _retry(control: Control, target: Target, _argument: str) -> str:
         count = sum(queues.retry(control, dead, []).values())
         message = f"{target.name}: {plural(count, 'call')} retried"
         return "; ".join(filter(None, [message, describe_left_out(control, dead)]))
-    found = failures.of_group(control, target.network, socket, kind)
-    found, ended = replays.by_cancelled_run(control, found)
+    found, ended = replays.by_cancelled_run(control, _calls(control, target))
     skipped = f"; {plural(len(ended), 'call')} of cancelled runs skipped" if ended else ""
     count = len(replays.retry(control, found))
     return f"{target.name}: {plural(count, 'call')} retried{skipped}"
@@ -43,7 +62,7 @@ def _forget(control: Control, target: Target, _argument: str) -> str:
     if not kind:
         dead = queues.find(control, f"{target.network}/{socket}", dead=True)
         return f"{dead}: {plural(queues.purge(control, dead), 'message')} moved to the trash"
-    found = failures.of_group(control, target.network, socket, kind, repeated=True)
+    found = _calls(control, target, repeated=True)
     return f"{target.name}: {plural(replays.remove(control, found), 'failure')} deleted"
 
 
@@ -54,7 +73,8 @@ def _command(verb: str, dead: str) -> Callable[[Target, str], str]:
         sure = ["-y"] if verb == "rm" else []
         if not kind:
             return line("flowctl", "queue", dead, f"{target.network}.{socket}.dead", *sure)
-        return line("flowctl", *scope, "errors", verb, "--socket", socket, "--type", kind, *sure)
+        which = "--socket", socket, "--type", kind, *_selectors(target).options()
+        return line("flowctl", *scope, "errors", verb, *which, *sure)
 
     return format_command
 
@@ -75,14 +95,32 @@ CHANGES = (
 )  # fmt: skip
 
 
+def _kind(row: Row) -> failures.ErrorKind:
+    socket, _, exception = row.name.partition(" ")
+    return row.network, socket, exception
+
+
 class Failures(ListView):
-    """A row for each socket and exception."""
+    """A row for each socket and exception, and below them the explanation of the selected one."""
+
+    DEFAULT_CSS = "Failures > .explanation { layer: content; height: 0; margin: 0 2 1 2; }"
 
     word, also = "errors", ("failures", "dead")
     none = "no failures on record"
     words = "Failed calls and dead letters by socket and exception"
     kind, shell = "failure", "errors"
     period = 2.0
+    takes_selectors = True
+
+    def __init__(self, place: ViewPlace) -> None:
+        super().__init__(place)
+        self._explanations = Explanations(self, self.read_again)
+        self._panel = Canvas().add_class("explanation")
+
+    def compose(self) -> Iterator[Widget]:
+        """Add the panel."""
+        yield from super().compose()
+        yield self._panel
 
     @staticmethod
     def actions() -> tuple[Action, ...]:
@@ -91,15 +129,48 @@ class Failures(ListView):
 
     def reader(self) -> Read:
         """Sum the newest failures."""
-        selected = self.selection()
+        selected, explained = self.selection(), self._explanations.of
+        selectors = self.selectors()
 
         def read(control: Control) -> Board:
-            found = failures.groups(control, selected.network)
+            found = failures.groups(
+                control, selected.network, selectors.applied(control, CallFilter())
+            )
             if selected.processor:
                 found = [item for item in found if item.socket.startswith(f"{selected.processor}.")]
-            return board(table(found, control.clock.now()))
+            now = control.clock.now()
+            return board(table(found, now, lambda g: explained((g.network, g.socket, g.type))))
 
         return read
+
+    def row_target(self, row: Row) -> Target:
+        """Return a group, with the filter that selected its calls."""
+        document = {**row.document, "filter": self.grid.filter.text}
+        return Target(self.kind, row.name, row.network, document)
+
+    def paint_frame(self) -> None:
+        """Explain the selected error first, then the newest ones; called whenever something may have changed."""
+        if self._panel.is_attached:
+            rows = [*filter(None, [self.grid.row]), *self.grid.rows[: failures.MOST_EXPLAINED]]
+            self._explanations.request((_kind(row), row.document["calls"]) for row in rows)
+            lines = self._explanation(self.size.width - 4)[: self.size.height // 2 - 1]
+            self._panel.styles.height = len(lines)
+            self._panel.paint(lines)
+        super().paint_frame()
+
+    def _explanation(self, width: int) -> list[Line]:
+        if (row := self.grid.row) is None:
+            return []
+        reading = self._explanations.reading(_kind(row))
+        if reading.at is None and reading.error is None:
+            return []
+        found = (
+            [Line((Span(reading.error.message, Tone.BAD),))]
+            if reading.error
+            else cause_lines(reading.value)
+        )
+        title = Line((Span(f"{printable(row.name)}, against successful calls", Tone.TITLE),))
+        return [title, *(piece for whole in found for piece in wrap_words(whole, width))]
 
     def do_enter(self) -> None:
         """Open the calls of the group, or its dead letters if no call is recorded."""
@@ -108,7 +179,8 @@ class Failures(ListView):
             kind = _parts(target)[1]
             about = Target("failure", target.name, target.network)
             self.main_screen.navigation.go(
-                ViewPlace("calls" if kind else "peek", about), inside=True
+                ViewPlace("calls" if kind else "peek", about, filter=self.selectors().terms()),
+                inside=True,
             )
 
     def do_open(self, word: str) -> None:
