@@ -84,6 +84,7 @@ def application(session: ClientSession, limits: Limits) -> tuple[Starlette, Stre
         *rollout_routes(session),
         Route("/v1/runs", calls.cancel_runs, methods=["DELETE"]),
         Route("/v1/errors/explain", reading.explanations),
+        Route("/v1/find", reading.find),
         Route("/v1/logs", reading.logs),
         Route(_STREAM, streams.events),
         Route("/v1/queues/{name}/messages", reading.messages),

@@ -22,6 +22,7 @@ from flowctl.clock import within
 from flowctl.errors import InvalidInput, NotFound, TimedOut, Unavailable
 from flowctl.model.calls.call_queries import Cancelled, CancelledCall
 from flowctl.model.calls.calls import Answer
+from flowctl.model.calls.field_paths import canonical
 from flowctl.model.calls.messages import Payload, SendOptions
 from flowctl.model.calls.tags import selector
 from flowctl.model.calls.values import NULL
@@ -241,10 +242,14 @@ class CallHandlers:
 
 
 def _options(request: Request, token: Token) -> SendOptions:
-    """Return the options in the headers; a key includes the token, as programs do not know the keys of others."""
+    """Return the options of a request; a key includes the token, as programs do not know the keys of others."""
     headers = request.headers
     key = f"{token.name} {given}" if (given := headers.get(_KEY)) else ""
     options = SendOptions(key=key, traceparent=headers.get("traceparent", "")[:_TRACEPARENT])
+    tags = request.query_params.getlist("tag")
+    # A search cannot derive the call from the key without the name of the token.
+    tags += [f"{_KEY}={canonical(given)}"] if given else []
+    options = options.with_tags(tags or None)
     return options.with_urgency(headers.get("flowctl-priority", ""), headers.get("flowctl-expires"))
 
 

@@ -8,7 +8,7 @@ from flowctl.model.calls.approvals import MAX_COMMENT
 from flowctl.model.calls.tags import MAX_TERM
 from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
-from flowctl.portable.tags import MAX_TAGS
+from flowctl.portable.tags import MAX_TAGS, NAME
 from flowctl.render.basics.kinds import KINDS
 
 Schema = dict[str, Any]
@@ -83,6 +83,16 @@ def _of_calls() -> dict[str, Schema]:
                 _NETWORK,
                 _TAG | {"required": True},
             ),
+        },
+        "/v1/find": {
+            "get": _read_operation(
+                "find_runs",
+                "Find runs by tags and idempotency keys, and show where each is now",
+                {"200": _LISTING},
+                _NETWORK,
+                _TAG | {"required": True},
+                rows,
+            )
         },
         "/v1/calls/{id}": {
             "parameters": [call],
@@ -333,6 +343,11 @@ VALUES: Schema = {
     " The last event is `end` with the result, `failed` with the failure, or `problem` if the server cannot continue",
     "content": {"text/event-stream": {}},
 }
+SENT_TAGS = _query(
+    "tag",
+    _several(_TEXT | {"pattern": f"^{NAME}=[ -~]{{1,200}}$"}) | {"maxItems": MAX_TAGS - 1},
+    "Tag of the run, such as order=4711",
+)
 LAST_VALUE = header(
     "Last-Event-ID", "Continue after the value with this id", pattern="^[0-9]{1,9}$"
 )

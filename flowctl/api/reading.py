@@ -24,11 +24,13 @@ from flowctl.render.basics.kinds import kind_of
 from flowctl.render.basics.table import VERSION, Document, builtin, listing, single
 from flowctl.render.calls.call_tables import messages
 from flowctl.render.calls.failures import explanations
+from flowctl.render.calls.found_runs import found_runs
 from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
+from flowctl.services.search import found_runs as search
 
 MAX_ROWS = 1000
 ROWS = 100
@@ -53,6 +55,10 @@ class ReadHandlers:
     async def messages(self, request: Request) -> Response:
         """Return the oldest messages of a queue."""
         return await self._answer(request, self._messages)
+
+    async def find(self, request: Request) -> Response:
+        """Return the runs that match tags, and where they are."""
+        return await self._answer(request, _found_runs)
 
     async def logs(self, request: Request) -> Response:
         """Return the newest lines of the logs of all hosts."""
@@ -159,6 +165,13 @@ def scope_control(control: Control, token: Token, network: str) -> Control:
     control = control.limit_to(token)
     network = network or control.settings.network
     return replace(control, settings=replace(control.settings, network=network))
+
+
+def _found_runs(request: Request, control: Control) -> Document:
+    if not (chosen := selector(request.query_params.getlist("tag"))):
+        raise InvalidInput("no tag given", remedy="GET /v1/find?tag=order=4711")
+    rows = _number(request, "rows", search.ROWS, MAX_ROWS)
+    return listing(found_runs(search.find(control, chosen, rows), rows, control.clock.now()))
 
 
 def _versions_of(control: Control, network: str) -> Document:

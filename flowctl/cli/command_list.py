@@ -43,6 +43,7 @@ COMMANDS = {
         ("why", "health:why_app", "Explain the state of a processor."),
         ("logs", "logs", "Show logs of daemons, workers and calls."),
         ("trace", "traces", "Show the calls of a run as a tree, with timings."),
+        ("find", "find", "Find runs by a tag or key, and show where they are."),
         ("top", "top", "Show resource usage of hosts, processors and queues."),
         ("graph", "graph", "Draw a network as a graph."),
         ("tree", "tree", "Show networks, processors and workers as a tree."),
@@ -152,6 +153,7 @@ DAILY = (
             "why": "Explain a processor's state",
             "logs": "Show logs",
             "trace": "Show the calls of a run",
+            "find": "Find runs by a tag or key",
         },
         "Operate": {
             "send": "Send a value to a function",

@@ -23,7 +23,7 @@ from flowctl.model.calls.call_queries import CallFilter, Cancelled
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.causes import Explanation
 from flowctl.model.calls.replay_plans import ReplayPlan
-from flowctl.model.calls.tags import selector
+from flowctl.model.calls.tags import FoundRun, selector
 from flowctl.model.calls.waits import Wait
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.model.states import CallStatus
@@ -143,6 +143,17 @@ class Flow:
         from flowctl.services.monitoring import waits  # its imports take time
 
         return waits.list_waits(self._session.control, processor=processor)
+
+    def find_runs(self, tags: Tags, *, limit: int = 20) -> list[FoundRun]:
+        """Return the newest runs with all these tags, and where each is now, as `flowctl find` does.
+
+        Tags are as for `find_calls`; a value alone also matches an idempotency key.
+        """
+        from flowctl.services.search import found_runs  # its imports take time
+
+        if not (chosen := selector(tags)) or limit < 1:
+            raise InvalidInput("find_runs needs a tag or a value, and a positive limit")
+        return found_runs.find(self._session.control, chosen, limit)
 
     def find_calls(
         self, tags: Tags = None, *, ran_by: str = "", failed: bool = False, limit: int = 100

@@ -18,7 +18,7 @@ from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
 from flowctl.services.monitoring import events, waits
 from flowctl.services.object_names import scope
-from flowctl.services.records import call_pages
+from flowctl.services.records import call_pages, tags
 from flowctl.services.records.call_pages import ROWS
 
 _FAR = 20_000
@@ -73,11 +73,13 @@ def _run(control: Control, name: str) -> Sheet:
     now = control.clock.now()
     found = queued.run(control, name)
     row = traffic_views.summarize_run(found)
+    tagged = tags.of_run(control, row.id)
     return Sheet(
         kind="run",
         name=row.id,
-        properties=flow_views.properties(traffic_views.RUNS, row, now),
-        document=trace_document(found, waits=waits.explain(control, found)),
+        properties=flow_views.properties(traffic_views.RUNS, row, now)
+        + traffic_views.tags_property(tagged),
+        document=trace_document(found, waits=waits.explain(control, found), tags=tagged),
         tables=(("Calls", traffic_views.calls(found, now)),),
     )
 

@@ -151,7 +151,7 @@ def prepare_objects(cluster: Cluster, person: Person, tmp_path: Path) -> tuple[d
         "rejected": "review.in",
     }
     names = {
-        name: cluster.flowctl("-n", "shop", "send", socket, "1").strip()
+        name: cluster.flowctl("-n", "shop", "send", socket, "1", "--tag", "order=4711").strip()
         for name, socket in sent.items()
     }
     for name in ("call", "failed", "gone"):

@@ -47,6 +47,7 @@ errors ls
 errors explain
 errors show FAILED
 trace FAILED
+find 4711
 errors retry FAILED
 replay FAILED
 history

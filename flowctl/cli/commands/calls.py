@@ -72,6 +72,12 @@ Priority = Annotated[
         help="Priority of the call and of the later calls of its run (default: that of the socket).",
     ),
 ]
+SentTags = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--tag", metavar="NAME=VALUE", help="Tag of the run, for `flowctl find` (repeatable)."
+    ),
+]
 Expires = Annotated[
     str | None,
     typer.Option("--expires", help="Fail the call unless it starts within this time, such as 5m."),
@@ -96,6 +102,7 @@ def call(
     key: Key = "",
     priority: Priority = "",
     expires: Expires = None,
+    tag: SentTags = None,
     each: Each = False,
     is_async: IsAsync = False,
     is_timed: timing.IsTimed = False,
@@ -114,7 +121,7 @@ def call(
     limit = seconds(timeout)
     if is_timed and (each or is_async or canvases.parse_canvas(socket)):
         raise InvalidInput("--timing needs one socket and one call to wait for")
-    options = SendOptions(key=key).with_urgency(priority, expires)
+    options = SendOptions(key=key).with_urgency(priority, expires).with_tags(tag)
     if each:
         if arg:
             raise InvalidInput("--each cannot be combined with --arg")
@@ -295,6 +302,7 @@ def send(
     ] = "",
     priority: Priority = "",
     expires: Expires = None,
+    tag: SentTags = None,
     broadcast: Annotated[
         bool,
         typer.Option("--broadcast", help="Send to every socket that runs function/MODULE.TASK."),
@@ -316,7 +324,7 @@ def send(
         raise InvalidInput("a broadcast takes no --key", remedy="send to each socket")
     with session.control() as control, item_writer("sent", session.flags) as show:
         options = SendOptions(key=key, delay=seconds(delay), run_id=new_id() if broadcast else "")
-        options = options.with_urgency(priority, expires)
+        options = options.with_urgency(priority, expires).with_tags(tag)
         sender = Sender(control, socket, canvas, show, options, broadcast)
         if is_streamed:
             send_lines(sender, data, form)

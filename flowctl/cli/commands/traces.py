@@ -27,7 +27,7 @@ from flowctl.render.calls.traces import trace_document, trace_text
 from flowctl.services.calls import queued, replays
 from flowctl.services.control import Control
 from flowctl.services.monitoring import waits
-from flowctl.services.records import call_selectors
+from flowctl.services.records import call_selectors, tags
 
 app = command_app()
 
@@ -89,7 +89,14 @@ def _selected_runs(
 def _text(control: Control, found: list[Call], *, ascii_only: bool) -> str:
     again, values = replays.of_run(control, found), queued.large_results(control, found)
     reasons = waits.explain(control, found)
-    return trace_text(found, ascii_only=ascii_only, again=again, results=values, waits=reasons)
+    return trace_text(
+        found,
+        ascii_only=ascii_only,
+        again=again,
+        results=values,
+        waits=reasons,
+        tags=tags.of_run(control, found[0].run_id),
+    )
 
 
 def _show_documents(
@@ -100,7 +107,12 @@ def _show_documents(
         show_lines(map(builtin, every), flags)
         return
     documents: list[Document] = [
-        trace_document(found, replays.of_run(control, found), waits.explain(control, found))
+        trace_document(
+            found,
+            replays.of_run(control, found),
+            waits.explain(control, found),
+            tags.of_run(control, found[0].run_id),
+        )
         for found in runs
     ]
     names = (f"call/{call.id}" for call in every)

@@ -13,6 +13,7 @@ from flowctl.extensions.kinds import POLICY
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import NetworkSpec, ProcessorSpec, SourceKind, Track
 from flowctl.model.networks.limits import HIGHEST_CPU_TARGET, Retry, Scale
+from flowctl.portable.tags import MAX_TAGS
 from flowctl.recipe.load.build import default_task
 from flowctl.recipe.load.nodes import check_nodes
 from flowctl.recipe.load.partitions import check_partitions
@@ -60,6 +61,8 @@ def _check_processor(processor: ProcessorSpec, notes: Notes) -> None:
             message = f'"{socket.task}" cannot be the name of a function'
             is_derived = socket.task == default_task(socket.name)
             notes.add(f"{inner}.task", message, "write the key `task`" * is_derived)
+        if len(socket.tags) > MAX_TAGS:
+            notes.add(f"{inner}.tags", f"has {len(socket.tags):,} tags, the limit is {MAX_TAGS}")
         if socket.retry:
             _check_retry(inner, socket.retry, notes)
         if socket.schedule:

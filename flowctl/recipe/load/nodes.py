@@ -35,7 +35,7 @@ _WITHOUT_TASKS = CANVASES | {ProcessorType.SCHEMA, ProcessorType.APPROVAL}
 _LONGEST_BATCH_WAIT = 300.0
 """Seconds; RabbitMQ takes back deliveries that are not acknowledged within 30 minutes."""
 _OF_APPROVALS = frozenset(
-    {"task", "link", "timeout", "retry", "rate", "queue", "priority", "webhook"}
+    {"task", "link", "timeout", "retry", "rate", "queue", "priority", "webhook", "tags"}
 )
 INLINE = tuple(kind.value for kind in InlineKind)
 """The keys of a socket that contain an object or its URL."""

@@ -45,8 +45,8 @@ STATUS_TONES: dict[str, Tone] = {
         Tone.WARN,
     ),
     **dict.fromkeys(("paused", "suspect", "waiting", "received", "cancelled", "warn"), Tone.WARN),
-    **dict.fromkeys(("undecided", "withdrawn"), Tone.WARN),
-    **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable"), Tone.BAD),
+    **dict.fromkeys(("approval", "join", "held", "undecided", "withdrawn"), Tone.WARN),
+    **dict.fromkeys(("error", "failed", "fail", "lost", "unreachable", "dead letter"), Tone.BAD),
     **dict.fromkeys(("stopped", "ready", "joined", "superseded", "removed"), Tone.DIM),
 }
 _TROUBLE = frozenset({"error", "reason", "failure"})

@@ -17,6 +17,7 @@ from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.canvas import BOUND, FAILURE
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Message
+from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.states import ACTIVE, CallStatus
 from flowctl.model.summaries import CallRecords, RunRow
@@ -306,6 +307,11 @@ def record_document(records: CallRecords) -> dict[str, Any]:
     return document
 
 
+def tags_property(tags: Sequence[Tag]) -> tuple[tuple[str, str], ...]:
+    """Return the tags of a run as a property of a sheet, if it has any."""
+    return (("tags", tags_text(tags)),) if tags else ()
+
+
 def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet:
     """Return everything about one call; `waits` tells where a queued call is, and why it waits."""
     call, given, result = records.call, records.given, records.result
@@ -321,6 +327,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
     document = record_document(records)
     if waits:
         document["waits"] = waits
+    document["tags"] = builtin(records.tags)
     document["replayed_as"] = [call.id for call in records.again]
     return Sheet(
         kind="call",
@@ -329,6 +336,7 @@ def call_sheet(records: CallRecords, now: datetime, *, waits: str = "") -> Sheet
             ("id", call.id),
             ("run", call.run_id),
             *(item for item in properties(CALLS[1:], call, now) if item[0] != "run id"),
+            *tags_property(records.tags),
             *((("waits", waits),) if waits else ()),
         ),
         document=document,

@@ -7,6 +7,7 @@ from datetime import datetime
 
 from flowctl.model.calls.calls import Call, Result
 from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.tags import tags_text
 from flowctl.model.calls.values import Value
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.model.summaries import CallRecords
@@ -42,7 +43,7 @@ def _lines(page: CallRecords) -> Iterator[Line]:
         yield from (line("  ", printable(row)) for row in final_text(call.output).splitlines())
     yield from section("Times")
     yield from _times(call)
-    yield from _details(call)
+    yield from _details(call, tags_text(page.tags))
     yield from _others("Next calls", page.sent)
     yield from _others("Replayed as", page.again)
     if page.events:
@@ -94,11 +95,12 @@ def _head(call: Call) -> Line:
     return line((call.socket, Tone.NAME), "  ", status, took, (attempt, Tone.WARN))
 
 
-def _details(call: Call) -> Iterator[Line]:
+def _details(call: Call, tags: str) -> Iterator[Line]:
     return detail_lines((
         ("id", call.id), ("run", call.run_id), ("network", call.network), ("worker", call.worker),
         ("plug", call.plug), ("parent", call.parent), ("argument", call.argument),
         ("replays", call.replays), ("version", f"@{call.version}" if call.version else ""),
+        ("tags", tags),
     ))  # fmt: skip
 
 

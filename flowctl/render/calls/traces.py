@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime
 
 from flowctl.model.calls.calls import Call
+from flowctl.model.calls.tags import Tag, tags_text
 from flowctl.portable.references import references_in
 from flowctl.render.basics.message_bodies import describe
 from flowctl.render.basics.rails import ASCII, WIDE, Branch, walk
@@ -30,6 +31,7 @@ def trace_text(
     again: Sequence[Call] = (),
     results: Mapping[str, bytes] = {},
     waits: Mapping[str, str] = {},
+    tags: Sequence[Tag] = (),
 ) -> str:
     """Return the tree of a run as text; sockets have the name of their network if there are several.
 
@@ -52,7 +54,8 @@ def trace_text(
         lines.append(f"{line}  in run {branch.item.run_id[:12]}" if is_other else line)
     took = f", {duration(row.seconds)}" if row.seconds is not None else ""
     failed = f", {row.failed:,} failed" if row.failed else ""
-    return "\n".join([f"run {row.id}", *lines, f"{plural(row.calls, 'call')}{failed}{took}"]) + "\n"
+    head = f"run {row.id}  {printable(tags_text(tags))}".rstrip()
+    return "\n".join([head, *lines, f"{plural(row.calls, 'call')}{failed}{took}"]) + "\n"
 
 
 def _large(result: bytes) -> str:
@@ -101,12 +104,16 @@ def wait(call: Call, sent_at: datetime | None) -> float | None:
 
 
 def trace_document(
-    values: Sequence[Call], again: Sequence[Call] = (), waits: Mapping[str, str] = {}
+    values: Sequence[Call],
+    again: Sequence[Call] = (),
+    waits: Mapping[str, str] = {},
+    tags: Sequence[Tag] = (),
 ) -> Document:
     """Return a run as one document: its totals, its calls in the order of the tree, their replays."""
     sent = send_times(values)
     return {
         "run": builtin(summarize_run(values)),
+        "tags": builtin(tags),
         "again": [{"call": call.id, "run": call.run_id, "replays": call.replays} for call in again],
         "calls": [
             {

@@ -410,10 +410,10 @@ def run(control: Control, name: str) -> list[Call]:
     return calls or control.store.traffic.calls.run(find(control, name).run_id)
 
 
-def trace(control: Control, name: str) -> list[Call]:
+def trace(control: Control, name: str, *, with_senders: bool = True) -> list[Call]:
     """Return the calls of `run`, with what joins by a field have connected to it.
 
-    These are the runs in which its values continue, and the values of other runs with their senders.
+    These are the runs in which its values continue, and `with_senders` the values of other runs with their senders.
     """
     traffic, found = control.store.traffic, run(control, name)
     runs, unread = {found[0].run_id}, list(found)
@@ -425,6 +425,8 @@ def trace(control: Control, name: str) -> list[Call]:
                 runs.add(call.run_id)
                 unread += traffic.calls.run(call.run_id)
         found = unread + found  # the run that continues comes first
+    if not with_senders:
+        return found
     known = {call.id: call for call in found}
     joining = [call.id for call in found if call.argument or call.plug or not call.parent]
     for _, other in traffic.joins.links(joining, JOINED_WITH)[:_MOST_LINKS]:

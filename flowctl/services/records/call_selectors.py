@@ -21,8 +21,12 @@ from flowctl.text.formatting import printable
 if TYPE_CHECKING:
     from flowctl.services.networks.versions import VersionAddress
 
-Tags = Iterable[object] | Mapping[str, object] | str | None
-_UNKNOWN_TAG = "tags are compared exactly, and expire with the calls of their run"
+Tags = Iterable[object] | Mapping[str, object] | int | None
+_UNKNOWN_TAG = (
+    "tags are compared exactly and expire with the calls of their run; those from the input of a"
+    " queued message may be recorded only when a worker receives it"
+)
+_HIDDEN_TAGS = "tags are compared exactly, and those from inputs are hidden from this account"
 
 
 def selecting(
@@ -61,7 +65,10 @@ def no_match(control: Control, call_filter: CallFilter) -> NotFound:
     """Return the error for selectors that match nothing; it names the versions that did run."""
     if not call_filter.version:
         text = printable(" ".join(call_filter.tags))
-        return NotFound("run", text, message=f'no run matches "{text}"', remedy=_UNKNOWN_TAG)
+        account, network = control.store.accounts.cached, scope(control)
+        remedy = _HIDDEN_TAGS if account and account.hides_payloads else _UNKNOWN_TAG
+        message = f'no run matches "{text}"' + f" in network {network}" * bool(network)
+        return NotFound("run", text, message=message, remedy=remedy)
     name = f"@{call_filter.version}"
     known = control.store.traffic.calls.versions(CallFilter(ran_by=call_filter.ran_by))
     if call_filter.version in known:

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from itertools import takewhile
 
 from flowctl.errors import InvalidInput
+from flowctl.model.calls.tags import selector
 from flowctl.model.networks.naming import nearest
 from flowctl.render.basics.kinds import KINDS, is_kind, kind_of
 
@@ -64,6 +65,8 @@ class Shell:
 Meaning = Open | Look | ChangeCommand | CockpitCommand | Shell
 OF_ONE_KIND = {"ctx": "context", "theme": "theme"}
 """Commands that take one name, and its kind."""
+TAGS = "tags"
+"""The kind of what `find` searches for; its name is the text of the selector."""
 NOW = "!"
 """Argument of `quit`: do not ask for confirmation."""
 OWN = ("quit", "help", "messages", "theme", "ctx", "keymap", "readonly", "reload", "write")
@@ -147,6 +150,9 @@ def _act(text: str, head: str, rest: str, words: Words) -> Meaning:
         return CockpitCommand("quit", NOW if head == "q!" else rest)
     if head in OWN:
         return CockpitCommand(head, rest)
+    if head == "find":
+        selector(_split(rest) or "")
+        return Look(head, TAGS, rest)
     if head in words.looks:
         return _look(head, rest)
     if head in words.verbs:

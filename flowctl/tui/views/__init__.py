@@ -23,7 +23,7 @@ from flowctl.tui.views.path import Path
 from flowctl.tui.views.processors import Processors
 from flowctl.tui.views.queued import Messages, MessageView
 from flowctl.tui.views.queues import Queues
-from flowctl.tui.views.runs import Runs, Trace
+from flowctl.tui.views.runs import FoundRuns, Runs, Trace
 from flowctl.tui.views.schedules import Schedules
 from flowctl.tui.views.source import SourceView
 from flowctl.tui.views.stats import Stats
@@ -57,6 +57,7 @@ VIEWS: tuple[type[View], ...] = (
     CallsView,
     CallView,
     Runs,
+    FoundRuns,
     Trace,
     Failures,
     Messages,

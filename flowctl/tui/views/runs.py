@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
 from flowctl.errors import Denied, NotFound
+from flowctl.model.calls.tags import Match, selector
 from flowctl.model.states import CallStatus
 from flowctl.model.summaries import RunRow
 from flowctl.render.basics.lines import EMPTY, Line, Span, cut_off
@@ -15,10 +17,13 @@ from flowctl.render.basics.listing import Board, board
 from flowctl.render.basics.tones import Tone
 from flowctl.render.calls.call_tables import summarize_run
 from flowctl.render.calls.callpage import call_lines
+from flowctl.render.calls.found_runs import found_runs
 from flowctl.render.calls.waterfall import KEY, waterfall, with_colored_bar
 from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
 from flowctl.services.monitoring import waits
+from flowctl.services.records import tags
+from flowctl.services.search import found_runs as search
 from flowctl.text.formatting import duration, plural
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read
@@ -147,6 +152,43 @@ class Trace(ListView):
     def command(self) -> str:
         """Return the same as a command."""
         return line("flowctl", "trace", self.place.about.name if self.place.about else "")
+
+
+class FoundRuns(ListView):
+    """The runs that match tags or a key, updated while they move."""
+
+    word = "find"
+    words = "Runs by a tag or key, and where each is now"
+    kind = "run"
+    needs = True
+    period = 2.0
+
+    @property
+    def _terms(self) -> list[str]:
+        return shlex.split(self.place.about.name) if self.place.about else []
+
+    def reader(self) -> Read:
+        """Search; only the first read searches the queues, which disturbs the consumers of RabbitMQ."""
+        terms, reads = self._terms, list[list[Match]]()
+
+        def read(control: Control) -> Board:
+            found = tags.matches(control, selector(terms), search.ROWS + 1, in_queues=not reads)
+            reads[:] = [found or next(iter(reads), [])]
+            runs = [search.describe(control, match) for match in reads[0]]
+            return board(found_runs(runs, search.ROWS, control.clock.now()))
+
+        return read
+
+    def empty_reason(self) -> str:
+        """Return why nothing is listed."""
+        if self.grid.board.rows:
+            return super().empty_reason()
+        return "no run has such a tag or key; values must match exactly"
+
+    def command(self) -> str:
+        """Return the same as a command."""
+        network = self.main_screen.network
+        return line("flowctl", "find", *self._terms, *(["-n", network] if network else []))
 
 
 class Runs(ListView):
