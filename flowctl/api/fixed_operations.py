@@ -8,7 +8,7 @@ from flowctl.model.calls.approvals import MAX_COMMENT
 from flowctl.model.calls.tags import MAX_TERM
 from flowctl.model.networks import webhooks
 from flowctl.model.states import CallStatus
-from flowctl.portable.tags import MAX_TAGS
+from flowctl.portable.tags import MAX_TAGS, NAME
 from flowctl.render.basics.kinds import KINDS
 
 Schema = dict[str, Any]
@@ -30,6 +30,7 @@ def fixed_operations() -> dict[str, Schema]:
         **_of_calls(),
         **_of_approvals(),
         **_of_rollouts(),
+        **_of_errors(),
         **_of_streams(),
         **_of_objects(),
     }
@@ -83,6 +84,16 @@ def _of_calls() -> dict[str, Schema]:
                 _TAG | {"required": True},
             ),
         },
+        "/v1/find": {
+            "get": _read_operation(
+                "find_runs",
+                "Find runs by tags and idempotency keys, and show where each is now",
+                {"200": _LISTING},
+                _NETWORK,
+                _TAG | {"required": True},
+                rows,
+            )
+        },
         "/v1/calls/{id}": {
             "parameters": [call],
             "get": _read_operation("show_call", "Show a call", {"200": _json("The call")}),
@@ -134,6 +145,23 @@ def _of_approvals() -> dict[str, Schema]:
         }
         for verb in ("approve", "reject")
     }
+
+
+def _of_errors() -> dict[str, Schema]:
+    operation = _read_operation(
+        "explain_errors",
+        "Show what failed calls have in common",
+        {"200": _json("The explanations, as `flowctl errors explain -o json` prints them")},
+        _NETWORK,
+        _query("processor", _TEXT, "Only errors of this processor"),
+        _query("socket", _TEXT, "Only errors of this socket"),
+        _query("type", _TEXT, "Only this exception, such as KeyError"),
+        _query("since", _TIME, f"Start time{_TIME_FORMATS}"),
+        _query("before", _TIME, f"End time{_TIME_FORMATS}"),
+        _TAG,
+        _RAN_BY,
+    )
+    return {"/v1/errors/explain": {"get": operation}}
 
 
 def _of_streams() -> dict[str, Schema]:
@@ -315,6 +343,11 @@ VALUES: Schema = {
     " The last event is `end` with the result, `failed` with the failure, or `problem` if the server cannot continue",
     "content": {"text/event-stream": {}},
 }
+SENT_TAGS = _query(
+    "tag",
+    _several(_TEXT | {"pattern": f"^{NAME}=[ -~]{{1,200}}$"}) | {"maxItems": MAX_TAGS - 1},
+    "Tag of the run, such as order=4711",
+)
 LAST_VALUE = header(
     "Last-Event-ID", "Continue after the value with this id", pattern="^[0-9]{1,9}$"
 )

@@ -23,10 +23,14 @@ from flowctl.recipe.syntax.times import moment
 from flowctl.render.basics.kinds import kind_of
 from flowctl.render.basics.table import VERSION, Document, builtin, listing, single
 from flowctl.render.calls.call_tables import messages
+from flowctl.render.calls.failures import explanations
+from flowctl.render.calls.found_runs import found_runs
+from flowctl.services.calls import failures, replays
 from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
+from flowctl.services.search import found_runs as search
 
 MAX_ROWS = 1000
 ROWS = 100
@@ -52,9 +56,17 @@ class ReadHandlers:
         """Return the oldest messages of a queue."""
         return await self._answer(request, self._messages)
 
+    async def find(self, request: Request) -> Response:
+        """Return the runs that match tags, and where they are."""
+        return await self._answer(request, _found_runs)
+
     async def logs(self, request: Request) -> Response:
         """Return the newest lines of the logs of all hosts."""
         return await self._answer(request, self._logs)
+
+    async def explanations(self, request: Request) -> Response:
+        """Return what failed calls have in common."""
+        return await self._answer(request, self._explanations)
 
     async def _answer(
         self, request: Request, read: Callable[[Request, Control], Document]
@@ -110,6 +122,17 @@ class ReadHandlers:
         found = queues.peek(control, full, limit=_number(request, "limit", 50, MAX_ROWS))
         return listing(messages(found, control.clock.now()))
 
+    def _explanations(self, request: Request, control: Control) -> Document:
+        given, now = request.query_params, control.clock.now()
+        since, until = (moment(given.get(name, ""), now) for name in ("since", "before"))
+        span = CallFilter(since=since, until=until)
+        which = replays.Choice(
+            processor=given.get("processor", ""), socket=given.get("socket", ""), type=given.get("type", ""),
+            filter=selecting(control, span, given.getlist("tag"), given.get("ran_by", "")),
+        )  # fmt: skip
+        found, left_out = failures.explain(control, which)
+        return listing(explanations(found, now)) | {"left_out": left_out}
+
     def _logs(self, request: Request, control: Control) -> Document:
         given, now = request.query_params, control.clock.now()
         log_filter = logs.Filter(
@@ -142,6 +165,13 @@ def scope_control(control: Control, token: Token, network: str) -> Control:
     control = control.limit_to(token)
     network = network or control.settings.network
     return replace(control, settings=replace(control.settings, network=network))
+
+
+def _found_runs(request: Request, control: Control) -> Document:
+    if not (chosen := selector(request.query_params.getlist("tag"))):
+        raise InvalidInput("no tag given", remedy="GET /v1/find?tag=order=4711")
+    rows = _number(request, "rows", search.ROWS, MAX_ROWS)
+    return listing(found_runs(search.find(control, chosen, rows), rows, control.clock.now()))
 
 
 def _versions_of(control: Control, network: str) -> Document:

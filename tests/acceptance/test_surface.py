@@ -44,8 +44,10 @@ why surface/p
 logs
 logs p --grep ValueError
 errors ls
+errors explain
 errors show FAILED
 trace FAILED
+find 4711
 errors retry FAILED
 replay FAILED
 history
