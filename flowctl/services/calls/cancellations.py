@@ -22,6 +22,7 @@ from flowctl.model.ids import CallId, RunId, is_id
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
 from flowctl.services.calls import calls
+from flowctl.services.calls.run_progress import missing_calls
 from flowctl.services.control import Control
 from flowctl.services.records import call_changes, call_selectors
 from flowctl.services.waiting import ConditionState
@@ -83,11 +84,16 @@ def open_runs(control: Control, selector: Selector) -> list[RunId]:
     found = call_selectors.run_ids(control, CallFilter(tags=selector), MOST_RUNS + 1)
     if len(found) > MOST_RUNS:
         raise Refused(f"more than {MOST_RUNS:,} runs match", remedy="add another tag")
-    counts = {run: control.store.traffic.calls.run_count(run) for run in found}
-    left = [run for run, count in counts.items() if count.waiting or not count.is_quiet(1)]
+    left = [run for run in found if _may_continue(run, control.store.traffic.calls.run(run))]
     if not left:
         raise Refused(f"nothing to cancel: {plural(len(found), 'run')} with this tag ended already")
     return left
+
+
+def _may_continue(run_id: RunId, found: Sequence[Call]) -> bool:
+    """Return whether a run may have calls left; without the record of its first call, that is unknown."""
+    is_open = any(call.status not in TERMINAL for call in found) or missing_calls(found) != 0
+    return is_open or run_id not in (str(call.id) for call in found)
 
 
 def request(control: Control, name: str, *, interrupts: bool = True) -> CallId:
