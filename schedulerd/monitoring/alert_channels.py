@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from abc import ABC, abstractmethod
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import SplitResult, unquote
@@ -170,7 +170,7 @@ class SocketChannel(Channel):
         return calls.send(self._control, target, [Payload(body=body)], SendOptions(key=key))
 
 
-CHANNELS = {
+CHANNELS: dict[str, Callable[[Control, SplitResult], Channel]] = {
     "slack": ChatChannel,
     "smtp": MailChannel,
     "smtps": MailChannel,
