@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from flowctl.extensions.kinds import CHECK, KINDS, POLICY, STRATEGY, Kind
+from flowctl.extensions.kinds import KINDS, POLICY, STRATEGY, Kind
 from flowctl.model.cluster.extensions import ExtensionFault, HostExtension, SchedulerExtensions
 from flowctl.model.cluster.findings import Finding, Severity
 from flowctl.model.cluster.fleet import Agent, Lease
@@ -39,8 +39,7 @@ def unhealthy(agent: Agent) -> Finding | None:
 def host_fault(agent: str, extension: HostExtension) -> Finding:
     """Return the finding about a faulty extension of an agent."""
     text = f'{KINDS[extension.kind].noun} "{extension.name}" of agent {agent} {extension.fault}'
-    kept = "verdict stays" if extension.kind == CHECK.name else "facts stay"
-    remedy = f"its last {kept}; repair or uninstall its package, and restart agentd"
+    remedy = "repair or uninstall its package, then restart agentd"
     return Finding(EXTENSIONS, Severity.ERROR, text, remedy, kind="agent", name=agent)
 
 
@@ -54,8 +53,9 @@ def scheduler_fault(fault: ExtensionFault, processors: Sequence[str]) -> Finding
     """Return the finding about a faulty strategy or policy, for these of its processors."""
     kind = KINDS[fault.kind]
     text = f'{kind.noun} "{fault.name}" of {first_of(processors)} {fault.cause}'
-    remedy = f'"{next(iter(kind.built_in))}" is used instead; see the log of schedulerd'
-    return Finding(EXTENSIONS, Severity.ERROR, text, remedy)
+    instead = f'; "{next(iter(kind.built_in))}" is used instead'
+    remedy = "repair its package on all schedulers, or choose another in the recipe"
+    return Finding(EXTENSIONS, Severity.ERROR, text + instead, remedy)
 
 
 def of_scheduler(report: SchedulerExtensions, processors: Iterable[Processor]) -> Iterator[Finding]:

@@ -69,6 +69,13 @@ class FreeCapacity:
     ) -> None:
         self.agents = {agent.name: agent for agent in agents}
         self._accepting = {name for name, agent in self.agents.items() if takes_new(agent)}
+        self.unchecked = [
+            agent
+            for agent in self.agents.values()
+            if agent.resources.extensions and agent.status is AgentStatus.RUNNING
+            if any(check.is_pending for check in agent.resources.extensions)
+        ]
+        """Agents that may accept work in a moment, when their health checks have run."""
         self.left = {name: Amounts.from_agent(agent) for name, agent in self.agents.items()}
         """What deployments, also retired ones, leave of the offer of each agent."""
         needs = needs or {}

@@ -39,7 +39,7 @@ class Unplaced(Struct, frozen=True, kw_only=True):
     processor: str
     concurrency: int
     reason: str
-    """Empty if its strategy has not been called yet."""
+    """Empty while its strategy or a health check has yet to answer."""
 
 
 class PlacementPlan(Struct, frozen=True, kw_only=True):

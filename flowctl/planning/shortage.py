@@ -12,6 +12,7 @@ from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import AgentStatus
 from flowctl.planning.amounts import Amounts
+from flowctl.planning.desired_concurrency import is_eligible
 from flowctl.planning.free_capacity import FreeCapacity, is_draining
 from flowctl.text.formatting import first_of, plural, size
 
@@ -19,9 +20,12 @@ from flowctl.text.formatting import first_of, plural, size
 def why_unplaced(
     capacity: FreeCapacity, spec: ProcessorSpec, *, lack: int, found: int, more: bool
 ) -> str:
-    """Return the reason; `lack` slots are needed (`more`: in addition) and `found` are free."""
-    if spec.host and spec.host not in capacity.agents:
-        return f"unknown host {spec.host}"
+    """Return the reason; `lack` slots are needed (`more`: in addition) and `found` are free.
+
+    There is none while a suitable agent waits for its first health check.
+    """
+    if any(is_eligible(agent, spec) for agent in capacity.unchecked):
+        return ""
     candidates = capacity.candidates(spec)
     if not candidates:
         return _why_no_agent(capacity, spec)
@@ -94,7 +98,8 @@ def _why_no_agent(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
         return f"needs a newer agent for some of its settings; upgrade {first_of(old)}"
     labels = ", ".join(f"{key}={value}" for key, value in sorted(spec.labels.items()))
     if spec.host:
-        return f"host {spec.host} does not have label {labels}"
+        lack = f"host {spec.host} does not have label {labels}"
+        return lack if spec.host in capacity.agents else f"unknown host {spec.host}"
     if not capacity.agents:
         return "there is no agent"
     return f"no agent has label {labels}"

@@ -6,10 +6,12 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from flowctl.config.settings import load
 from flowctl.model.cluster.access import Role
 from flowctl.model.cluster.journal import Entry
+from flowctl.model.networks.limits import Scale
 from flowctl.model.states import AgentStatus, Desired
 from flowctl.services import change_log
 from flowctl.services.cluster import fleet, processors
@@ -139,6 +141,20 @@ def test_flowctl_records_its_own_changes(team: Team, operator: Control) -> None:
     assert [entry.action for entry in reversed(journal_entries(team))] == [
         "scale", "undo", "redo", "stop", "start", "restart", "drain", "remove",
     ]  # fmt: skip
+
+
+@pytest.mark.parametrize("policy", ["backlog", "cpu"])
+def test_an_operator_scales_within_the_bounds_of_a_policy(
+    team: Team, operator: Control, policy: str
+) -> None:
+    found, scale = processors.find(operator, "shop/parse"), Scale(max=9, policy=policy)
+    spec = structs.replace(found.spec, scale=scale)
+    team.owner.flows.rewrite("shop", "parse", spec, receipt=found.receipt)
+    if policy == "backlog":  # as releases without policies stored it
+        older = "spec::jsonb #- '{scale,policy}' #- '{scale,target}' #- '{scale,options}'"
+        team.sql(OWNER, f"UPDATE processor SET spec = ({older})::text {PARSE}")
+    scaled = processors.scale(operator, "shop/parse", "5").spec
+    assert (scaled.concurrency, scaled.scale) == (5, scale)
 
 
 def test_unrelated_history_entry_does_not_hide_a_change(team: Team, operator: Control) -> None:

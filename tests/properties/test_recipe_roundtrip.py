@@ -148,8 +148,9 @@ sources = st.one_of(
         code=texts.map(lambda text: f"from x import *\nvalue = {text!r}\n\n\ndef run():\n\tpass\n"),
     ),
 )
+_POLICIES = ({}, {"policy": "reserve", "target": 2.5, "options": {"spare": "2"}})
 scales = st.tuples(st.integers(0, 5), st.integers(1, 5)).map(
-    lambda bounds: Scale(min=min(bounds), max=max(bounds), queue=7)
+    lambda bounds: Scale(min=min(bounds), max=max(bounds), queue=7, **_POLICIES[sum(bounds) % 2])
 )
 words = st.sampled_from(["A", "_B1", "PORT"])
 

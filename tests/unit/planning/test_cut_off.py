@@ -61,3 +61,11 @@ def test_work_leaves_an_unhealthy_host_only_where_it_fits_elsewhere():
         ("b", "h1", 1),
     }
     assert plan.unplaced[0].reason == 'host h1 is not healthy: health check "heat" fails: 95 °C'
+
+
+def test_a_check_without_a_result_delays_work_but_neither_moves_nor_fails_it():
+    check = HostExtension(kind="check", name="heat", is_pending=True)
+    agents = [agent("h1", resources=Resources(extensions=(check,))), agent("h2")]
+    both = fleet([processor("a"), processor("b", host="h1")], agents, [deployment("a.deploy1")])
+    plan = plan_around(both, unhealthy_agents(both), set())
+    assert (plan.steps, [lack.reason for lack in plan.unplaced]) == ((), [""])

@@ -167,6 +167,7 @@ def test_a_faulty_strategy_is_replaced_and_reported_until_it_works(
     planner = Planner(control, Policy(), term, observe=False)
     until(lambda: planner.look().placed, "the strategy is imported")
     text = 'placement strategy "last" of shop/parse placed 99 executors on h1, which has room for 4'
+    text += '; "balanced" is used instead'
     assert (placed(control), problems(control)) == ({"h1": 1, "h2": 1}, [text, SHADOWED])
     assert text in [finding.text for finding in why.why(control, "shop/parse")[1]]
     snapshots = SnapshotReader(control, FlowCache(control))
@@ -196,7 +197,7 @@ def test_a_policy_that_fails_for_one_processor_serves_the_others(site, control, 
     until(lambda: concurrencies() == [5, 0], "both are scaled")
     reporter.record()
     text = 'scaling policy "evaluate" of shop/wrong raised IndexError: list index out of range'
-    assert problems(control) == [text, SHADOWED]
+    assert problems(control) == [text + '; "backlog" is used instead', SHADOWED]
 
 
 def test_with_a_slow_extension_all_processors_get_their_turn(site, clock, monkeypatch):
