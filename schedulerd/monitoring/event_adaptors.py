@@ -11,7 +11,6 @@ import logging
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial
-from importlib.metadata import entry_points
 from math import inf
 from typing import TYPE_CHECKING, Any
 
@@ -25,6 +24,7 @@ from flowctl.model.ids import derived_id, new_id
 from flowctl.services.control import Control
 from flowctl.services.monitoring import stream
 from flowctl.services.monitoring.stream import EventFilter
+from flowctl.system import entry_points
 from flowctl.system.backoff import Backoff
 from flowctl.text.formatting import one_line, printable
 from schedulerd.monitoring import event_sinks, otlp
@@ -90,6 +90,8 @@ class Adaptor:
             log.info("%s: %s", self.place, error)
         except Exception as error:  # noqa: BLE001 - third-party code
             self._put_off(error)
+        except SystemExit as error:
+            self._put_off(RuntimeError(f"the adaptor called exit({error.code!r})"))
         else:
             self._failures, self.error = 0, ""
 
@@ -288,7 +290,7 @@ def _name_of(url: str) -> str:
 def _adaptor(control: Control, url: str, term: int) -> Adaptor:
     name = _name_of(url)
     # An installed adaptor of such a name was there first.
-    is_for_alerts = name in FOR_ALERTS and not entry_points(group=GROUP, name=name)
+    is_for_alerts = name in FOR_ALERTS and name not in entry_points.installed(GROUP)
     return (AlertAdaptor if is_for_alerts else Adaptor)(control, url, term)
 
 
@@ -296,14 +298,10 @@ def adaptor_for(url: str) -> Deliver:
     """Return the delivery function of a URL; `NAME:...` or `NAME+...` names the adaptor.
 
     Raises:
-        Misconfigured: there is no adaptor of this name.
+        Misconfigured: no package has an adaptor of this name, or several have.
     """
     name = _name_of(url)
     if name in BUILT_IN:
         return partial(BUILT_IN[name], url)
-    for point in entry_points(group=GROUP, name=name):
-        found: Deliver = point.load()(url)
-        return found
-    installed = (point.name for point in entry_points(group=GROUP))
-    known = ", ".join(sorted({*BUILT_IN, *FOR_ALERTS, *installed}))
-    raise Misconfigured(f'there is no adaptor "{name}"', remedy=f"one of {known}")
+    found: Deliver = entry_points.load(GROUP, name, "adaptor", {*BUILT_IN, *FOR_ALERTS})(url)
+    return found
