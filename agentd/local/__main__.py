@@ -15,7 +15,7 @@ from agentd.runtime.process import die_with
 from flowctl.config.settings import load
 from flowctl.errors import FlowError
 from flowctl.model.local_run import Ending, LocalRunOrder, read, write
-from flowctl.services.control import open_control
+from flowctl.services.control import Control, open_control
 
 INTERRUPTED = 130
 
@@ -33,22 +33,33 @@ def main(arguments: list[str]) -> int:
         if not order.capture:
             _show_output()
         with open_control(load(), name="flowctl run --local") as control:
-            runners = list(load_runners(control, order))
-            if order.capture:
-                file.write_bytes(b"")  # the code is loaded: the time limit begins
-            line = LocalQueue(control, runners, order)
-            try:
-                line.run()
-            finally:
-                for runner in runners:
-                    runner.stop()
-        ending = line.ending()
+            ending = (_compare if order.comparison else _run)(control, order, file)
     except FlowError as error:
         ending = Ending(trouble=error.message, remedy=error.remedy)
     except KeyboardInterrupt:
         return INTERRUPTED
     file.write_bytes(write(ending))
     return 0
+
+
+def _run(control: Control, order: LocalRunOrder, file: Path) -> Ending:
+    runners = list(load_runners(control, order))
+    if order.capture:
+        file.write_bytes(b"")  # the code is loaded: the time limit begins
+    line = LocalQueue(control, runners, order)
+    try:
+        line.run()
+    finally:
+        for runner in runners:
+            runner.stop()
+    return line.ending()
+
+
+def _compare(control: Control, order: LocalRunOrder, _file: Path) -> Ending:
+    from agentd.local.comparison import compare
+
+    compare(control, order)
+    return Ending()
 
 
 def _show_output() -> None:

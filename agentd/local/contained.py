@@ -5,6 +5,7 @@ from __future__ import annotations
 import selectors
 from collections.abc import Callable
 from functools import partial
+from math import inf
 from typing import Any
 
 from msgspec import structs
@@ -29,14 +30,16 @@ _PAUSE = 0.5
 class ContainedCode:
     """The code of one processor in a separate process; it is replaced after a crash or a timeout."""
 
-    def __init__(self, assignment: Assignment, identity: Identity, clock: Clock) -> None:
-        """Start the container and load the code.
+    def __init__(
+        self, assignment: Assignment, identity: Identity, clock: Clock, load_limit: float = inf
+    ) -> None:
+        """Start the container and load the code, within `load_limit` seconds.
 
         Raises:
             Refused: that is not possible.
         """
         self._assignment = assignment
-        self._clock = clock
+        self._clock, self._load_limit = clock, load_limit
         self._selector = selectors.DefaultSelector()
         self._outcomes: list[CallEnd] = []
         self._reason = ""
@@ -86,8 +89,12 @@ class ContainedCode:
         self._reason = reason
 
     def _wait_until_loaded(self) -> None:
+        deadline = self._clock.monotonic() + self._load_limit
         while not self._manager.pool.serving_executors():
             self._manager.end_late(0.0)
+            if self._clock.monotonic() > deadline:
+                self._manager.close()
+                self._reason = f"the code did not load within {self._load_limit:g} seconds"
             if self._reason:
                 raise Refused(
                     f"processor {self._assignment.processor.name} is in error: {self._reason}",

@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -245,6 +245,35 @@ def load_runners(
         yield _runner(control, order, switcher, assignment, environment)
 
 
+def load_apart(
+    control: Control, network: str, name: str, variables: Mapping[str, str], load_limit: float
+) -> ProcessorRunner:
+    """Return a runner whose code has an executor, with further variables. For errors, see `load_runners`."""
+    (processor,) = (item for item in control.store.flows.processors(network) if item.name == name)
+    spec = structs.replace(processor.spec, env={**processor.spec.env, **variables})
+    (assignment,) = control.store.fleet.assignments_of([_deployment(control, processor)])
+    environment = _build(control, assignment, is_shared=False)
+    assignment = structs.replace(assignment, processor=structs.replace(processor, spec=spec))
+    identity = _identity(control, assignment, environment)
+    code = ContainedCode(assignment, identity, control.clock, load_limit)
+    return ProcessorRunner(
+        assignment=assignment,
+        triage=_triage(control, assignment, identity),
+        switcher=ModuleSwitcher(),
+        context=None,
+        source=code,
+        control=control,
+        values=value_folder(control, assignment, identity),
+        tasks=code.tasks,
+    )
+
+
+def _triage(control: Control, assignment: Assignment, identity: Identity) -> Triage:
+    triage = Triage(identity, control.clock)
+    triage.assign(assignment)
+    return triage
+
+
 def _build(control: Control, assignment: Assignment, *, is_shared: bool) -> BuiltEnvironment:
     """Build an environment, unless that of the test has all that the processor needs."""
     spec = assignment.processor.spec
@@ -281,8 +310,6 @@ def _runner(
 ) -> ProcessorRunner:
     identity = _identity(control, assignment, environment)
     spec = assignment.processor.spec
-    triage = Triage(identity, control.clock)
-    triage.assign(assignment)
     scratch_of(identity).mkdir(exist_ok=True)
     if spec.run_as and spec.run_as != current_user().partition("@")[0]:
         sys.stderr.write(f"processor {spec.name} runs as you in local runs, not as {spec.run_as}\n")
@@ -296,7 +323,7 @@ def _runner(
         source, tasks = _load(assignment, identity, control, SharedPython if is_shared else Python)
     return ProcessorRunner(
         assignment=assignment,
-        triage=triage,
+        triage=_triage(control, assignment, identity),
         switcher=switcher,
         context=context,
         source=source,

@@ -8,6 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from flowctl import decoding
+from flowctl.model.calls.comparisons import ComparisonOrder
 from flowctl.model.calls.messages import Outgoing, Payload
 from flowctl.model.summaries import CallRecords
 
@@ -34,6 +35,8 @@ class LocalRunOrder(Struct, frozen=True, kw_only=True):
     """Time limit after the code is loaded; the run then ends with what is recorded. 0 for none."""
     calls: int = 0
     """Maximum number of calls; 0 for any."""
+    comparison: ComparisonOrder | None = None
+    """Instead of a flow, run these calls alone; `seconds` is then the time for each socket."""
 
 
 class Ending(Struct, frozen=True, kw_only=True):

@@ -218,3 +218,23 @@ def test_enter_does_not_apply_a_draft_that_failed(home: Home) -> None:
         assert "no match" not in shown.text
 
     home.play(play, size=(80, 24))
+
+
+def test_a_draft_is_compared_with_recorded_calls(home: Home) -> None:
+    recipe = shop()
+    recipe["processors"]["parse"]["sockets"]["do"] = {"pure": True}
+    home.apply(recipe)
+
+    async def play(shown: Screen) -> None:
+        await open_graph(shown)
+        await shown.press("E")
+        shown.main_screen.view.go_to(Item("parse"))  # type: ignore[attr-defined]
+        edit(shown, "def do(x): return x * 2\n")
+        await shown.press("e")
+        await shown.until_shows("draft: 1 changed")
+        await shown.press("t")
+        await shown.type("compare")
+        await shown.press("down", "enter")
+        await shown.until_shows("not tried: parse.do: no call is recorded in this period")
+
+    home.play(play, size=(120, 30))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import signal
 from collections.abc import Sequence
+from datetime import datetime
 from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -13,17 +15,21 @@ from flowctl import exit_codes
 from flowctl.cli.frame.completion import complete_network
 from flowctl.cli.frame.flags import OutputFormat
 from flowctl.cli.frame.lazy import command_app
-from flowctl.cli.frame.output import emit, print_message, save, show_document, show_object
+from flowctl.cli.frame.output import emit, is_given, print_message, save, show_document, show_object
 from flowctl.cli.frame.parameters import Celery, Django, Timeout, Wait, Yes
 from flowctl.cli.frame.session import Session, read_stdin, session_of
 from flowctl.cli.frame.streams import write_stderr
 from flowctl.errors import InvalidInput
-from flowctl.recipe.syntax.times import seconds
+from flowctl.recipe.syntax.times import moment, seconds
+from flowctl.render.basics.table import builtin
 from flowctl.render.networks.changes import diff_text, plan_document, plan_text
 from flowctl.services.control import Control
 from flowctl.services.networks import applying, recipes, rollouts, versions
 from flowctl.services.networks.recipes import Plan
 from flowctl.services.object_names import the_network
+
+if TYPE_CHECKING:
+    from flowctl.model.calls.comparisons import Comparison
 
 plan_app = command_app()
 apply_app = command_app()
@@ -64,8 +70,42 @@ ExitCode = Annotated[
 ]
 
 
+Against = Annotated[
+    str,
+    typer.Option(
+        "--against",
+        metavar="PERIOD",
+        help="Run the changed functions that are `pure` on this machine, with inputs that were "
+        "recorded in this period, such as 24h, and compare the results.",
+    ),
+]
+NamedSockets = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--socket",
+        metavar="SOCKET",
+        help="With --against: also run this socket, old and new code, even if it is not pure "
+        "or does not change (repeatable).",
+    ),
+]
+Sample = Annotated[
+    int | None,
+    typer.Option("--sample", help="With --against: calls of each socket (default: 1000)."),
+]
+SocketTime = Annotated[
+    str,
+    typer.Option(
+        "--timeout", help="With --against: time for the calls of each socket (default: 60s)."
+    ),
+]
+
+
 @plan_app.command(
-    name="plan", epilog=("flowctl plan recipe.yaml\nflowctl plan recipe.yaml --out shop.plan")
+    name="plan",
+    epilog=(
+        "flowctl plan recipe.yaml\nflowctl plan recipe.yaml --out shop.plan\n"
+        "flowctl plan recipe.yaml --against 24h"
+    ),
 )
 def plan(
     ctx: typer.Context,
@@ -77,18 +117,56 @@ def plan(
         str, typer.Option("--out", help="Save the plan to this file, for `flowctl apply --plan`.")
     ] = "",
     exit_code: ExitCode = False,
+    against: Against = "",
+    socket: NamedSockets = None,
+    sample: Sample = None,
+    timeout: SocketTime = "",
 ) -> None:
-    """Show what applying a recipe would change, without changing it."""
+    """Show what applying a recipe would change, without changing it.
+
+    With --against, the exit code is 13 if results differ or calls fail now, and 14 if functions change
+    but too little could be compared. Nothing is sent on or recorded.
+    """
     session = session_of(ctx)
+    # An empty period, as from an unset variable, must not let a pipeline pass.
+    if not against.strip() and (
+        is_given(ctx, "against") or socket or timeout or sample is not None
+    ):
+        raise InvalidInput("no period of recorded calls given", remedy="write --against 24h")
     found = _read(session, place, file, celery, django)
     with session.control() as control:
         plans = [recipes.with_affected(control, item) for item in applying.plan(control, found)]
-    warn(session, plans)
-    show_plans(session, plans)
+        warn(session, plans)
+        compared = []
+        if since := moment(against, control.clock.now()):
+            compared = _compare(session, control, found, plans, since, socket, sample, timeout)
+    show_plans(session, plans, compared)
     if out:
         save(out, recipes.save(plans))
         print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}")
+    if failed := {item.conclusion.value for item in compared if not item.passed}:
+        raise typer.Exit(exit_codes.DIFFERENT if "different" in failed else exit_codes.UNTRIED)
     _leave(plans, exit_code=exit_code)
+
+
+def _compare(
+    session: Session, control: Control, found: Sequence[recipes.Recipe], plans: Sequence[Plan],
+    since: datetime, sockets: Sequence[str] | None, sample: int | None, timeout: str,
+) -> list[Comparison]:  # fmt: skip
+    from flowctl.cli.frame.progress import Progressing
+    from flowctl.services.local import comparisons
+
+    # SIGTERM must end the functions and remove the copies of inputs, as Ctrl-C does.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with Progressing(session.flags, control.clock) as progress:
+        request = comparisons.Request(
+            since=since,
+            sockets=sockets or (),
+            sample=comparisons.Request.sample if sample is None else sample,
+            seconds=seconds(timeout) or comparisons.Request.seconds,
+            on_progress=progress.show,
+        )
+        return comparisons.compare(control, found, plans, request)
 
 
 @diff_app.command(
@@ -314,22 +392,32 @@ def _read(
     return python_flows.read(place, stdin=read_stdin() if place == "-" else b"")
 
 
-def show_plans(session: Session, plans: Sequence[Plan]) -> None:
-    """Print plans without carrying them out."""
+def show_plans(
+    session: Session, plans: Sequence[Plan], compared: Sequence[Comparison] = ()
+) -> None:
+    """Print plans without carrying them out, and their comparisons if there are any."""
     if session.flags.output in (OutputFormat.TABLE, OutputFormat.WIDE):
-        emit("".join(map(_text, plans)))
+        emit("".join([*map(_text, plans), *map(_comparison_text, compared)]))
         return
     documents = [
         plan_document(item.changes, item.waiting, item.revision, item.affected)
         | {"warnings": list(item.warnings)}
         for item in plans
     ]
+    for document, comparison in zip(documents, compared, strict=False):
+        document["against"] = builtin(comparison)
     names = (f"network/{item.changes.network}" for item in plans if item.changes.changes)
     show_object("plan", {"items": documents}, session.flags, names)
 
 
 def _text(planned: Plan) -> str:
     return plan_text(planned.changes, planned.waiting, planned.affected)
+
+
+def _comparison_text(comparison: Comparison) -> str:
+    from flowctl.render.networks.comparisons import comparison_lines
+
+    return "\n" + "".join(f"{row.text}\n" for row in comparison_lines(comparison))
 
 
 def _leave(plans: Sequence[Plan], *, exit_code: bool) -> None:

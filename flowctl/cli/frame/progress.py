@@ -38,12 +38,15 @@ class Progressing:
             sys.stderr.write("\r\x1b[K")
 
     def update(self, progress: Progress) -> None:
-        """Show the progress, at a limited rate."""
+        """Show the progress of a run."""
+        self.show(line(progress, self._clock.monotonic() - self._began))
+
+    def show(self, text: str) -> None:
+        """Show a line, at a limited rate."""
         now = self._clock.monotonic()
         if self._quiet or now - self._shown < (_BAR_EVERY if self._bar else _LINE_EVERY):
             return
         self._shown = now
-        text = line(progress, now - self._began)
         sys.stderr.write(f"\r{text}\x1b[K" if self._bar else f"{text}\n")
         sys.stderr.flush()
 

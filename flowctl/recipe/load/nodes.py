@@ -131,8 +131,14 @@ def _check_socket(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: No
     if socket.batch:
         _check_batch(f"{path}.batch", owner, socket, notes)
     _check_stream(f"{path}.stream", owner, socket, notes)
+    _check_pure(f"{path}.pure", owner, socket, notes)
     if rule := _RULES.get(owner.type):
         rule(path, owner, socket, notes)
+
+
+def _check_pure(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:
+    if socket.pure and (owner.network or owner.type in CANVASES):
+        notes.add(path, f"{owner.name} has no functions", "mark the sockets that it calls")
 
 
 def _check_batch(path: str, owner: ProcessorSpec, socket: SocketSpec, notes: Notes) -> None:

@@ -88,7 +88,7 @@ def execute(
     ending = (
         serve(control, replace(order, seconds=timeout))
         if serve
-        else _serve(control, order, timeout, capture)
+        else serve_in_process(control, order, timeout, capture)
     )
     if ending.trouble:
         raise Refused(ending.trouble, remedy=ending.remedy)
@@ -140,9 +140,10 @@ def _fires(spec: NetworkSpec) -> list[SocketInputs]:
     ]
 
 
-def _serve(
+def serve_in_process(
     control: Control, order: LocalRunOrder, timeout: float, capture: Capture | None
 ) -> Ending:
+    """Carry out an order in a new process, and return how it ended."""
     number, name = tempfile.mkstemp(prefix="local-", dir=control.settings.paths.run)
     file = Path(name)
     try:

@@ -31,6 +31,7 @@ from flowctl.services.networks import embedded_recipes
 from flowctl.services.networks.recipes import Recipe
 from flowctl.tui.commands.helping import Option
 from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.editor import draft_comparison
 from flowctl.tui.editor.network_editor import NetworkEditor
 from flowctl.tui.editor.socket_menu import choose_socket
 from flowctl.tui.graph.trial_notes import summary
@@ -86,7 +87,7 @@ class TrialRunner:
             spec,
             "Try which socket?",
             lambda socket: self._prompt_input(Start(spec, socket)),
-            self._again(spec),
+            [*self._again(spec), *self._against(spec)],
         )
 
     def _again(self, spec: NetworkSpec) -> list[Option]:
@@ -99,10 +100,19 @@ class TrialRunner:
         shown = line((f"run {start.socket} again with ", Tone.NOTE), text)
         return [(shown, partial(self._run, start, payload))]
 
+    def _against(self, spec: NetworkSpec) -> list[Option]:
+        """Return the option that compares a draft with recorded calls; none without edits or pure sockets."""
+        draft = self._screen.drafts.of(spec.name)
+        is_pure = any(socket.pure for item in spec.processors for socket in item.sockets)
+        shown = line(("compare the draft with the calls of 24 hours", Tone.NOTE))
+        compare = partial(draft_comparison.show, self._screen)
+        return [(shown, partial(compare, draft))] if draft and draft.steps and is_pure else []
+
     def _prompt_input(self, start: Start, typed: str = "") -> None:
         """Let the user type JSON, or choose the last input or a recorded one."""
         last, trial = self._last.get(start.address), self._screen.trials.get(start.spec.name)
         options = [self._option(start, item) for item in (*_scheduled_inputs(start), _NONE)]
+        options += self._against(start.spec)
         if trial:
             shown = line(("show the calls of the last run", Tone.NOTE))
             options.insert(0, (shown, partial(self._show_calls, trial)))

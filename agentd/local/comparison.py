@@ -1,0 +1,273 @@
+"""Runs recorded inputs with the new and the applied code of a processor, and writes what differs.
+
+Both versions take turns, so that they are timed under the same conditions. If their outputs differ, one of them
+runs again in a third executor, which shows the fields that differ anyway.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack
+from functools import cache
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from agentd.local.single_calls import SingleCalls, output_size
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.executors.value_folder import ids_of
+from flowctl import decoding
+from flowctl.config.settings import load
+from flowctl.errors import FlowError, Malformed, NotFound, TooLarge
+from flowctl.model.calls.comparisons import (
+    MAX_BYTES,
+    CallFinding,
+    Effect,
+    SampledCall,
+    SocketNote,
+    SocketSample,
+)
+from flowctl.model.calls.messages import Failure
+from flowctl.model.calls.output_differences import (
+    RESULT,
+    YIELDED,
+    Outputs,
+    changes,
+    differences,
+    shortened,
+)
+from flowctl.model.local_run import LocalRunOrder
+from flowctl.portable.references import full_size
+from flowctl.services.control import Control, open_control
+from flowctl.system.polling import poll
+from flowctl.text.formatting import duration
+
+_LEAST_LIMIT, _SLOWER = 10.0, 10
+"""A call hangs if it takes so many seconds, and so many times as long as it did before."""
+_MOST_TIMEOUTS = 3
+_CLOCK_TICK = 1.05
+"""Seconds after which a time of day in a result has changed."""
+_MOST_WAITING = 64 << 20
+"""Bytes of the outputs that wait for a second run."""
+_DETAIL = 200
+
+Write = Callable[[CallFinding | SocketNote], None]
+
+
+def compare(control: Control, order: LocalRunOrder) -> None:
+    """Carry out the comparison of an order; `control` is the home with the new code."""
+    assert order.comparison is not None
+    own = order.comparison
+    with ExitStack() as stack:
+        findings = stack.enter_context(Path(own.findings).open("ab", buffering=0))
+
+        def write(finding: CallFinding | SocketNote) -> None:
+            findings.write(msgspec.json.encode(finding) + b"\n")
+
+        @cache
+        def start(is_new: bool, is_second: bool) -> SingleCalls:
+            home = control if is_new else stack.enter_context(open_control(load(own.applied_home)))
+            # Sets have the same order in both versions; records had any, so the new code gets two.
+            variables = {"PYTHONHASHSEED": str(1 + (is_new and is_second))}
+            version = SingleCalls(home, order, own.processor, variables)
+            stack.callback(version.runner.stop)
+            return version
+
+        broken = _load_error(start, True)
+        unavailable = _load_error(start, False) if own.applied_home else ""
+        for sample in own.samples:
+            write(SocketNote(socket=sample.socket, broken=broken, unavailable=unavailable))
+            if not broken:
+                sample = replace(sample, runs_applied=sample.runs_applied and not unavailable)
+                stopped = _SocketRun(control, sample, start, write).run(order.seconds)
+                write(SocketNote(socket=sample.socket, stopped=stopped))
+
+
+def _load_error(start: Callable[[bool, bool], SingleCalls], is_new: bool) -> str:
+    try:
+        start(is_new, False)
+    except FlowError as error:
+        return error.message.partition(" is in error: ")[2] or error.message
+    return ""
+
+
+class _Differing(NamedTuple):
+    """A call whose outputs differ, until it has run again."""
+
+    due: float
+    group: Sequence[SampledCall]
+    """Its batch, or the call alone."""
+    finding: CallFinding
+    before: Outputs
+    after: Outputs
+    size: int
+
+
+class _SocketRun:
+    """Compares the sampled calls of one socket."""
+
+    def __init__(
+        self,
+        control: Control,
+        sample: SocketSample,
+        start: Callable[[bool, bool], SingleCalls],
+        write: Write,
+    ) -> None:
+        self._clock, self._sample, self._start, self._write = control.clock, sample, start, write
+        self._new = start(True, False)
+        self._old = start(False, False) if sample.runs_applied else None
+        self._differing: deque[_Differing] = deque()
+        self._group: Sequence[SampledCall] = ()
+        self._timeouts = self._stored = self._waiting_bytes = 0
+        self._slowest = 0.0
+        """Of the calls of the applied code on this machine."""
+
+    def run(self, seconds: float) -> str:
+        """Run calls for about so many seconds; return why the others did not run."""
+        end, stopped = self._clock.monotonic() + seconds, ""
+        try:
+            for number, calls in enumerate(self._groups()):
+                if stopped := self._limit(end, seconds):
+                    break
+                self._compare(calls, is_new_first=bool(number % 2))
+                self._repeat(_MOST_WAITING)
+            self._repeat(0)
+        except FlowError as error:
+            stopped = shortened(error.message, _DETAIL)
+        for item in self._differing:  # without a second run
+            self._write_changes(item, None)
+        return stopped
+
+    def _limit(self, end: float, seconds: float) -> str:
+        if self._timeouts >= _MOST_TIMEOUTS:
+            return f"stopped after {_MOST_TIMEOUTS} calls that timed out"
+        if self._stored > MAX_BYTES:
+            return f"stopped after {MAX_BYTES >> 30} GiB of large results"
+        return f"the time limit of {duration(seconds)} is over" * (self._clock.monotonic() > end)
+
+    def _groups(self) -> Iterator[list[SampledCall]]:
+        batch = self._new.sockets[self._sample.socket].spec.batch
+        with Path(self._sample.file).open("rb") as lines:
+            while some := list(islice(lines, batch.size if batch else 1)):
+                yield [decoding.decode(line, SampledCall) for line in some]
+
+    def _call(self, version: SingleCalls, calls: Sequence[SampledCall]) -> list[CallEnd]:
+        usual = sum(max(call.duration, self._slowest) for call in calls)
+        messages = [call.message for call in calls]
+        outcomes = version.call(self._sample.socket, messages, max(_LEAST_LIMIT, _SLOWER * usual))
+        self._stored += sum(output_size(outcome) for outcome in outcomes if ids_of(outcome))
+        return outcomes
+
+    def _compare(self, calls: Sequence[SampledCall], *, is_new_first: bool) -> None:
+        self._group = calls
+        news = self._call(self._new, calls) if is_new_first else []
+        olds = self._call(self._old, calls) if self._old else []
+        self._slowest = max([self._slowest, *(old.duration for old in olds if not old.failure)])
+        news = news or self._call(self._new, calls)
+        for number, (call, new) in enumerate(zip(calls, news, strict=True)):
+            self._judge(call, olds[number] if olds else None, new)
+
+    def _judge(self, call: SampledCall, old: CallEnd | None, new: CallEnd) -> None:
+        passed = old if old and not old.failure else None
+        finding = CallFinding(
+            socket=self._sample.socket,
+            call=call.message.id,
+            input=shortened(self._hide(call.message.body.decode(errors="replace"))),
+            effect=Effect.SAME,
+            is_beside=passed is not None,
+        )
+        if call.has_failed and not passed:
+            self._write(
+                replace(finding, effect=Effect.STILL_FAILING if new.failure else Effect.FIXED)
+            )
+        elif new.failure and old and old.failure:
+            detail = self._describe(old.failure)
+            self._write(_untried(finding, "the applied code fails here, too", detail))
+        elif new.failure:
+            self._timeouts += new.failure.type == "timeout"
+            reason, detail = shortened(new.failure.type), self._describe(new.failure)
+            self._write(replace(finding, effect=Effect.FAILING, reason=reason, detail=detail))
+        else:
+            finding = replace(finding, seconds=((passed or call).duration, new.duration))
+            try:
+                self._compare_outputs(call, passed, new, finding)
+            except (TooLarge, Malformed, NotFound) as error:
+                self._write(_untried(finding, shortened(error.message, _DETAIL)))
+
+    def _compare_outputs(
+        self, call: SampledCall, old: CallEnd | None, new: CallEnd, finding: CallFinding
+    ) -> None:
+        outputs = after = self._new.outputs(new)
+        if old and self._old:
+            before = self._old.outputs(old)
+        elif call.result is None:
+            self._write(_untried(finding, "the recorded result is not available"))
+            return
+        else:
+            before = {RESULT: self._new.decode(call.result)}
+            if call.values is not None:
+                before[YIELDED] = [self._new.decode(value) for value in call.values]
+            after = {name: outputs[name] for name in before}
+        if next(differences(before, after), None):
+            # Between the two runs of the applied code lies that of the new one; a record is older.
+            due = self._clock.monotonic() + (0.0 if old else _CLOCK_TICK)
+            size = 1 + output_size(new) + full_size(call.message.body)  # also empty ones wait
+            self._differing.append(_Differing(due, self._group, finding, before, after, size))
+            self._waiting_bytes += size
+        elif not old and _is_result_empty(new, call):
+            self._write(_untried(finding, "what it yields, sends or routes is not recorded"))
+        else:
+            self._write(finding)
+
+    def _repeat(self, most: int) -> None:
+        """Run the calls that differ again, until the outputs of the others have at most so many bytes."""
+        for _ in poll(_CLOCK_TICK / 10):
+            self._repeat_due()
+            if self._waiting_bytes <= most:
+                return
+
+    def _repeat_due(self) -> None:
+        again: dict[str, tuple[SingleCalls, CallEnd]] = {}
+        while self._differing and self._differing[0].due <= self._clock.monotonic():
+            item = self._differing[0]
+            version = self._start(not item.finding.is_beside, True)
+            if again.get(item.finding.call, [None])[0] is not version:
+                outcomes = zip(item.group, self._call(version, item.group), strict=True)
+                again = {call.message.id: (version, outcome) for call, outcome in outcomes}
+            outcome = again[item.finding.call][1]
+            self._write_changes(item, None if outcome.failure else version.outputs(outcome))
+            self._waiting_bytes -= self._differing.popleft().size
+
+    def _write_changes(self, item: _Differing, again: Outputs | None) -> None:
+        first = item.before if item.finding.is_beside else item.after
+        noise = differences(first, {name: again[name] for name in first}) if again else iter(())
+        found = changes(item.before, item.after, noise, self._hide)
+        self._write(replace(item.finding, effect=Effect.DIFFERENT, changes=found))
+
+    def _hide(self, text: str) -> str:
+        text = self._new.mask.hide_whole(text)
+        return self._old.mask.hide_whole(text) if self._old else text
+
+    def _describe(self, failure: Failure) -> str:
+        """Return a failure in one line, with the place that raised it."""
+        places = [row.strip() for row in failure.traceback.splitlines() if row[:8] == '  File "']
+        place = (
+            places[-1].removeprefix("File ").replace('"', "").rpartition("/")[2] if places else ""
+        )
+        text = shortened(f"{failure.type}: {failure.message}", _DETAIL)
+        return f"{text} ({shortened(place)})" if place else text
+
+
+def _untried(finding: CallFinding, reason: str, detail: str = "") -> CallFinding:
+    return replace(finding, effect=Effect.UNTRIED, reason=reason, detail=detail)
+
+
+def _is_result_empty(outcome: CallEnd, call: SampledCall) -> bool:
+    """Return whether a call produces nothing but what its record lacks."""
+    if outcome.routes is not None or outcome.scatter:
+        return call.values is None
+    return outcome.result.body == b"null" and bool(outcome.outputs or outcome.sends)

@@ -1,0 +1,119 @@
+"""Runs calls of one version of a processor alone: nothing follows from them, and nothing is recorded."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import msgspec
+
+from agentd.execution.variables import executor_variables
+from agentd.local.local_queue import LocalQueue
+from agentd.local.processor_runner import load_apart
+from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.call.masking import Mask
+from agentd.worker.call.routing import CallEnd
+from agentd.worker.commit.batches import Commit
+from flowctl import decoding
+from flowctl.errors import TooLarge
+from flowctl.model.calls.comparisons import MAX_VALUE
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.output_differences import RESULT, YIELDED, Outputs
+from flowctl.model.calls.values import JSON, Value
+from flowctl.model.local_run import LocalRunOrder
+from flowctl.portable.references import KEY, full_size
+from flowctl.services.control import Control
+from flowctl.services.values.payloads import self_contained
+
+_LEAST_LOAD_LIMIT = 30.0
+_HOME = tuple(f"FLOWCTL_{name}" for name in ("CONTEXT", "STATE", "BROKER", "DATA", "CONFIG", "RUN"))
+
+
+class SingleCalls(LocalQueue):
+    """One executor; calls are admitted as in a worker, but their outcomes are only returned."""
+
+    def __init__(
+        self, control: Control, order: LocalRunOrder, processor: str, variables: Mapping[str, str]
+    ) -> None:
+        """Build the environment and load the code; for errors, see `load_runners`."""
+        # A program that runs `flowctl` finds the private home, not the cluster of the user.
+        settings = control.settings.environment()
+        variables = {**{name: settings[name] for name in _HOME}, **variables}
+        limit = max(order.seconds, _LEAST_LOAD_LIMIT)
+        self.runner = load_apart(control, order.network, processor, variables, limit)
+        super().__init__(control, [self.runner], LocalRunOrder(network=order.network, begin=()))
+        self.sockets = {socket.name: socket for socket in self.runner.assignment.sockets}
+        keys = str(control.settings.secret_keys)
+        self.mask = Mask(executor_variables(self.runner.assignment, keys).secrets)
+        self._outcomes: dict[str, CallEnd] = {}
+        self._limit_of_calls = 0.0
+
+    def call(self, socket: str, messages: Sequence[Message], limit: float) -> list[CallEnd]:
+        """Return the outcomes of calls, which may take `limit` seconds together.
+
+        Raises:
+            Refused: the code cannot be loaded again after a crash.
+        """
+        self._limit_of_calls = limit
+        self.add(Outgoing(queue=self.sockets[socket].queue, message=item) for item in messages)
+        self.run()
+        return [self._outcomes.pop(message.id) for message in messages]
+
+    def _run(self, call: ActiveCall) -> CallEnd:
+        self.runner.end = self._control.clock.monotonic() + self._limit_of_calls
+        return super()._run(call)
+
+    def _commit_of(self, call: ActiveCall, outcome: CallEnd) -> Commit:
+        self._outcomes[call.message.id] = outcome
+        return super()._commit_of(call, outcome)  # it fails a call whose outputs cannot be sent
+
+    def _commit(self) -> None:
+        self._ended.clear()
+
+    def _add_committed(self, outgoing: Sequence[Outgoing]) -> None:
+        """Drop what a running task of Celery has sent."""
+
+    def outputs(self, outcome: CallEnd) -> Outputs:
+        """Return all that a call produced.
+
+        Raises:
+            TooLarge: it is over `MAX_VALUE`.
+        """
+        if output_size(outcome) > MAX_VALUE:
+            raise TooLarge(f"the output is over {MAX_VALUE >> 20} MiB")
+        values = outcome.outputs or ()
+        sent = [
+            {
+                "to": send.socket,
+                "arguments": self.decode(Value(send.arguments.encode())),
+                **{key: getattr(send, key) for key in ("key", "delay", "priority", "lifetime")},
+            }
+            for send in outcome.sends
+        ]
+        return {
+            RESULT: self.decode(outcome.result),
+            YIELDED: [self.decode(value) for value in values],
+            "(plugs)": [value.plug for value in values if value.plug],
+            "(routes)": sorted(outcome.routes or ()),
+            "(sent)": sent,
+        }
+
+    def decode(self, value: Value) -> Any:
+        """Return a value with the content of the large values in it; bytes become a reference."""
+        value = self_contained(self._control, value)
+        try:
+            if value.content_type == JSON:
+                return decoding.json_value(value.body)
+            if value.content_type.startswith("text/"):
+                return value.body.decode()
+        except (msgspec.MsgspecError, UnicodeError):
+            pass
+        data = base64.b64encode(value.body).decode()
+        return {KEY: "", "type": "bytes", "size": len(value.body), "data": data}
+
+
+def output_size(outcome: CallEnd) -> int:
+    """Return the bytes of all that a call produced."""
+    bodies = [value.body for value in (outcome.result, *(outcome.outputs or ()))]
+    return sum(map(full_size, [*bodies, *(send.arguments.encode() for send in outcome.sends)]))

@@ -1,0 +1,159 @@
+"""The fields in which the outputs of two calls differ."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Callable, Iterator, Mapping
+from math import isclose
+from typing import Any, NamedTuple
+
+import msgspec
+
+from flowctl.model.calls.comparisons import FieldChange
+from flowctl.model.calls.field_paths import FieldPlace, children, path_text
+from flowctl.portable.references import is_reference
+from flowctl.text.formatting import one_line, plural, printable, size
+
+Outputs = Mapping[str, Any]
+"""All that a call produced, as decoded values: its `RESULT`, and lists such as `(sent)`."""
+RESULT, YIELDED = "", "(yielded)"
+Hide = Callable[[str], str]
+"""Returns a text without the values of secrets."""
+
+_MISSING = object()
+_TOLERANCE = 1e-12
+"""Relative; a sum in another order differs by less."""
+_MOST_KINDS = 50
+"""Of the changes of one call: those that vary, and those that do not."""
+_SHOWN = 60
+"""Characters of a value in an example."""
+_LENGTH, _ORDER, _TYPE, _VALUE = "length", "order", "type", "value"
+
+
+class Difference(NamedTuple):
+    """A field with two values."""
+
+    place: FieldPlace
+    """Begins with the name of an output."""
+    aspect: str
+    before: Any
+    after: Any
+
+
+def differences(before: Outputs, after: Outputs) -> Iterator[Difference]:
+    """Yield the fields that differ. The order of keys does not count, that of lists does.
+
+    >>> [found.place[1:] for found in differences({"": {"a": 1, "b": [True]}}, {"": {"b": [1], "a": 1.0}})]
+    [('b', 0)]
+    """
+    pending: list[tuple[FieldPlace, Any, Any]] = [
+        ((name,), before.get(name, []), after.get(name, [])) for name in {**before, **after}
+    ]
+    while pending:
+        place, old, new = pending.pop()
+        if aspect := _aspect(old, new):
+            yield Difference(place, aspect, old, new)
+        elif isinstance(old, dict | list):
+            ours, theirs = dict(children(old)), dict(children(new))
+            pending += [
+                ((*place, step), ours.get(step, _MISSING), theirs.get(step, _MISSING))
+                for step in reversed({**ours, **theirs})
+            ]
+
+
+def _aspect(old: Any, new: Any) -> str:
+    """Return in what two values differ as a whole; empty if they are equal, or only their fields can differ."""
+    if (kind := _type(old)) != _type(new):
+        return _TYPE
+    if kind == "list":
+        if len(old) != len(new):
+            return _LENGTH
+        ours, theirs = ([_encode(item) for item in items] for items in (old, new))
+        return _ORDER if ours != theirs and sorted(ours) == sorted(theirs) else ""
+    if kind == "dict" or old == new:
+        return ""
+    is_rounded = float in (type(old), type(new)) and max(abs(old), abs(new)) < 1e308
+    return "" if is_rounded and isclose(old, new, rel_tol=_TOLERANCE) else _VALUE
+
+
+def _type(value: Any) -> str:
+    if is_reference(value):
+        return f"stored {value['type']}"
+    return "float" if type(value) is int else type(value).__name__
+
+
+def _encode(value: Any) -> bytes:
+    return msgspec.json.encode(value, order="sorted")
+
+
+def changes(
+    before: Outputs, after: Outputs, noise: Iterator[Difference], hide: Hide
+) -> tuple[FieldChange, ...]:
+    """Return one change of each kind; `noise` is what differs between two runs of the same code."""
+    varying = {_cause(difference) for difference in noise}
+    places = {place for place, aspect in varying if aspect}
+    found: tuple[dict[str, FieldChange], ...] = {}, {}
+    for difference in differences(before, after):
+        place = difference.place
+        is_inside = any(place[:end] in places for end in range(1, len(place)))
+        varies = is_inside or _cause(difference) in varying
+        # The last index counts: a list may be a pair of a time and a value.
+        kind = f"{_path(place, any_index=True)} {place[-1]} {difference.aspect}"
+        if kind not in found[varies] and len(found[varies]) < _MOST_KINDS:
+            found[varies][kind] = _change(difference, hide(kind), varies, hide)
+    return (*found[False].values(), *found[True].values())
+
+
+def _cause(difference: Difference) -> tuple[FieldPlace, str]:
+    """Return what a difference shares with those of other runs; new keys may have random names."""
+    if difference.before is _MISSING:
+        return difference.place[:-1], ""
+    return difference.place, difference.aspect
+
+
+def _change(difference: Difference, kind: str, varies: bool, hide: Hide) -> FieldChange:
+    place, aspect, old, new = difference
+    before, after = hide(_text(old)), hide(_text(new))
+    if aspect == _LENGTH:
+        before, after = (
+            f"{plural(len(items), 'item')} {text}" for items, text in ((old, before), (new, after))
+        )
+    elif aspect == _ORDER:
+        after = f"another order {after}"
+    elif isinstance(old, str) and isinstance(new, str):
+        before, after = _from_first_difference(before, after)
+    return FieldChange(
+        field=shortened(hide(_path(place, any_index=True))),
+        path=shortened(hide(_path(place))),
+        before=shortened(before),
+        after=shortened(after),
+        kind=kind,
+        varies=varies,
+    )
+
+
+def _from_first_difference(old: str, new: str) -> tuple[str, str]:
+    """Return two texts without a common beginning that would hide their difference."""
+    pairs = enumerate(zip(old, new, strict=False))
+    start = next((at for at, (ours, theirs) in pairs if ours != theirs), 0) - _SHOWN // 3
+    return (f"…{old[start:]}", f"…{new[start:]}") if start > _SHOWN // 3 else (old, new)
+
+
+def _path(place: FieldPlace, *, any_index: bool = False) -> str:
+    path = path_text(place[1:], any_index=any_index)
+    return path if place[0] == RESULT else f"{place[0]}{path.removesuffix('.')}"
+
+
+def _text(value: Any) -> str:
+    if value is _MISSING:
+        return "(missing)"
+    if is_reference(value):
+        digest = hashlib.sha256(_encode(value)).hexdigest()[:8]
+        return f"{value['type']} of {size(value['size'])}, digest {digest}"
+    return json.dumps(value, ensure_ascii=False)
+
+
+def shortened(text: str, length: int = _SHOWN) -> str:
+    """Return the beginning of a text of users, in one printable line."""
+    return printable(one_line(text[: 10 * length], length))

@@ -1,0 +1,137 @@
+"""What the findings of single calls add up to, for `flowctl plan --against`."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Sequence
+from math import sqrt
+from statistics import fmean, stdev
+
+from msgspec.structs import replace
+
+from flowctl.model.calls.comparisons import (
+    CallFinding,
+    CallGroup,
+    Conclusion,
+    DurationChange,
+    Effect,
+    Example,
+    FieldChange,
+    SocketComparison,
+)
+
+_EXAMPLES, _GROUPS = 3, 100
+_NOISE_SHARE = 0.25
+"""A random field that differs between both versions also differs in half of the second runs, or more."""
+_FEWEST_TIMED = 5
+_LEAST_CHANGE, _LEAST_SECONDS = 0.05, 50e-6
+"""Two processes with the same code differ by so much."""
+_VARIES = "the result differs between two runs of the same code"
+
+
+def add_up(socket: SocketComparison, findings: Sequence[CallFinding]) -> SocketComparison:
+    """Return a socket with the totals of its calls."""
+    noise = _noise(findings)
+    varying = {
+        change.field
+        for finding in findings
+        for change in finding.changes
+        if change.varies or change.kind in noise
+    }
+    findings = [_without_noise(finding, noise) for finding in findings]
+    counts = Counter(finding.effect.value for finding in findings)
+    return replace(
+        socket,
+        **counts,
+        fields=_groups(
+            (change.field, _example(finding, change))
+            for finding in findings
+            for change in {change.field: change for change in reversed(finding.changes)}.values()
+        ),
+        failures=_by_reason(findings, Effect.FAILING),
+        reasons=_by_reason(findings, Effect.UNTRIED),
+        varying=tuple(sorted(varying - {"."})[:_GROUPS]),
+        duration=_duration(findings),
+    )
+
+
+def _noise(findings: Iterable[CallFinding]) -> set[str]:
+    """Return the kinds of changes that vary so often that a second run with the same value is chance."""
+    changed, varied = Counter[str](), Counter[str]()
+    for finding in findings:
+        changed.update({change.kind for change in finding.changes})
+        varied.update({change.kind for change in finding.changes if change.varies})
+    return {kind for kind, count in varied.items() if count >= _NOISE_SHARE * changed[kind]}
+
+
+def _without_noise(finding: CallFinding, noise: set[str]) -> CallFinding:
+    if finding.effect is not Effect.DIFFERENT:
+        return finding
+    if real := [item for item in finding.changes if not (item.varies or item.kind in noise)]:
+        return replace(finding, changes=tuple(real))
+    if any(change.field == "." for change in finding.changes):
+        return replace(finding, effect=Effect.UNTRIED, reason=_VARIES, changes=())
+    return replace(finding, effect=Effect.SAME, changes=())
+
+
+def _example(finding: CallFinding, change: FieldChange) -> Example:
+    return Example(
+        call=finding.call,
+        input=finding.input,
+        path=change.path,
+        before=change.before,
+        after=change.after,
+    )
+
+
+def _by_reason(findings: Iterable[CallFinding], effect: Effect) -> tuple[CallGroup, ...]:
+    return _groups(
+        (finding.reason, Example(call=finding.call, input=finding.input, detail=finding.detail))
+        for finding in findings
+        if finding.effect is effect
+    )
+
+
+def _groups(calls: Iterable[tuple[str, Example]]) -> tuple[CallGroup, ...]:
+    """Return the groups of calls with the same name, the largest first."""
+    members = defaultdict[str, list[Example]](list)
+    for name, example in calls:
+        members[name].append(example)
+    names = sorted(members, key=lambda name: (-len(members[name]), name))[:_GROUPS]
+    return tuple(
+        CallGroup(name=name, calls=len(members[name]), examples=tuple(members[name][:_EXAMPLES]))
+        for name in names
+    )
+
+
+def _duration(findings: Sequence[CallFinding]) -> DurationChange | None:
+    """Return the change of the mean duration; the first call does not count, as it warms up the code."""
+    is_beside = any(finding.is_beside and finding.seconds for finding in findings)
+    pairs = [item.seconds for item in findings if item.seconds and item.is_beside == is_beside]
+    pairs = pairs[1:] or pairs
+    if not any(before for before, _ in pairs):
+        return None
+    before, now = (fmean(column) for column in zip(*pairs, strict=True))
+    is_significant = False
+    if is_beside and len(pairs) >= _FEWEST_TIMED:
+        error = stdev(new - old for old, new in pairs) / sqrt(len(pairs))
+        is_significant = abs(now - before) > max(3 * error, _LEAST_CHANGE * before, _LEAST_SECONDS)
+    return DurationChange(
+        before=before,
+        now=now,
+        change=now / before - 1,
+        calls=len(pairs),
+        side_by_side=is_beside,
+        significant=is_significant,
+    )
+
+
+def conclude(sockets: Sequence[SocketComparison]) -> Conclusion:
+    """Return the outcome for sockets; one that had calls to try, or was named, needs a compared call."""
+    if any(socket.different or socket.failing or socket.broken for socket in sockets):
+        return Conclusion.DIFFERENT
+    if not sockets:
+        return Conclusion.UNCHANGED
+    has_gap = any((socket.sampled or socket.named) and not socket.compared for socket in sockets)
+    is_shown = any(socket.compared for socket in sockets) and not has_gap
+    return Conclusion.SAME if is_shown else Conclusion.UNTRIED

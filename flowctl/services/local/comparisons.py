@@ -1,0 +1,339 @@
+"""`flowctl plan --against`: runs the changed functions of plans on recorded inputs, and compares the results.
+
+The cluster is only read. Each version of a processor gets a private home, as a trial run does.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import ExitStack, nullcontext
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+from threading import Event
+
+from msgspec.structs import replace
+
+from flowctl import decoding
+from flowctl.errors import FlowError, InvalidInput, NotFound, Refused
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.comparisons import (
+    LARGEST_SAMPLE,
+    SAMPLE,
+    CallFinding,
+    Comparison,
+    ComparisonOrder,
+    Effect,
+    SocketComparison,
+    SocketNote,
+    SocketSample,
+)
+from flowctl.model.ids import RunId
+from flowctl.model.local_run import LocalRunOrder
+from flowctl.model.networks.flow import (
+    Join,
+    NetworkSpec,
+    ProcessorSpec,
+    SocketSpec,
+    Source,
+    SourceKind,
+    Track,
+)
+from flowctl.model.networks.naming import nearest
+from flowctl.planning import comparison_totals
+from flowctl.recipe.changes import changed_functions
+from flowctl.recipe.changes.changed_functions import socket_of
+from flowctl.services.control import Control
+from flowctl.services.local import local, recorded_samples, run_recipe
+from flowctl.services.local.trials import TIME_LIMIT
+from flowctl.services.networks import embedded_recipes
+from flowctl.services.networks.recipes import Plan, Recipe
+from flowctl.services.sources.project_code import stored_blobs
+
+_NO_CODE = Source(kind=SourceKind.CODE, module="unused")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Request:
+    """What to compare."""
+
+    since: datetime
+    sockets: Collection[str] = ()
+    """Those that run although they are not `pure` or do not change, as `[NETWORK/]PROCESSOR.SOCKET`."""
+    sample: int = SAMPLE
+    seconds: float = TIME_LIMIT
+    """For the calls of each socket, after the code is loaded."""
+    environ: Mapping[str, str] | None = None
+    cancelled: Event = field(default_factory=Event)
+    on_progress: Callable[[str], object] = lambda _sentence: None
+
+
+def compare(
+    control: Control, found: Sequence[Recipe], plans: Sequence[Plan], request: Request
+) -> list[Comparison]:
+    """Return what the changed functions of each plan do; `found` are the recipes as they were read.
+
+    Raises:
+        InvalidInput: the request is invalid.
+        NotFound: no recipe has a named socket.
+        Denied: the account may not read inputs and results.
+    """
+    _check(control, [planned.recipe.spec for planned in plans], request)
+    comparisons = []
+    for recipe, planned in zip(found, plans, strict=True):
+        sockets = tuple(_Network(control, recipe, planned, request).compare())
+        comparisons.append(
+            Comparison(
+                network=recipe.spec.name,
+                since=request.since,
+                conclusion=comparison_totals.conclude(sockets),
+                sockets=sockets,
+            )
+        )
+    return comparisons
+
+
+def _check(control: Control, specs: Sequence[NetworkSpec], request: Request) -> None:
+    """Refuse a request that cannot be carried out for these networks."""
+    if not 1 <= request.sample <= LARGEST_SAMPLE:
+        raise InvalidInput(f"a sample has 1 to {LARGEST_SAMPLE:,} calls, got {request.sample:,}")
+    if request.since >= control.clock.now():
+        raise InvalidInput("the period of recorded calls is empty", remedy="write 24h or 7d")
+    names = [
+        f"{prefix}{processor.name}.{socket.name}"
+        for spec in specs
+        for processor in filter(changed_functions.has_functions, spec.processors)
+        for socket in processor.sockets
+        for prefix in ("", f"{spec.name}/")
+    ]
+    for name in request.sockets:
+        if name not in names:
+            remedy = "write PROCESSOR.SOCKET, as in the recipe"
+            raise NotFound("socket with a function", name, near=nearest(name, names), remedy=remedy)
+        if names.count(name) > 1:
+            raise InvalidInput(f'several networks have "{name}"', remedy=f"write NETWORK/{name}")
+
+
+@dataclass
+class _Socket:
+    """A socket with a sample, and what is known about it."""
+
+    spec: SocketSpec
+    report: SocketComparison
+    calls: list[Call]
+    findings: list[CallFinding] = field(default_factory=list)
+    stopped: str = ""
+
+    def total(self) -> SocketComparison:
+        """Return the report; calls without a finding were not tried."""
+        if self.report.broken or self.report.skipped:
+            return replace(self.report, untried=len(self.calls), against_records="")
+        known = {finding.call for finding in self.findings}
+        rest = [
+            CallFinding(
+                socket=self.report.socket, call=call.id, input="", effect=Effect.UNTRIED,
+                reason=self.stopped,
+            )
+            for call in self.calls
+            if call.id not in known
+        ]  # fmt: skip
+        return comparison_totals.add_up(self.report, [*self.findings, *rest])
+
+
+class _Network:
+    """Compares the functions of one plan."""
+
+    def __init__(self, control: Control, read: Recipe, planned: Plan, request: Request) -> None:
+        self._control, self._plan, self._request = control, planned, request
+        self._files = {file.secret: file for item in read.spec.processors for file in item.env_file}
+        self._name = name = planned.changes.network
+        is_new = planned.changes.new
+        self._applied = NetworkSpec(name=name) if is_new else control.store.flows.spec(name)
+        self._old = {processor.name: processor for processor in self._applied.processors}
+        self._served = {worker.processor for worker in control.store.fleet.workers(name)}
+        self._overridden = {
+            own.name for own in control.store.flows.sockets(name) if own.task and own.task.code
+        }
+
+    def compare(self) -> Iterator[SocketComparison]:
+        """Yield the report of each socket that changes or is named."""
+        for new in filter(changed_functions.has_functions, self._plan.recipe.spec.processors):
+            sockets = [found for spec in new.sockets if (found := self._select(new, spec))]
+            if sampled := [socket for socket in sockets if socket.calls]:
+                self._run(new, sampled)
+            yield from (socket.total() for socket in sockets)
+
+    def _edited(self, new: ProcessorSpec) -> set[str]:
+        """Return what changes of a processor outside of its recipe."""
+        variables = self._plan.env_files.edited().get(new.name, ()) if self._plan.env_files else ()
+        changes = self._plan.changes.of("processor")
+        files = {file for change in changes if change.name == new.name for file in change.edited}
+        found = {"code"} if files - {*variables} else set()
+        if not found and changed_functions.runs_in_place(new) and new.name not in self._served:
+            found.add("possibly files")  # only a worker knows what it has loaded
+        return found | ({"variables"} if variables else set())
+
+    def _select(self, new: ProcessorSpec, spec: SocketSpec) -> _Socket | None:
+        name, old, request = f"{new.name}.{spec.name}", self._old.get(new.name), self._request
+        changed = changed_functions.changed_parts(old, new, spec, edited := self._edited(new))
+        is_named = not {name, f"{self._name}/{name}"}.isdisjoint(request.sockets)
+        if not (changed or is_named):
+            return None
+        report = SocketComparison(socket=name, changed=changed, named=is_named)
+        before, calls, recorded = socket_of(old, spec.name), list[Call](), 0
+        if not (spec.pure or is_named):
+            skipped = "neither marked `pure: true` nor named with --socket"
+        elif old is None or before is None:
+            skipped = "new, so no call is recorded"
+        elif name in self._overridden:
+            skipped = "code overrides the function, also after this change"
+        else:
+            request.on_progress(f"{name}: choosing recorded calls")
+            calls, recorded = recorded_samples.choose(
+                self._control, self._name, name, request.since, request.sample
+            )
+            untracked = f" (`track: {old.track}`)" * (old.track is not Track.ALL)
+            skipped = "" if calls else f"no call is recorded in this period{untracked}"
+            why = changed_functions.why_applied_is_gone(old, new, edited)
+            if not (why or before.pure or is_named):
+                why = "the applied function is not marked `pure: true`"
+            report = replace(report, against_records=why)
+        report = replace(report, skipped=skipped, recorded=recorded, sampled=len(calls))
+        return _Socket(spec, report, calls)
+
+    def _run(self, new: ProcessorSpec, sockets: list[_Socket]) -> None:
+        """Compare the sampled calls of a processor."""
+        with ExitStack() as stack:
+            try:
+                homes = [self._home(stack, self._plan.recipe, new)]
+            except (Refused, InvalidInput) as error:
+                for socket in sockets:
+                    socket.report = replace(socket.report, skipped=_sentence(error))
+                return
+            if not all(socket.report.against_records for socket in sockets):
+                try:
+                    applied = Recipe(spec=self._applied, source="")
+                    homes.append(self._home(stack, applied, self._old[new.name]))
+                except FlowError as error:
+                    for socket in sockets:
+                        _without_applied(socket, _sentence(error))
+            self._serve(new.name, sockets, homes)
+
+    def _home(self, stack: ExitStack, recipe: Recipe, processor: ProcessorSpec) -> Control:
+        """Return a private home in which only one processor of a network has code."""
+        whole, _ = embedded_recipes.whole(recipe, (), lambda: nullcontext(self._control))
+        # A plan keeps the paths of whoever applied these files first.
+        files = tuple(self._files[file.secret] for file in processor.env_file)
+        spec = _only(whole.spec, replace(processor, env_file=files))
+        missing = processor.source.snapshot not in recipe.blobs
+        blobs = stored_blobs(self._control, spec) if missing else recipe.blobs
+        settings = stack.enter_context(run_recipe.private_home(self._request.environ))
+        home = stack.enter_context(run_recipe.private_control(settings, "comparison"))
+        run_recipe.apply(home, Recipe(spec=spec, source="comparison", blobs=blobs))
+        return home
+
+    def _serve(self, processor: str, sockets: list[_Socket], homes: Sequence[Control]) -> None:
+        request, folder = self._request, homes[0].settings.paths.run
+        file = folder / "findings"
+        file.touch()
+        order = LocalRunOrder(
+            network=self._name,
+            begin=(),
+            capture=True,
+            seconds=request.seconds,
+            comparison=ComparisonOrder(
+                processor=processor,
+                samples=tuple(self._write(socket, homes, folder) for socket in sockets),
+                applied_home=homes[1].settings.environment() if homes[1:] else {},
+                findings=str(file),
+            ),
+        )
+        reader = _Findings(file, sockets, f"{processor}: building and loading the code")
+
+        def follow() -> None:
+            request.on_progress(reader.read())
+
+        capture = local.Capture(RunId(""), 0, request.cancelled, follow)
+        ending = local.serve_in_process(homes[0], order, 0.0, capture)
+        reader.read()
+        if ending.trouble or ending.stopped:
+            raise FlowError(
+                f"the comparison of {processor} ended: {ending.trouble or ending.stopped}"
+            )
+
+    def _write(self, socket: _Socket, homes: Sequence[Control], folder: Path) -> SocketSample:
+        name, request = socket.report.socket, self._request
+        writer = recorded_samples.SampleWriter(
+            self._control, homes, self._applied, name, request.seconds
+        )
+        file = folder / f"{name}.sample"
+        socket.findings += writer.write(
+            socket.calls, file, lambda: request.on_progress(f"{name}: reading recorded calls")
+        )
+        runs_applied = not socket.report.against_records
+        return SocketSample(socket=name, file=str(file), runs_applied=runs_applied)
+
+
+class _Findings:
+    """Reads the file of findings while it grows."""
+
+    def __init__(self, file: Path, sockets: Sequence[_Socket], sentence: str) -> None:
+        self._file, self._position, self._sentence = file, 0, sentence
+        self._sockets = {socket.report.socket: socket for socket in sockets}
+
+    def read(self) -> str:
+        """Add the new findings to their sockets, and return the progress."""
+        with self._file.open("rb") as lines:
+            lines.seek(self._position)
+            for line in lines:
+                if line.endswith(b"\n"):
+                    self._position += len(line)
+                    self._take(decoding.decode(line, CallFinding | SocketNote))  # type: ignore[arg-type]
+        return self._sentence
+
+    def _take(self, finding: CallFinding | SocketNote) -> None:
+        socket = self._sockets[finding.socket]
+        if isinstance(finding, CallFinding):
+            socket.findings.append(finding)
+        elif finding.broken and finding.unavailable:  # this machine may lack something
+            why = finding.broken.partition("\n")[0]
+            socket.report = replace(socket.report, skipped=f"neither version loads here: {why}")
+        else:
+            socket.stopped = finding.stopped
+            socket.report = replace(socket.report, broken=finding.broken)
+            _without_applied(socket, finding.unavailable)
+        self._sentence = (
+            f"{finding.socket}: {len(socket.findings):,} of {len(socket.calls):,} calls"
+        )
+
+
+def _without_applied(socket: _Socket, why: str) -> None:
+    if why and not socket.report.against_records:
+        reason = f"the applied code cannot run here: {why}"
+        socket.report = replace(socket.report, against_records=reason)
+
+
+def _sentence(error: FlowError) -> str:
+    return "; ".join(filter(None, (error.message, error.remedy)))
+
+
+def _only(spec: NetworkSpec, processor: ProcessorSpec) -> NetworkSpec:
+    """Return a network in which one processor runs each call at once; of the others, only the names remain."""
+    sockets = tuple(
+        replace(
+            own, join=Join(), stream=False, limit=None, fair=None, debounce=None, webhook=None,
+            schedule=None,
+        )
+        for own in processor.sockets
+    )  # fmt: skip
+    alone = replace(processor, sockets=sockets, run_as="", host="", labels={})
+    others = (
+        ProcessorSpec(
+            name=item.name,
+            source=_NO_CODE,
+            sockets=tuple(SocketSpec(name=own.name, task=own.task) for own in item.sockets),
+        )
+        for item in spec.processors
+        if item.name != processor.name
+    )
+    return NetworkSpec(name=spec.name, processors=(alone, *others), plugs=spec.plugs)

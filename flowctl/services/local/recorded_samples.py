@@ -1,0 +1,168 @@
+"""Samples of the recorded calls of a socket, written with their large values to where a private run reads them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from flowctl.errors import Misconfigured, NotFound, TooLarge
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.comparisons import MAX_BYTES, MAX_VALUE, CallFinding, Effect, SampledCall
+from flowctl.model.calls.messages import Message, SendOptions
+from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
+from flowctl.model.networks.flow import NetworkSpec
+from flowctl.model.states import CallStatus
+from flowctl.portable.references import full_size, ids_in
+from flowctl.services.calls import schedules
+from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
+from flowctl.services.values import transfers
+from flowctl.services.values.stores import current_store
+from flowctl.text.formatting import duration
+
+_PAGE = 50
+_MOST_STREAMED = 10_000
+"""Values of a stream that are read from its record."""
+_UNRECORDED = (
+    f"the input was too large to be recorded (over {MAX_RECORDED_INPUT >> 10} KiB), "
+    "or is a join of bytes"
+)
+
+
+def choose(
+    control: Control, network: str, socket: str, since: datetime, size: int
+) -> tuple[list[Call], int]:
+    """Return a sample of the calls that a socket ran, also under former names, and their number."""
+    samples = [
+        control.store.call_samples.draw(
+            CallFilter(
+                network=network, processor=name.partition(".")[0], socket=name, since=since,
+                status=(CallStatus.FINISHED, CallStatus.FAILED),
+            ),
+            size,
+        )
+        for name in renamed_queues.with_former(control, network, [socket])
+    ]  # fmt: skip
+    # Each name gets its share of every beginning of the list, as a time limit may cut it.
+    ranked = sorted(
+        ((number + 0.5) / max(1, sample.total), call.id)
+        for sample in samples
+        for number, call in enumerate(sample.calls)
+    )
+    ids = [call_id for _, call_id in ranked[:size]]
+    ended = control.store.traffic.calls.ended_calls(ids)
+    calls: dict[str, Call] = {call.id: call for call in ended}
+    return [calls[name] for name in ids if name in calls], sum(item.total for item in samples)
+
+
+class SampleWriter:
+    """Writes the calls of one socket for the private homes of a comparison."""
+
+    def __init__(
+        self,
+        control: Control,
+        homes: Sequence[Control],
+        applied: NetworkSpec,
+        socket: str,
+        seconds: float,
+    ) -> None:
+        self._control, self._homes = control, homes
+        self._socket, self._seconds = socket, seconds
+        specs = {
+            f"{item.name}.{own.name}": own for item in applied.processors for own in item.sockets
+        }
+        self._is_stream = specs[socket].stream
+        self._has_schedules = any(own.schedule for own in specs.values())
+        self._bytes = 0
+        self._copied: set[str] = set()
+
+    def write(
+        self, calls: Sequence[Call], file: Path, on_page: Callable[[], None]
+    ) -> list[CallFinding]:
+        """Write the calls that can run, and return findings for the others."""
+        records, untried = self._control.store.traffic.calls, []
+        with file.open("wb") as lines:
+            for start in range(0, len(calls), _PAGE):
+                on_page()
+                page = calls[start : start + _PAGE]
+                ids = [call.id for call in page]
+                inputs = records.inputs(ids)
+                results = {call.id: result for call, result in records.outcomes(ids)}
+                for call in page:
+                    found = self._sampled(call, inputs.get(call.id), results.get(call.id))
+                    if isinstance(found, SampledCall):
+                        lines.write(msgspec.json.encode(found) + b"\n")
+                        continue
+                    untried.append(
+                        CallFinding(
+                            socket=self._socket, call=call.id, input="", effect=Effect.UNTRIED,
+                            reason=found,
+                        )
+                    )  # fmt: skip
+        return untried
+
+    def _sampled(self, call: Call, given: Value | None, result: Value | None) -> SampledCall | str:
+        """Return a call as it runs again, or why it cannot."""
+        if call.failure and call.failure.type != "schema" and not call.duration:
+            return "the call ended before its function started"
+        if given is None:
+            return _UNRECORDED
+        if (call.duration or 0.0) > self._seconds:
+            return f"the call took longer than the time limit of {duration(self._seconds)}"
+        try:
+            self._take(call.network, [given], "input")
+        except TooLarge as error:
+            return error.message
+        except (NotFound, Misconfigured):
+            return "the large input is no longer stored, or cannot be read on this machine"
+        return self._with_outcome(call, given, result)
+
+    def _with_outcome(self, call: Call, given: Value, result: Value | None) -> SampledCall:
+        due = schedules.due_of(self._control, call) if self._has_schedules else ""
+        message = Message.first(call.id, given, SendOptions(run_id=call.run_id, due=due))
+        found = SampledCall(
+            message=replace(message, parent=call.parent, attempt=call.attempt),
+            has_failed=call.status is CallStatus.FAILED,
+            duration=call.duration or 0.0,
+        )
+        if result is not None and not found.has_failed:
+            values = self._streamed(call) if self._is_stream else None
+            with suppress(TooLarge, NotFound, Misconfigured):
+                self._take(call.network, [result, *(values or ())], "result")
+                return replace(found, result=Value(result.body, result.content_type), values=values)
+        return found
+
+    def _streamed(self, call: Call) -> tuple[Value, ...] | None:
+        """Return all values of a stream; None if they are not all recorded, or too many."""
+        streams, values = self._control.store.traffic.streams, list[Value]()
+        length = streams.lengths([call.id])[call.id]
+        while len(values) < length <= _MOST_STREAMED and _size(values) <= MAX_VALUE:
+            if not (page := streams.page([call.id], len(values))[0]):
+                break
+            values += page
+        return tuple(values) if len(values) == length else None
+
+    def _take(self, network: str, values: Sequence[Value], noun: str) -> None:
+        """Count the bytes of values, and copy the stored ones that they refer to into the homes."""
+        if (size := _size(values)) > MAX_VALUE:
+            raise TooLarge(f"the {noun} is over {MAX_VALUE >> 20} MiB")
+        if self._bytes + size > MAX_BYTES:
+            raise TooLarge(f"the sample has reached {MAX_BYTES >> 30} GiB")
+        self._bytes += size
+        for value_id in {name for value in values for name in ids_in(value.body)} - self._copied:
+            file = self._homes[0].settings.paths.run / value_id
+            transfers.get(self._control, value_id, file, may_link=False)
+            for home in self._homes:
+                transfers.put(home, current_store(home), network, file)
+            file.unlink(missing_ok=True)
+            self._copied.add(value_id)
+
+
+def _size(values: Iterable[Value]) -> int:
+    return sum(full_size(value.body) for value in values)

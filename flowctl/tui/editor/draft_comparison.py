@@ -1,0 +1,50 @@
+"""Compare a draft with the recorded calls of its network, as `flowctl plan --against 24h` does."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+from threading import Event
+
+from flowctl.errors import FlowError
+from flowctl.recipe.editing.draft import Draft
+from flowctl.render.basics.lines import Line, line
+from flowctl.render.basics.tones import Tone
+from flowctl.render.networks.comparisons import comparison_lines
+from flowctl.services.control import Control
+from flowctl.services.editing import drafts
+from flowctl.services.local import comparisons
+from flowctl.text.formatting import printable
+from flowctl.tui.core.confirmation import sentence
+from flowctl.tui.core.screen_protocols import PartScreen
+from flowctl.tui.widgets.panels import TextSheet
+
+
+def show(screen: PartScreen, draft: Draft) -> None:
+    """Open a sheet with the progress and then the report; closing it ends the comparison."""
+    rows, cancelled = [line(("choosing recorded calls", Tone.DIM))], Event()
+    sheet = TextSheet(f"Draft of {draft.network} against recorded calls", rows)
+    screen.open_panel(sheet)
+
+    def draw(found: Sequence[Line]) -> None:
+        rows[:] = found
+        if sheet.open:
+            sheet.draw()
+        else:
+            cancelled.set()
+
+    def compare(control: Control) -> None:
+        request = comparisons.Request(
+            since=control.clock.now() - timedelta(days=1),
+            environ=screen.cockpit.environ,
+            cancelled=cancelled,
+            on_progress=lambda text: screen.call_later(draw, [line((text, Tone.DIM))]),
+        )
+        planned = drafts.plan(control, draft)
+        (found,) = comparisons.compare(control, [planned.recipe], [planned], request)
+        screen.call_later(draw, comparison_lines(found))
+
+    def on_error(error: FlowError) -> None:
+        screen.call_later(draw, [line((printable(sentence(error)), Tone.BAD))])
+
+    screen.threads.submit(compare, on_error)

@@ -1,0 +1,159 @@
+"""`plan --against` runs changed functions on recorded inputs, and leaves the cluster as it is."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from flowctl import Flow, exit_codes
+from flowctl.config.settings import load
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.local_run import SocketInputs
+from flowctl.services.calls import calls
+from flowctl.services.control import Control, open_control
+from flowctl.services.local import local
+from flowctl.services.networks import recipes
+from tests.command import Command
+
+pytestmark = pytest.mark.process
+
+CODE = """
+import os, time, uuid
+
+def total(order):
+    if order["n"] == 0: raise ValueError("empty")
+    pass
+    return {"amount": order["n"] * 2, "id": uuid.uuid4().hex, "at": int(time.time())}
+
+def lines(n):
+    yield from ({"line": i} for i in range(n))
+
+def double(values):
+    return [2 * value for value in values]
+
+def blob(data):
+    return data[:-1] + "a"
+
+def mail(value):
+    open(os.environ["MAILS"], "a").write("x")
+"""
+SOCKETS = {
+    "total": {"pure": True, "retry": 0},
+    "lines": {"pure": True, "stream": True},
+    "double": {"pure": True, "batch": {"size": 3}},
+    "blob": {"pure": True},
+    "mail": "mail",
+}
+INPUTS: dict[str, list[Any]] = {
+    "total": [*({"n": n} for n in range(8)), {"n": 1, "text": "x" * 70_000}],
+    "lines": [1, 3],
+    "double": [1, 2, 3, 4],
+    "blob": ["x" * 2_000_000],
+}
+
+
+@pytest.fixture
+def control(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Control]:
+    monkeypatch.setenv("FLOWCTL_HOME", str(tmp_path / "home"))
+    settings = load()
+    settings.paths.make()
+    with open_control(settings, name="test") as opened:
+        opened.store.migrate()
+        yield opened
+
+
+@pytest.fixture
+def flowctl(tmp_path: Path) -> Command:
+    return Command(tmp_path / "home")
+
+
+def write(folder: Path, source: dict[str, str]) -> str:
+    price = {"source": source, "sockets": SOCKETS, "env": {"MAILS": str(folder / "mails")}}
+    values = {"network": "shop", "processors": {"p": price}, "plugs": ["p.total -> p.mail"]}
+    (folder / "shop.yaml").write_text(json.dumps(values))
+    return str(folder / "shop.yaml")
+
+
+def record(control: Control, recipe: str) -> None:
+    given = [
+        SocketInputs(
+            socket=f"p.{name}", payloads=tuple(calls.json_payload(json.dumps(v)) for v in values)
+        )
+        for name, values in INPUTS.items()
+    ]
+    local.execute(control, recipes.read(recipe)[0], given)
+
+
+def counts(socket: dict[str, Any]) -> dict[str, int]:
+    keys = ("same", "different", "failing", "fixed", "still_failing", "untried")
+    return {key: socket[key] for key in keys if socket[key]}
+
+
+def test_new_code_runs_beside_the_applied_one(
+    control: Control, flowctl: Command, tmp_path: Path
+) -> None:
+    record(control, write(tmp_path, {"code": CODE}))
+    before = control.store.traffic.calls.count(CallFilter()), (tmp_path / "mails").read_text()
+    code = (
+        CODE.replace('== 0: raise ValueError("empty")', "== 1: os._exit(3)")
+        .replace("pass", 'if order["n"] == 2: return float("nan")')
+        .replace('order["n"] * 2', 'min(12, order["n"] * 2)')
+        .replace('"line": i', '"line": i % 2')
+        .replace('"a"\n', '"b"\n')
+    )
+    done = flowctl("plan", write(tmp_path, {"code": code}), "--against", "24h", "-o", "json")
+    assert done.code == exit_codes.DIFFERENT, done
+    found = {s["socket"]: s for s in done.json["items"][0]["against"]["sockets"]}
+    total = found["p.total"]
+    assert counts(total) == {"same": 4, "different": 1, "failing": 2, "fixed": 1, "untried": 1}
+    example = total["fields"][0]["examples"][0]
+    assert (example["path"], example["before"], example["after"]) == ("amount", "14", "12")
+    assert [group["name"] for group in total["failures"]] == ["killed", "result"]
+    assert "too large to be recorded" in total["reasons"][0]["name"]
+    assert "id" in total["varying"]
+    assert total["duration"]["side_by_side"]
+    assert [group["name"] for group in found["p.lines"]["fields"]] == ["(yielded)[].line"]
+    assert counts(found["p.double"]) == {"same": 4}
+    assert found["p.blob"]["fields"][0]["examples"][0]["after"].endswith('xb"')
+    assert "pure" in found["p.mail"]["skipped"]
+    after = control.store.traffic.calls.count(CallFilter()), (tmp_path / "mails").read_text()
+    assert after == before
+
+
+def test_files_edited_in_place_are_compared_with_records(
+    control: Control, flowctl: Command, tmp_path: Path
+) -> None:
+    module = tmp_path / "prices.py"
+    module.write_text(CODE)
+    record(control, recipe := write(tmp_path, {"path": str(tmp_path), "module": "prices"}))
+    module.write_text(CODE.replace('"line": i', '"line": i % 2'))
+    with Flow("shop") as flow:
+        comparison = flow.plan_against(recipe, "1h")
+    found = {socket.socket: socket for socket in comparison.sockets}
+    assert not comparison.passed
+    assert (found["p.total"].same, found["p.total"].still_failing) == (7, 1)
+    assert (found["p.lines"].same, found["p.lines"].different) == (1, 1)
+    assert found["p.blob"].same == 1
+    assert found["p.total"].against_records == "the applied files are not stored"
+
+    module.write_text("import missing_package\n" + CODE)
+    done = flowctl("plan", recipe, "--against", "24h")
+    assert done.code == exit_codes.DIFFERENT, done
+    assert "the new code cannot be loaded: ModuleNotFoundError" in done.out
+
+
+def test_nothing_to_try_is_no_success(control: Control, flowctl: Command, tmp_path: Path) -> None:
+    recipe = write(tmp_path, {"code": CODE})
+    recipes.apply(control, recipes.plan(control, recipes.read(recipe)[0]))
+    assert flowctl("plan", recipe, "--against", "24h").code == exit_codes.OK
+    write(tmp_path, {"code": CODE + "RATE = 2\n"})
+    done = flowctl("plan", recipe, "--against", "24h", "--exit-code")
+    assert done.code == exit_codes.UNTRIED
+    assert "no call is recorded in this period" in done.out
+    assert flowctl("plan", recipe, "--against", "").code == exit_codes.USAGE
+    done = flowctl("plan", recipe, "--against", "24h", "--socket", "p.mial")
+    assert (done.code, 'did you mean "p.mail"' in done.err) == (exit_codes.NOT_FOUND, True)
