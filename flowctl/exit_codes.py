@@ -17,6 +17,8 @@ CHANGES = 9
 BAD_INPUT = 10
 WITHDRAWN = 11
 UNDECIDED = 12
+DIFFERENT = 13
+UNTRIED = 14
 TIMEOUT = 124
 INTERRUPTED = 130
 CLOSED_PIPE = 141
@@ -35,6 +37,8 @@ MEANINGS = {
     BAD_INPUT: "invalid recipe or other input",
     WITHDRAWN: "--wait: the canary was withdrawn",
     UNDECIDED: "--wait: the canary is undecided",
+    DIFFERENT: "plan --against: results differ, calls fail now, or the code cannot be loaded",
+    UNTRIED: "plan --against: functions change, but too little could be compared",
     TIMEOUT: "timeout",
     INTERRUPTED: "interrupted with Ctrl-C",
     CLOSED_PIPE: "the reader of stdout closed the pipe",

@@ -132,6 +132,7 @@ class TaskOptions(TypedDict, total=False):
     overlap: Literal["allow", "skip", "queue-one"]
     paused: bool
     stream: bool
+    pure: bool
     wait: Literal["all"]
     routes: Mapping[str, str]
     """router: the method of each route; they replace the decorated one."""

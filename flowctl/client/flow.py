@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
-from datetime import datetime
+from collections.abc import Collection, Iterable, Mapping
+from datetime import datetime, timedelta
 from os import PathLike
 from types import MappingProxyType, TracebackType
-from typing import Literal, Self
+from typing import TYPE_CHECKING, Literal, Self
 
-from flowctl.client.durations import Duration, timeout_seconds
+from flowctl.client.durations import Duration, delay_seconds, timeout_seconds
 from flowctl.client.handles import Handle, recorded_call
 from flowctl.client.local import LocalRun, read, read_one, run_local
 from flowctl.client.patterns import Pattern
@@ -34,6 +34,9 @@ from flowctl.services.cluster import processors
 from flowctl.services.networks import applying, rollouts, sockets
 from flowctl.services.networks.recipes import Recipe
 from flowctl.services.records.call_selectors import Tags, selecting
+
+if TYPE_CHECKING:
+    from flowctl.model.calls.comparisons import Comparison
 
 
 class Flow:
@@ -286,6 +289,37 @@ class Flow:
             NotFound: there is none.
         """
         return RolloutHandle(self._session, name)
+
+    def plan_against(
+        self,
+        recipe: str | PathLike[str] | NetworkSpec | App | type,
+        period: str | float | timedelta = "24h",
+        *,
+        sockets: Collection[str] = (),
+        sample: int = 1000,
+        timeout: Duration = 60.0,
+    ) -> Comparison:
+        """Run the changed functions of a recipe on recorded inputs, as `flowctl plan --against` does.
+
+        `sockets` run although they are not `pure`. `sample` and `timeout` apply to each socket. Nothing is
+        applied, sent on or recorded; `passed` of the result is what the exit code of the command reports.
+
+        Raises:
+            RecipeError: the recipe is invalid.
+            NotFound: it lacks one of `sockets`.
+            Denied: the account may not read inputs and results.
+        """
+        from flowctl.services.local import comparisons  # its imports take time
+
+        control, found = self._session.control, read_one(recipe)
+        self._refuse_other(found)
+        request = comparisons.Request(
+            since=control.clock.now() - timedelta(seconds=delay_seconds(period)),
+            sockets=[sockets] if isinstance(sockets, str) else sockets,
+            sample=sample,
+            seconds=timeout_seconds(timeout) or comparisons.Request.seconds,
+        )
+        return comparisons.compare(control, [found], applying.plan(control, [found]), request)[0]
 
     def _on_applied(self, applied: applying.Applied) -> None:
         self._session.forget()

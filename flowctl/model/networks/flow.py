@@ -160,6 +160,10 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
             "tag field",
         ),
     ] = {}
+    pure: Annotated[
+        bool,
+        RecipeKey("The function has no effects, so `flowctl plan --against` may run it."),
+    ] = False
     schemas: dict[str, str] = {}
     """JSON Schemas by argument; the empty name is for the whole input."""
     inline: Inline | None = None

@@ -276,6 +276,7 @@ def _own_limits(spec: SocketSpec) -> tuple[tuple[str, str], ...]:
         "batch": f"{spec.batch.size} within {duration(spec.batch.wait)}" if spec.batch else "",
         "stream": "yes" if spec.stream else "",
         "tags": ", ".join(f"{name} from {path}" for name, path in spec.tags.items()),
+        "pure": "yes" if spec.pure else "",
     }
     return tuple((key, text) for key, text in found.items() if text)
 
