@@ -26,8 +26,8 @@ from flowctl.errors import FlowError, Malformed, NotFound, TooLarge
 from flowctl.model.calls.comparisons import (
     MAX_BYTES,
     CallFinding,
+    ComparedCall,
     Effect,
-    SampledCall,
     SocketNote,
     SocketSample,
 )
@@ -99,7 +99,7 @@ class _Differing(NamedTuple):
     """A call whose outputs differ, until it has run again."""
 
     due: float
-    group: Sequence[SampledCall]
+    group: Sequence[ComparedCall]
     """Its batch, or the call alone."""
     finding: CallFinding
     before: Outputs
@@ -121,7 +121,7 @@ class _SocketRun:
         self._new = start(True, False)
         self._old = start(False, False) if sample.runs_applied else None
         self._differing: deque[_Differing] = deque()
-        self._group: Sequence[SampledCall] = ()
+        self._group: Sequence[ComparedCall] = ()
         self._timeouts = self._stored = self._waiting_bytes = 0
         self._slowest = 0.0
         """Of the calls of the applied code on this machine."""
@@ -144,25 +144,25 @@ class _SocketRun:
 
     def _limit(self, end: float, seconds: float) -> str:
         if self._timeouts >= _MOST_TIMEOUTS:
-            return f"stopped after {_MOST_TIMEOUTS} calls that timed out"
+            return "too many other calls timed out"
         if self._stored > MAX_BYTES:
             return f"stopped after {MAX_BYTES >> 30} GiB of large results"
         return f"the time limit of {duration(seconds)} is over" * (self._clock.monotonic() > end)
 
-    def _groups(self) -> Iterator[list[SampledCall]]:
+    def _groups(self) -> Iterator[list[ComparedCall]]:
         batch = self._new.sockets[self._sample.socket].spec.batch
         with Path(self._sample.file).open("rb") as lines:
             while some := list(islice(lines, batch.size if batch else 1)):
-                yield [decoding.decode(line, SampledCall) for line in some]
+                yield [decoding.decode(line, ComparedCall) for line in some]
 
-    def _call(self, version: SingleCalls, calls: Sequence[SampledCall]) -> list[CallEnd]:
+    def _call(self, version: SingleCalls, calls: Sequence[ComparedCall]) -> list[CallEnd]:
         usual = sum(max(call.duration, self._slowest) for call in calls)
         messages = [call.message for call in calls]
         outcomes = version.call(self._sample.socket, messages, max(_LEAST_LIMIT, _SLOWER * usual))
         self._stored += sum(output_size(outcome) for outcome in outcomes if ids_of(outcome))
         return outcomes
 
-    def _compare(self, calls: Sequence[SampledCall], *, is_new_first: bool) -> None:
+    def _compare(self, calls: Sequence[ComparedCall], *, is_new_first: bool) -> None:
         self._group = calls
         news = self._call(self._new, calls) if is_new_first else []
         olds = self._call(self._old, calls) if self._old else []
@@ -171,7 +171,7 @@ class _SocketRun:
         for number, (call, new) in enumerate(zip(calls, news, strict=True)):
             self._judge(call, olds[number] if olds else None, new)
 
-    def _judge(self, call: SampledCall, old: CallEnd | None, new: CallEnd) -> None:
+    def _judge(self, call: ComparedCall, old: CallEnd | None, new: CallEnd) -> None:
         passed = old if old and not old.failure else None
         finding = CallFinding(
             socket=self._sample.socket,
@@ -199,7 +199,7 @@ class _SocketRun:
                 self._write(_untried(finding, shortened(error.message, _DETAIL)))
 
     def _compare_outputs(
-        self, call: SampledCall, old: CallEnd | None, new: CallEnd, finding: CallFinding
+        self, call: ComparedCall, old: CallEnd | None, new: CallEnd, finding: CallFinding
     ) -> None:
         outputs = after = self._new.outputs(new)
         if old and self._old:
@@ -266,7 +266,7 @@ def _untried(finding: CallFinding, reason: str, detail: str = "") -> CallFinding
     return replace(finding, effect=Effect.UNTRIED, reason=reason, detail=detail)
 
 
-def _is_result_empty(outcome: CallEnd, call: SampledCall) -> bool:
+def _is_result_empty(outcome: CallEnd, call: ComparedCall) -> bool:
     """Return whether a call produces nothing but what its record lacks."""
     if outcome.routes is not None or outcome.scatter:
         return call.values is None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping, Sequence
+from copy import copy
 from typing import Any
 
 import msgspec
@@ -27,6 +28,8 @@ from flowctl.services.control import Control
 from flowctl.services.values.payloads import self_contained
 
 _LEAST_LOAD_LIMIT = 30.0
+_BATCH_LIMITS = 3
+"""Time limits after which the remaining parts of a batch that hangs or crashes fail like it."""
 _HOME = tuple(f"FLOWCTL_{name}" for name in ("CONTEXT", "STATE", "BROKER", "DATA", "CONFIG", "RUN"))
 
 
@@ -47,7 +50,8 @@ class SingleCalls(LocalQueue):
         keys = str(control.settings.secret_keys)
         self.mask = Mask(executor_variables(self.runner.assignment, keys).secrets)
         self._outcomes: dict[str, CallEnd] = {}
-        self._limit_of_calls = 0.0
+        self._limit_of_calls = self._batch_end = 0.0
+        self._failed: CallEnd | None = None
 
     def call(self, socket: str, messages: Sequence[Message], limit: float) -> list[CallEnd]:
         """Return the outcomes of calls, which may take `limit` seconds together.
@@ -55,14 +59,20 @@ class SingleCalls(LocalQueue):
         Raises:
             Refused: the code cannot be loaded again after a crash.
         """
-        self._limit_of_calls = limit
+        self._limit_of_calls, self._failed = limit, None
+        self._batch_end = self._control.clock.monotonic() + _BATCH_LIMITS * limit
         self.add(Outgoing(queue=self.sockets[socket].queue, message=item) for item in messages)
         self.run()
         return [self._outcomes.pop(message.id) for message in messages]
 
     def _run(self, call: ActiveCall) -> CallEnd:
-        self.runner.end = self._control.clock.monotonic() + self._limit_of_calls
-        return super()._run(call)
+        now = self._control.clock.monotonic()
+        if self._failed and now > self._batch_end:
+            return copy(self._failed)
+        self.runner.end = now + self._limit_of_calls
+        if (outcome := super()._run(call)).failure:
+            self._failed = outcome
+        return outcome
 
     def _commit_of(self, call: ActiveCall, outcome: CallEnd) -> Commit:
         self._outcomes[call.message.id] = outcome

@@ -18,7 +18,7 @@ MAX_BYTES = 1 << 30
 """Bytes of all inputs of a socket, and of all its large results: both take room in a temporary folder."""
 
 
-class SampledCall(Struct, frozen=True, kw_only=True):
+class ComparedCall(Struct, frozen=True, kw_only=True):
     """A recorded call that runs again."""
 
     message: Message
@@ -35,7 +35,7 @@ class SocketSample(Struct, frozen=True, kw_only=True):
 
     socket: str
     file: str
-    """Has a `SampledCall` in each line, in random order."""
+    """Has a `ComparedCall` in each line, in random order."""
     runs_applied: bool
     """Whether the applied function may run."""
 
@@ -154,6 +154,8 @@ class SocketComparison(Struct, frozen=True, kw_only=True):
     recorded: int = 0
     """In the period; an estimate if there are very many."""
     sampled: int = 0
+    by_earlier_versions: int = 0
+    """The sampled calls that another version than the applied one ran."""
     same: int = 0
     different: int = 0
     failing: int = 0

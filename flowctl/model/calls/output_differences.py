@@ -31,7 +31,7 @@ _SHOWN = 60
 _LENGTH, _ORDER, _TYPE, _VALUE = "length", "order", "type", "value"
 
 
-class Difference(NamedTuple):
+class FieldDifference(NamedTuple):
     """A field with two values."""
 
     place: FieldPlace
@@ -41,7 +41,7 @@ class Difference(NamedTuple):
     after: Any
 
 
-def differences(before: Outputs, after: Outputs) -> Iterator[Difference]:
+def differences(before: Outputs, after: Outputs) -> Iterator[FieldDifference]:
     """Yield the fields that differ. The order of keys does not count, that of lists does.
 
     >>> [found.place[1:] for found in differences({"": {"a": 1, "b": [True]}}, {"": {"b": [1], "a": 1.0}})]
@@ -53,7 +53,7 @@ def differences(before: Outputs, after: Outputs) -> Iterator[Difference]:
     while pending:
         place, old, new = pending.pop()
         if aspect := _aspect(old, new):
-            yield Difference(place, aspect, old, new)
+            yield FieldDifference(place, aspect, old, new)
         elif isinstance(old, dict | list):
             ours, theirs = dict(children(old)), dict(children(new))
             pending += [
@@ -88,7 +88,7 @@ def _encode(value: Any) -> bytes:
 
 
 def changes(
-    before: Outputs, after: Outputs, noise: Iterator[Difference], hide: Hide
+    before: Outputs, after: Outputs, noise: Iterator[FieldDifference], hide: Hide
 ) -> tuple[FieldChange, ...]:
     """Return one change of each kind; `noise` is what differs between two runs of the same code."""
     varying = {_cause(difference) for difference in noise}
@@ -105,14 +105,14 @@ def changes(
     return (*found[False].values(), *found[True].values())
 
 
-def _cause(difference: Difference) -> tuple[FieldPlace, str]:
+def _cause(difference: FieldDifference) -> tuple[FieldPlace, str]:
     """Return what a difference shares with those of other runs; new keys may have random names."""
     if difference.before is _MISSING:
         return difference.place[:-1], ""
     return difference.place, difference.aspect
 
 
-def _change(difference: Difference, kind: str, varies: bool, hide: Hide) -> FieldChange:
+def _change(difference: FieldDifference, kind: str, varies: bool, hide: Hide) -> FieldChange:
     place, aspect, old, new = difference
     before, after = hide(_text(old)), hide(_text(new))
     if aspect == _LENGTH:

@@ -56,6 +56,11 @@ def _socket_rows(socket: SocketComparison) -> Iterator[tuple[str, Tone]]:
     if socket.against_records:
         why = socket.against_records.splitlines()[0]
         yield f"    compared with the recorded results, because {why}", Tone.DIM
+        if earlier := socket.by_earlier_versions:
+            yield (
+                f"    {earlier:,} of the records are from versions before the applied one",
+                Tone.DIM,
+            )
 
 
 def _counts(sockets: Sequence[SocketComparison]) -> str:

@@ -150,6 +150,9 @@ class _Network:
         is_new = planned.changes.new
         self._applied = NetworkSpec(name=name) if is_new else control.store.flows.spec(name)
         self._old = {processor.name: processor for processor in self._applied.processors}
+        self._versions = {
+            own.name: own.network_version for own in control.store.flows.processors(name)
+        }
         self._served = {worker.processor for worker in control.store.fleet.workers(name)}
         self._overridden = {
             own.name for own in control.store.flows.sockets(name) if own.task and own.task.code
@@ -197,7 +200,9 @@ class _Network:
             why = changed_functions.why_applied_is_gone(old, new, edited)
             if not (why or before.pure or is_named):
                 why = "the applied function is not marked `pure: true`"
-            report = replace(report, against_records=why)
+            applied = self._versions.get(new.name)
+            earlier = sum(call.version not in (0, applied) for call in calls)
+            report = replace(report, against_records=why, by_earlier_versions=earlier)
         report = replace(report, skipped=skipped, recorded=recorded, sampled=len(calls))
         return _Socket(spec, report, calls)
 

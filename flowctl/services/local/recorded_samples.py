@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from flowctl.errors import Misconfigured, NotFound, TooLarge
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
-from flowctl.model.calls.comparisons import MAX_BYTES, MAX_VALUE, CallFinding, Effect, SampledCall
+from flowctl.model.calls.comparisons import MAX_BYTES, MAX_VALUE, CallFinding, ComparedCall, Effect
 from flowctl.model.calls.messages import Message, SendOptions
 from flowctl.model.calls.values import MAX_RECORDED_INPUT, Value
 from flowctl.model.networks.flow import NetworkSpec
@@ -96,7 +96,7 @@ class SampleWriter:
                 results = {call.id: result for call, result in records.outcomes(ids)}
                 for call in page:
                     found = self._sampled(call, inputs.get(call.id), results.get(call.id))
-                    if isinstance(found, SampledCall):
+                    if isinstance(found, ComparedCall):
                         lines.write(msgspec.json.encode(found) + b"\n")
                         continue
                     untried.append(
@@ -107,7 +107,7 @@ class SampleWriter:
                     )  # fmt: skip
         return untried
 
-    def _sampled(self, call: Call, given: Value | None, result: Value | None) -> SampledCall | str:
+    def _sampled(self, call: Call, given: Value | None, result: Value | None) -> ComparedCall | str:
         """Return a call as it runs again, or why it cannot."""
         if call.failure and call.failure.type != "schema" and not call.duration:
             return "the call ended before its function started"
@@ -123,10 +123,10 @@ class SampleWriter:
             return "the large input is no longer stored, or cannot be read on this machine"
         return self._with_outcome(call, given, result)
 
-    def _with_outcome(self, call: Call, given: Value, result: Value | None) -> SampledCall:
+    def _with_outcome(self, call: Call, given: Value, result: Value | None) -> ComparedCall:
         due = schedules.due_of(self._control, call) if self._has_schedules else ""
         message = Message.first(call.id, given, SendOptions(run_id=call.run_id, due=due))
-        found = SampledCall(
+        found = ComparedCall(
             message=replace(message, parent=call.parent, attempt=call.attempt),
             has_failed=call.status is CallStatus.FAILED,
             duration=call.duration or 0.0,
