@@ -112,11 +112,10 @@ def lasting_keys(settings: Settings) -> Path:
 
 def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Daemon:
     clock, inbox = SystemClock(), SimpleQueue[QueueItem]()
-    labels = parse_labels(options.label)
     description = describe_agent(
         name,
         slots=_check_slots(options.slots),
-        labels=labels,
+        labels=parse_labels(options.label),
         port=options.port,
         version=flowctl.__version__,
     )
@@ -124,13 +123,7 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
     worker_processes = WorkerProcesses(
         settings, name, program=WORKER, environ=os.environ, preloaded=PRELOADED
     )
-    machine = Machine(
-        name,
-        jitter=random.random,
-        interval=options.interval,
-        drain_timeout=options.drain_timeout or worker_timeouts.current().drain_timeout,
-        max_launching=2 * usable_cores() + 2,
-    )
+    machine = _machine(name, options)
     log_server = LogServer(
         opener,
         name,
@@ -173,6 +166,16 @@ def _assemble(settings: Settings, name: str, options: argparse.Namespace) -> Dae
 
         serve(daemon, options.host, options.port, clock)
     return daemon
+
+
+def _machine(name: str, options: argparse.Namespace) -> Machine:
+    return Machine(
+        name,
+        jitter=random.random,
+        interval=options.interval,
+        drain_timeout=options.drain_timeout or worker_timeouts.current().drain_timeout,
+        max_launching=2 * usable_cores() + 2,
+    )
 
 
 def parse_labels(texts: Sequence[str]) -> dict[str, str]:
