@@ -153,7 +153,7 @@ BEGIN
         IF OLD.requested_status = 'removed' THEN
             RETURN OLD;
         END IF;
-    ELSIF (NEW.stable IS NULL OR NEW.stable = OLD.stable)
+    ELSIF TG_NARGS = 0 AND (NEW.stable IS NULL OR NEW.stable = OLD.stable)
         AND flowctl_unscaled(NEW.spec::jsonb) IN (
             flowctl_unscaled(OLD.spec::jsonb),
             -- The scheduler withdraws a canary.
@@ -350,6 +350,15 @@ _TRIGGERS = {
         _Trigger("call", "AFTER UPDATE", "flowctl_check_call()"),
         _Trigger("event", "AFTER DELETE", "flowctl_check_deleted_event()"),
         _Trigger("journal", "BEFORE INSERT OR UPDATE", "flowctl_check_entry()"),
+    ),
+    # Schedulers change these columns only when they end a rollout. With an argument, the function admits only developers.
+    "flowctl_check_version": (
+        _Trigger(
+            "processor",
+            "BEFORE UPDATE OF generation, network_version, rollout",
+            "flowctl_check_processor('develop')",
+            "OLD.stable IS NULL",
+        ),
     ),
     "flowctl_locks": (
         _lock_trigger("network", f"UPDATE OF {_RECIPE} OR DELETE"),
