@@ -27,6 +27,7 @@ def join(left, right):
 """
 OUTPUTS = """
     status; ls calls; ls runs; ls events; ls joins; ls queues; ls changes; events; history; logs; errors ls --full
+    errors explain
     why work; show processor work; show socket work.echo; show queue vault.idle.echo; show queue vault.work.fail.dead
     queue peek idle.echo; queue peek work.fail --dead; db json; db dump
 """

@@ -34,7 +34,7 @@ class CallComparison(NamedTuple):
 
 
 def compare(
-    failed: CallSample, successful: CallSample, *, has_inputs: bool = True
+    failed: CallSample, successful: CallSample, error: str = "", *, has_inputs: bool = True
 ) -> CallComparison:
     """Return what failed calls have in common; without `has_inputs`, only by version, host and time."""
     good = _without_replays(successful.calls)
@@ -44,7 +44,7 @@ def compare(
     sides = _side(failed, bad), _side(successful, good)
     fields = InputFields(candidates.decoded_inputs([c.input for c in calls]) if has_inputs else [])
     families = [*fields.families(bad_set), *candidates.circumstances(calls, bad_set)]
-    found = [*CauseSearch(families, bad_set, [call.run_id for call in calls]).causes()]
+    found = [*CauseSearch(families, bad_set, [call.run_id for call in calls]).causes(error)]
     causes = tuple(_cause(item, bad_set, *sides) for item in found)
     typical = [call for n, call in enumerate(bad) if found and found[0].calls >> n & 1]
     notes = [

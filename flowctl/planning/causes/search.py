@@ -8,6 +8,7 @@ others select. The calls of a cause are removed before the next is searched, so 
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from functools import reduce
@@ -60,8 +61,8 @@ class CauseSearch:
             members[run].append(call)
         self._runs = [as_set(calls) for calls in members.values() if len(calls) > 1]
 
-    def causes(self) -> Iterator[FoundCause]:
-        """Yield the causes, the clearest first."""
+    def causes(self, error: str = "") -> Iterator[FoundCause]:
+        """Yield the causes, the clearest first; the message of an `error` decides between equal conditions."""
         for _ in range(MOST_CAUSES):
             failed = self._failed & self._open
             if failed.bit_count() < self._least:
@@ -74,7 +75,7 @@ class CauseSearch:
             ]
             if not (best := self._best(pool)):
                 return
-            best = self._refined(best)
+            best = self._named_by(error, self._refined(best), pool)
             calls = reduce(and_, (part.calls for part in best))
             conditions = (self._rounded(part, self._select(best, part)) for part in best)
             yield FoundCause(tuple(conditions), calls, self._alike(best, pool))
@@ -161,6 +162,16 @@ class CauseSearch:
                 bounds = [part, *(b for b in bounds if b.condition.test == part.condition.test)]
                 scores = [self._surprise(among & b.calls, self._open, self._least) for b in bounds]
                 parts = (*parts[:place], bounds[scores.index(max(scores))], *parts[place + 1 :])
+        return parts
+
+    def _named_by(self, error: str, parts: Combination, pool: Sequence[Candidate]) -> Combination:
+        """Return a condition for the same calls whose value or field is a word of the error; else `parts`."""
+        calls, words = self._select(parts), set(re.findall(r"[\w@-]+", error))
+        for other in pool:
+            about = other.condition
+            word = about.field.rpartition(".")[2] if about.test == "missing" else about.value
+            if isinstance(word, str) and word in words and other.calls & self._open == calls:
+                return (other,)
         return parts
 
     def _rounded(self, part: Candidate, among: int) -> CallCondition:

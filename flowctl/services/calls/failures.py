@@ -54,6 +54,11 @@ def kind_of(call: Call) -> ErrorKind:
     return call.network, call.socket, call.failure.type if call.failure else ""
 
 
+def message_of(call: Call) -> str:
+    """Return the message of the exception of a call."""
+    return call.failure.message if call.failure else ""
+
+
 def _by_kind(control: Control, which: replays.Choice) -> dict[ErrorKind, list[Call]]:
     found: dict[ErrorKind, list[Call]] = {}
     for call in replays.failures(control, replace(which, filter=replace(which.filter, limit=MOST))):
@@ -66,9 +71,10 @@ def _group(
     letters: Mapping[tuple[str, str], int] | None,
 ) -> FailureGroup:  # fmt: skip
     newest = calls[0]
-    message = newest.failure.message if newest.failure else ""
     held = None if letters is None else letters.get((network, socket), 0)
-    return FailureGroup(network, socket, kind, len(calls), held, newest.finished_at, message)
+    return FailureGroup(
+        network, socket, kind, len(calls), held, newest.finished_at, message_of(newest)
+    )
 
 
 def _letters(control: Control, network: str) -> dict[tuple[str, str], int] | None:
@@ -100,18 +106,22 @@ def of_letter(control: Control, name: str) -> Failure | None:
         return None
 
 
+def is_explainable(kind: ErrorKind) -> bool:
+    """Return False for dead letters without records, and for a canvas, which repeats the failure of its step."""
+    _, socket, exception = kind
+    return "." in socket and bool(exception)
+
+
 def explain(control: Control, which: replays.Choice) -> tuple[list[Explanation], str]:
     """Explain each kind of error among the newest selected failures, the most frequent first.
 
     The second value names what was left out, if anything.
     """
     found = _by_kind(control, which)
-    # The failure of a canvas without a socket only repeats that of its step.
-    kinds = sorted((kind for kind in found if "." in kind[1]), key=lambda kind: -len(found[kind]))
+    kinds = sorted(filter(is_explainable, found), key=lambda kind: -len(found[kind]))
     explained = [
-        explain_kind(control, kind, failure.message if failure else "", which.filter)
+        explain_kind(control, kind, message_of(found[kind][0]), which.filter)
         for kind in kinds[:MOST_EXPLAINED]
-        for failure in [found[kind][0].failure]
     ]
     if more := len(kinds[MOST_EXPLAINED:]):
         return explained, f"{more} more of the {len(kinds)} kinds of errors were not explained"
@@ -120,7 +130,7 @@ def explain(control: Control, which: replays.Choice) -> tuple[list[Explanation],
 
 
 def explain_kind(
-    control: Control, kind: ErrorKind, error: str = "", within: CallFilter | None = None
+    control: Control, kind: ErrorKind, error: str, within: CallFilter | None = None
 ) -> Explanation:
     """Compare the failed calls of a kind with the successful calls of their socket; both match `within`."""
     network, socket, exception = kind
@@ -135,9 +145,11 @@ def explain_kind(
         for status, size in _SAMPLES.items()
     ]
     try:
-        found = compare(*(replace(one, calls=[*_with_inputs(control, one)]) for one in samples))
+        found = compare(
+            *(replace(one, calls=[*_with_inputs(control, one)]) for one in samples), error=error
+        )
     except StateDenied:
-        found = compare(*samples, has_inputs=False)
+        found = compare(*samples, error=error, has_inputs=False)
     with suppress(NotFound):
         if control.store.flows.processor(processor, network).spec.track is not Track.ALL:
             note = f"successful calls are recorded only with `track: all`, which {processor} lacks"

@@ -19,6 +19,14 @@ _GROWTH = 1.25
 """Factor by which the number of failures changes before they are explained again within `_LIFETIME`."""
 
 
+class ShownError(NamedTuple):
+    """An error on the screen, with its number of calls and its latest message."""
+
+    kind: ErrorKind
+    calls: int
+    message: str
+
+
 class _Explained(NamedTuple):
     reading: FeedReading
     calls: int
@@ -31,7 +39,7 @@ class Explanations:
     def __init__(self, view: View, show: Callable[[], None]) -> None:
         self._view, self._show = view, show
         self._known: dict[ErrorKind, _Explained] = {}
-        self._pending: list[tuple[ErrorKind, int]] = []
+        self._pending: list[ShownError] = []
         self._is_running = False
 
     def reading(self, kind: ErrorKind) -> FeedReading:
@@ -43,35 +51,36 @@ class Explanations:
         found: Explanation | None = self.reading(kind).value
         return found
 
-    def request(self, errors: Iterable[tuple[ErrorKind, int]]) -> None:
-        """Explain these errors, given with their numbers of calls, in this order unless they are up to date."""
-        self._pending = [error for error in errors if "." in error[0][1] and error[0][2]]
+    def request(self, errors: Iterable[ShownError]) -> None:
+        """Explain these errors in this order, unless they are up to date."""
+        self._pending = [error for error in errors if failures.is_explainable(error.kind)]
         self._start_next()
 
     def _start_next(self) -> None:
         screen = self._view.main_screen
-        due = next((error for error in self._pending if self._is_due(*error, screen.now())), None)
+        due = next((error for error in self._pending if self._is_due(error, screen.now())), None)
         if self._is_running or due is None:
             return
         self._is_running = True
 
         def deliver(reading: FeedReading) -> None:
-            self._view.call_later(self._take, *due, reading)
+            self._view.call_later(self._take, due, reading)
 
         def job(control: Control) -> None:
-            deliver(read_once(control, partial(failures.explain_kind, kind=due[0]), FeedReading()))
+            read = partial(failures.explain_kind, kind=due.kind, error=due.message)
+            deliver(read_once(control, read, FeedReading()))
 
         screen.threads.submit(job, lambda error: deliver(FeedReading(error=error)))
 
-    def _is_due(self, kind: ErrorKind, calls: int, now: datetime) -> bool:
-        if (known := self._known.get(kind)) is None:
+    def _is_due(self, error: ShownError, now: datetime) -> bool:
+        if (known := self._known.get(error.kind)) is None:
             return True
         lifetime = _LIFETIME / 12 if known.reading.error else _LIFETIME
-        has_changed = max(calls, known.calls) > _GROWTH * min(calls, known.calls)
+        has_changed = max(error.calls, known.calls) > _GROWTH * min(error.calls, known.calls)
         return has_changed or now - known.at > lifetime
 
-    def _take(self, kind: ErrorKind, calls: int, reading: FeedReading) -> None:
-        self._known[kind] = _Explained(reading, calls, self._view.main_screen.now())
+    def _take(self, error: ShownError, reading: FeedReading) -> None:
+        self._known[error.kind] = _Explained(reading, error.calls, self._view.main_screen.now())
         self._is_running = False
         self._show()
         self._start_next()

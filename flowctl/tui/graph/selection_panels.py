@@ -30,7 +30,7 @@ from flowctl.services.monitoring import metrics
 from flowctl.services.monitoring.folded_graphs import fold_copies
 from flowctl.text.formatting import duration, printable
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.explanations import Explanations
+from flowctl.tui.core.explanations import Explanations, ShownError
 from flowctl.tui.core.targets import Target
 from flowctl.tui.core.tile_reads import TileFeed
 from flowctl.tui.graph import drafted_graph, trial_notes
@@ -107,7 +107,8 @@ class SelectionPanels:
             feed.poll(self._view, stamps.get(feed, numbers), ticks=ticks)
         shown = self.feeds["errors"].value if "errors" in visible else None
         self._explanations.request(
-            (failures.kind_of(latest.call), latest.calls) for latest in shown or ()
+            ShownError(failures.kind_of(one.call), one.calls, failures.message_of(one.call))
+            for one in shown or ()
         )
 
     def _read_calls(self) -> Read:

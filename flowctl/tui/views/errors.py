@@ -19,7 +19,7 @@ from flowctl.services.queues.cancelled_runs import describe_left_out
 from flowctl.text.formatting import plural, printable
 from flowctl.tui.core.actions import Action, Effect, change
 from flowctl.tui.core.background_reads import Read
-from flowctl.tui.core.explanations import Explanations
+from flowctl.tui.core.explanations import Explanations, ShownError
 from flowctl.tui.core.listview import ListView
 from flowctl.tui.core.targets import Target, line
 from flowctl.tui.core.view_history import ViewPlace
@@ -130,7 +130,9 @@ class Failures(ListView):
         """Explain the selected error first, then the newest ones; called whenever something may have changed."""
         if self._panel.is_attached:
             rows = [*filter(None, [self.grid.row]), *self.grid.rows[: failures.MOST_EXPLAINED]]
-            self._explanations.request((_kind(row), row.document["calls"]) for row in rows)
+            self._explanations.request(
+                ShownError(_kind(row), row.document["calls"], row.document["error"]) for row in rows
+            )
             lines = self._explanation(self.size.width - 4)[: self.size.height // 2 - 1]
             self._panel.styles.height = len(lines)
             self._panel.paint(lines)

@@ -26,8 +26,9 @@ from tests.stores import NOON, finished_commit
 RECIPE = """
 network: shop
 processors:
-  price: {source: {path: ., module: prices}, sockets: {total: {retry: 2}, mail: {}}}
-plugs: [price.total -> price.mail]
+  price: {source: {path: ., module: prices}, sockets: {total: {retry: 2}}}
+  post: {source: {path: ., module: prices}, sockets: {mail: {}}}
+plugs: [price.total -> post.mail]
 """
 CODE = """
 def total(order, factor):

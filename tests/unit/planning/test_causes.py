@@ -154,3 +154,13 @@ def test_what_was_not_seen_is_named() -> None:
     )
     assert compared(bad, []).summary == "no successful call to compare with"
     assert compared([], []).causes == ()
+
+
+@pytest.mark.parametrize(("error", "field"), [("'CH'", "country"), ("no rate: CHF", "currency")])
+def test_the_error_decides_between_equal_conditions(error: str, field: str) -> None:
+    places = [("CH", "CHF"), ("DE", "EUR"), ("FR", "EUR")]
+    calls = [
+        sampled(n, {"id": n, "country": a, "currency": b}) for n, (a, b) in enumerate(places * 20)
+    ]
+    found = compare(CallSample(calls[::3], 20), CallSample(calls[1::3] + calls[2::3], 40), error)
+    assert subjects(found) == [{field}]
