@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Collection
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from urllib.parse import SplitResult, unquote
@@ -45,7 +46,7 @@ class ChannelOptions:
     """The name of the cluster in subjects."""
 
 
-class Channel:
+class Channel(ABC):
     """Where messages about alerts are sent."""
 
     def __init__(self, control: Control, url: SplitResult) -> None:
@@ -61,9 +62,9 @@ class Channel:
         is_chosen = not networks or alert.network in ("", *networks)
         return is_chosen and self.options.severity in ("warning", alert.severity)
 
+    @abstractmethod
     def send(self, message: AlertMessage, key: str) -> str:
         """Send a message, whose repetitions have the same key; return who did not get it, and why."""
-        raise NotImplementedError
 
     def confirm(self, message: AlertMessage, key: str) -> str:
         """Send a message, and check as far as possible that it has arrived."""
@@ -169,7 +170,7 @@ class SocketChannel(Channel):
         return calls.send(self._control, target, [Payload(body=body)], SendOptions(key=key))
 
 
-CHANNELS = {
+CHANNELS: dict[str, Callable[[Control, SplitResult], Channel]] = {
     "slack": ChatChannel,
     "smtp": MailChannel,
     "smtps": MailChannel,
