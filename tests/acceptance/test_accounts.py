@@ -449,6 +449,7 @@ def test_hidden_payloads_are_in_no_output_and_no_table(cluster: Cluster, tmp_pat
         for command in ("ls calls", "errors ls --full", f"show call {ids[2]}", "report"):
             assert "refused" in found[command], command
         assert "refused" in found["event.note"]
+        assert "inputs were not compared" in found["errors explain"]
         hidden.ok("-n", "vault", "queue", "purge", "idle.echo", "-y")
         hidden.ok("undo")
         hidden.ok("cancel", "--run", ids[3])

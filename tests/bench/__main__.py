@@ -29,7 +29,7 @@ TITLES = {
     "waiting": "Calls that wait", "celery": "A Celery application",
     "editing": "Graph editor", "cockpit": "Cockpit over SSH",
     "trip": "Steps of a round trip", "payloads": "Sizes of values",
-    "typed": "Typed calls", "planner": "Planning", "containers": "Containers",
+    "typed": "Typed calls", "causes": "Causes of failures", "planner": "Planning", "containers": "Containers",
     "batches": "Batches", "partitions": "Limits by a field", "waits": "Waiting runs", "streams": "Streams",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
     "workers": "Many workers",

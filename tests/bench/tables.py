@@ -96,6 +96,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "waiting": waiting(figures),
         "trip": by_pair(figures, "trip", "median of 400 round trips"),
         "payloads": payloads(figures),
+        "causes": causes(figures),
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
         "celery": celery(figures),
         "partitions": partitions(figures),
@@ -365,6 +366,15 @@ def _growth_table(figures: Figures, what: str) -> str:
     ]
     titles = [f"{name}, {size:,} {what}" for name in databases for size in found[name]]
     return _table(rows, ["duration", *titles])
+
+
+def causes(figures: Figures) -> str:
+    """The hits, the false alarms and the time of `errors explain`."""
+    rows = [
+        [what.replace("/", ": ", 1), _cell(figures, f"causes/{what}")]
+        for what in figures.below("causes/")
+    ]
+    return _table(rows, ["`flowctl errors explain`", "value"])
 
 
 def by_pair(figures: Figures, part: str, title: str, label: Callable[[str], str] = str) -> str:

@@ -32,7 +32,7 @@ _FAILURES = (
 def failures(
     groups: Iterable[FailureGroup],
     now: datetime,
-    explained: Callable[[FailureGroup], Explanation | None],
+    explained: Callable[[FailureGroup], Explanation | None] = lambda _group: None,
 ) -> Table:
     """Return the table of failures, with the first cause of those that are explained."""
 

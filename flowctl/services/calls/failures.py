@@ -136,15 +136,11 @@ def explain(control: Control, which: replays.Choice) -> tuple[list[Explanation],
     return explained, f"only errors among the newest {MOST:,} failures were explained" * is_cut
 
 
-def explain_kind(
-    control: Control, kind: ErrorKind, error: str, within: CallFilter | None = None
-) -> Explanation:
+def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilter) -> Explanation:
     """Compare the failed calls of a kind with the successful calls of their socket; both match `within`."""
     network, socket, exception = kind
     processor = socket.partition(".")[0]
-    which = replace(
-        within or CallFilter(), network=network, processor=processor, socket=socket, ran_by=()
-    )
+    which = replace(within, network=network, processor=processor, socket=socket, ran_by=())
     samples = [
         control.store.call_samples.draw(
             replace(which, status=(status,)), size, exception if status is CallStatus.FAILED else ""

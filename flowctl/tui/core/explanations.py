@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
-from functools import partial
 from typing import NamedTuple
 
+from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.causes import Explanation
 from flowctl.services.calls import failures
 from flowctl.services.calls.failures import ErrorKind
 from flowctl.services.control import Control
 from flowctl.tui.core.background_reads import FeedReading, read_once
+from flowctl.tui.core.selector_terms import Selectors
 from flowctl.tui.core.view import View
 
 _LIFETIME = timedelta(minutes=2)
@@ -40,7 +41,13 @@ class Explanations:
         self._view, self._show = view, show
         self._known: dict[ErrorKind, _Explained] = {}
         self._pending: list[ShownError] = []
+        self._selectors = Selectors()
         self._is_running = False
+
+    def select(self, selectors: Selectors) -> None:
+        """Compare only the calls with these tags and this version."""
+        if selectors != self._selectors:
+            self._selectors, self._known = selectors, {}
 
     def reading(self, kind: ErrorKind) -> FeedReading:
         """Return the explanation or the error that prevented it; neither while it is computed."""
@@ -61,13 +68,16 @@ class Explanations:
         due = next((error for error in self._pending if self._is_due(error, screen.now())), None)
         if self._is_running or due is None:
             return
-        self._is_running = True
+        self._is_running, selectors = True, self._selectors
+
+        def read(control: Control) -> Explanation:
+            within = selectors.applied(control, CallFilter())
+            return failures.explain_kind(control, due.kind, due.message, within)
 
         def deliver(reading: FeedReading) -> None:
-            self._view.call_later(self._take, due, reading)
+            self._view.call_later(self._take, due, selectors, reading)
 
         def job(control: Control) -> None:
-            read = partial(failures.explain_kind, kind=due.kind, error=due.message)
             deliver(read_once(control, read, FeedReading()))
 
         screen.threads.submit(job, lambda error: deliver(FeedReading(error=error)))
@@ -79,8 +89,9 @@ class Explanations:
         has_changed = max(error.calls, known.calls) > _GROWTH * min(error.calls, known.calls)
         return has_changed or now - known.at > lifetime
 
-    def _take(self, error: ShownError, reading: FeedReading) -> None:
-        self._known[error.kind] = _Explained(reading, error.calls, self._view.main_screen.now())
+    def _take(self, error: ShownError, selectors: Selectors, reading: FeedReading) -> None:
+        if selectors == self._selectors:
+            self._known[error.kind] = _Explained(reading, error.calls, self._view.main_screen.now())
         self._is_running = False
         self._show()
         self._start_next()

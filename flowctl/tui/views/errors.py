@@ -152,6 +152,7 @@ class Failures(ListView):
         """Explain the selected error first, then the newest ones; called whenever something may have changed."""
         if self._panel.is_attached:
             rows = [*filter(None, [self.grid.row]), *self.grid.rows[: failures.MOST_EXPLAINED]]
+            self._explanations.select(self.selectors())
             self._explanations.request(
                 ShownError(_kind(row), row.document["calls"], row.document["error"]) for row in rows
             )
