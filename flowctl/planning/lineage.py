@@ -69,24 +69,16 @@ class Lineage:
         is_step = not call.socket.endswith(f".{COMPLETE}")
         return parent if is_step and _address(parent) in self._canvases else None
 
-    def partial_joins(
-        self, origins: Mapping[str, str], by_field: Container[str]
-    ) -> Iterator[tuple[Call, str]]:
-        """Yield a call and its source for each join that needs more values than follow from that source.
-
-        `by_field` are the sockets that join by a field, and so take values of other runs.
-        """
-        senders = {source: source for source in origins.values()} | dict(origins)
+    def arrivals(
+        self, sources: Iterable[Call], origins: Mapping[str, str]
+    ) -> Iterator[tuple[Call, dict[str, list[Call]]]]:
+        """Yield one call of each run and socket, and all of them by the source of their sender, or ""."""
+        senders = {source.id: source.id for source in sources} | dict(origins)
         for calls in self._at_socket.values():
-            by_source = {senders.get(call.parent, ""): call for call in calls}
-            lacks_values = len(by_source) > 1 or not any(call.started_at for call in calls)
-            if _address(calls[0]) in by_field or (lacks_values and any(map(_is_value, calls))):
-                yield from ((call, source) for source, call in by_source.items() if source)
-
-
-def _is_value(call: Call) -> bool:
-    is_waiting = call.status is CallStatus.WAITING and bool(call.argument)
-    return is_waiting or call.status is CallStatus.JOINED
+            by_source: dict[str, list[Call]] = defaultdict(list)
+            for call in calls:
+                by_source[senders.get(call.parent, "")].append(call)
+            yield calls[0], by_source
 
 
 def _address(call: Call) -> str:

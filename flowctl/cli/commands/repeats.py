@@ -365,7 +365,8 @@ def _replay_selected(
         if plan.calls:
             session.confirm(f"Repeat {plural(len(plan.calls), 'call')}?", yes=yes)
         found = replay_plans.carry_out(control, plan, partial(print_message, flags))
-        _show_repeats(session, control, found, "replayed")
+        if found or is_for_programs(flags):
+            _show_repeats(session, control, found, "replayed")
 
 
 def _bare(names: list[str]) -> tuple[str, ...]:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from enum import StrEnum
+from typing import NamedTuple
 
 from flowctl.model.calls.calls import Call
 from flowctl.model.ids import CallId, descendant_id
+from flowctl.model.networks.flow import Plug, Socket
 
 
 class Skip(StrEnum):
@@ -18,8 +20,18 @@ class Skip(StrEnum):
     UNFINISHED = "unfinished"
     CANCELLED = "cancelled"
     CANVAS = "canvas"
+    JOIN = "join"
     REMOVED = "removed"
     NO_INPUT = "no_input"
+
+
+class JoinValue(NamedTuple):
+    """A value that is sent again beside a replayed call, so that a join of its run completes."""
+
+    recorded_in: CallId
+    """The call whose input contains it, as the argument of the plug."""
+    socket: Socket
+    plug: Plug
 
 
 @dataclass
@@ -42,7 +54,9 @@ class ReplayPlan:
     skipped: dict[Skip, list[CallId]] = field(default_factory=lambda: defaultdict(list))
     reached: dict[str, Reached] = field(default_factory=lambda: defaultdict(Reached))
     joins: Counter[str] = field(default_factory=Counter)
-    """Runs by the socket that joined a result with values that a replay does not send again."""
+    """Calls by the socket that combined their results with values that cannot be sent again."""
+    join_values: dict[str, list[JoinValue]] = field(default_factory=lambda: defaultdict(list))
+    """By the call that they accompany."""
     warnings: list[str] = field(default_factory=list)
 
 

@@ -15,6 +15,7 @@ _REASONS = {
     Skip.UNFINISHED: "not ended yet",
     Skip.CANCELLED: "cancelled, or failed in a cancelled run",
     Skip.CANVAS: "part of a canvas, whose later steps would not run; send the canvas again",
+    Skip.JOIN: "a join would pair the result with a value of another run; give the join `by: run`, or replay the first call of the run",
     Skip.REMOVED: "the socket was removed",
     Skip.NO_INPUT: "the input is not recorded (over 64 KiB, or a join of bytes); `flowctl replay ID --input`",
 }
@@ -43,21 +44,24 @@ def _lines(plan: ReplayPlan) -> Iterator[str]:
         ids = plan.skipped[skip]
         named = "" if skip is Skip.FOLLOWS else f" ({first_of([id_[:12] for id_ in ids])})"
         yield f"  {plural(len(ids), 'call')}{named}: {_REASONS[skip]}"
+    if plan.join_values:
+        joins = {value.socket.name for values in plan.join_values.values() for value in values}
+        yield f"the other values of the joins at {first_of(sorted(joins))} are sent again, as recorded"
     yield from (f"warning: {warning}" for warning in _warnings(plan))
     failures = sum(call.status is CallStatus.FAILED for call in plan.calls)
     ways = (
-        (len(plan.calls) - failures, "call", "as new runs"),
-        (failures, "failed call", "in the same runs"),
+        (len(plan.calls) - failures, "call", "(each as a new run)"),
+        (failures, "failed call", "(each in its run)"),
     )
-    parts = " and ".join(f"{plural(count, noun)} {way}" for count, noun, way in ways if count)
+    parts = ", ".join(f"{plural(count, noun)} {way}" for count, noun, way in ways if count)
     yield f"to repeat: {parts}; what follows from them runs too" if parts else "nothing to repeat"
 
 
 def _warnings(plan: ReplayPlan) -> list[str]:
     return plan.warnings + [
-        f"{socket} joined results with other values in {plural(runs, 'run')}, and these are not sent again: "
+        f"{socket} combined the results of {plural(calls, 'call')} with values that cannot be sent again: "
         "a join waits for them (flowctl ls joins), and a gather gets each new result alone"
-        for socket, runs in plan.joins.items()
+        for socket, calls in plan.joins.items()
     ]
 
 
@@ -70,5 +74,6 @@ def plan_document(plan: ReplayPlan) -> Document:
         "reached": [{"socket": name, **builtin(found)} for name, found in plan.reached.items()],
         "calls": [{name: str(getattr(call, name)) for name in fields} for call in plan.calls],
         "skipped": {str(skip): ids for skip, ids in plan.skipped.items()},
+        "joins": dict(plan.joins),
         "warnings": _warnings(plan),
     }

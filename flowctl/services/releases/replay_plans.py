@@ -2,28 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, islice
 
+from msgspec import Raw
 from msgspec.structs import replace
 
+from flowctl import decoding
 from flowctl.errors import Denied, InvalidInput, Refused
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import START
+from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.joining import JOINED_BY
-from flowctl.model.calls.replay_plans import ReplayPlan, Skip, repeat_id
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.replay_plans import JoinValue, ReplayPlan, Skip, repeat_id
+from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
-from flowctl.model.ids import CallId
+from flowctl.model.ids import CallId, child_call_id
 from flowctl.model.networks.flow import Socket, Track
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.lineage import Lineage
+from flowctl.planning.replay_joins import Lack, join_sockets
 from flowctl.services.calls import publishing, replays
 from flowctl.services.calls.replays import Repeat
 from flowctl.services.control import Control
+from flowctl.services.networks import renamed_queues
 from flowctl.services.object_names import scope
+from flowctl.services.queues import queues
 from flowctl.services.records import call_changes, call_pages, call_selectors
 from flowctl.text.formatting import first_of, plural
 
@@ -68,8 +76,9 @@ class _Planner:
         self._calls, self._ids = control.store.traffic.calls, {call.id for call in selected}
         processors = control.store.flows.processors()
         self._canvases = {f"{p.network}/{p.name}.{START}" for p in processors if p.spec.canvas}
-        sockets = control.store.flows.sockets()
-        self._by_field = {f"{s.network}/{s.name}" for s in sockets if s.spec.join.field}
+        self._join_sockets = join_sockets(
+            control.store.flows.sockets(), control.store.flows.plugs()
+        )
         named = [p for p in processors if (p.network, p.name) in call_filter.ran_by]
         self._serving = [p.name for p in named if p.network_version == call_filter.version]
         self._untracked = [p.name for p in named if p.spec.track is not Track.ALL]
@@ -77,8 +86,8 @@ class _Planner:
         self._skips: dict[str, Skip] = {}
         self._followers: set[str] = set()
         self._reached_runs: set[tuple[str, str]] = set()
-        self._joins: set[tuple[str, str, str]] = set()
-        """Socket, run and selected call."""
+        self._joins: dict[tuple[str, str], Lack | list[JoinValue]] = {}
+        """By selected call and socket."""
 
     def plan(self) -> ReplayPlan:
         made, runs = self._plan, list(dict.fromkeys(call.run_id for call in self._selected))
@@ -92,9 +101,7 @@ class _Planner:
                 made.skipped[self._skips[call.id]].append(call.id)
             else:
                 made.calls.append(call)
-        new_runs = {call.id for call in made.calls if call.status is not CallStatus.FAILED}
-        joins = {(socket, run) for socket, run, source in self._joins if source in new_runs}
-        made.joins.update(sorted(socket for socket, _ in joins))
+        self._add_joins()
         if self._serving and made.calls:
             made.warnings.append(
                 f"version @{self._filter.version} is still the present one of {first_of(self._serving)}, and would run the calls again"
@@ -122,10 +129,8 @@ class _Planner:
         for call in (call for call in lineage.calls.values() if call.id in origins):
             if call.id not in self._followers and "." in call.socket:
                 self._count(call)
-        self._joins.update(
-            (f"{call.network}/{call.socket}", call.run_id, source)
-            for call, source in lineage.partial_joins(origins, self._by_field)
-        )
+        if self._join_sockets:
+            self._follow_into_joins(list(lineage.arrivals(selected, origins)))
         repeated = self._repeated(lineage)
         redone = lineage.origins(repeated).keys() | {call.id for call in repeated}
         for call in selected:
@@ -137,6 +142,26 @@ class _Planner:
                 lineage.pattern_of(call) and call.status is CallStatus.FINISHED
             ):
                 self._skips.setdefault(call.id, Skip.CANVAS)
+
+    def _follow_into_joins(self, arrivals: Sequence[tuple[Call, Mapping[str, list[Call]]]]) -> None:
+        present = renamed_queues.present_sockets(self._control, [call for call, _ in arrivals])
+        for call, by_source in arrivals:
+            if join := self._join_sockets.get(place := present[call.id]):
+                for source, effect in join.effects(by_source):
+                    self._joins[source, "/".join(place)] = effect
+
+    def _add_joins(self) -> None:
+        """Add the values that complete the joins of new runs, and count the joins that stay incomplete."""
+        made = self._plan
+        new_runs = {call.id for call in made.calls if call.status is not CallStatus.FAILED}
+        joins = {key: effect for key, effect in self._joins.items() if key[0] in new_runs}
+        values = [effect[0] for effect in joins.values() if isinstance(effect, list)]
+        lost = self._calls.without_input([value.recorded_in for value in values])
+        for (source, socket), effect in joins.items():
+            if isinstance(effect, list) and effect[0].recorded_in not in lost:
+                made.join_values[source] += effect
+            else:
+                made.joins[socket] += 1
 
     def _count(self, call: Call) -> None:
         self._followers.add(call.id)
@@ -174,6 +199,8 @@ class _Planner:
         failed = [call for call in left if call.status is CallStatus.FAILED]
         yield Skip.CANCELLED, replays.by_cancelled_run(control, failed)[1]
         yield Skip.REMOVED, replays.by_removed_socket(control, left)[1]
+        unpaired = {key[0] for key, effect in self._joins.items() if effect is Lack.OUT_OF_STEP}
+        yield Skip.JOIN, [c for c in left if c.id in unpaired and c.status is not CallStatus.FAILED]
         missing = self._calls.without_input([call.id for call in left])
         lost = [call for call in failed if call.id in missing and call.id not in self._skips]
         for (network, socket), some in replays.by_socket(control, lost).items():
@@ -195,7 +222,8 @@ def carry_out(
     by_socket = replays.by_socket(control, planned.calls)
     if not by_socket:
         return []
-    control.may_write(Right.SEND, *{network for network, _ in by_socket})
+    joins = {value.socket.network for values in planned.join_values.values() for value in values}
+    control.may_write(Right.SEND, *{network for network, _ in by_socket} | joins)
     call_changes.check_locks(control, planned.calls)
     failed = [call for call in planned.calls if call.status is CallStatus.FAILED]
     found = replays.retry(control, failed, once=True) if failed else []
@@ -207,7 +235,7 @@ def carry_out(
             others = [call for call in calls if call.status is not CallStatus.FAILED]
             for begin in range(0, len(others), _BATCH):
                 before = len(found)
-                found += _send(control, socket, others[begin : begin + _BATCH])
+                found += _send(control, planned, socket, others[begin : begin + _BATCH])
                 if before // 5000 != len(found) // 5000:
                     on_progress(f"{len(found):,} of {len(planned.calls):,} calls sent")
     finally:
@@ -217,7 +245,9 @@ def carry_out(
     return found
 
 
-def _send(control: Control, socket: Socket, calls: Sequence[Call]) -> list[Repeat]:
+def _send(
+    control: Control, planned: ReplayPlan, socket: Socket, calls: Sequence[Call]
+) -> list[Repeat]:
     """Send calls as new runs, without those whose records have expired since the plan."""
     inputs = control.store.traffic.calls.inputs([call.id for call in calls])
     around, messages = replays.scatters(control, socket), {}
@@ -225,9 +255,36 @@ def _send(control: Control, socket: Socket, calls: Sequence[Call]) -> list[Repea
         if value := inputs.get(call.id):
             message = replays.new_message(control, call, value, once=True)
             messages[call.id] = replays.in_single_scatters(message, around)
+    _send_join_values(control, planned, messages.values())
     publishing.publish(control, socket, list(messages.values()))
     sent = [(call, CallId(messages[call.id].id)) for call in calls if call.id in messages]
     for call, new in sent:
         control.store.tags.copy(call.run_id, new, socket.network, socket.name)
     replays.note(control, "replayed", [(call, f"as {new}") for call, new in sent])
     return [Repeat(old=call, id=new, run_id=messages[call.id].run_id) for call, new in sent]
+
+
+def _send_join_values(control: Control, planned: ReplayPlan, firsts: Iterable[Message]) -> None:
+    """Send the other arguments of joins into the runs that these messages will begin."""
+    values = [(m, value) for m in firsts for value in planned.join_values.get(m.replays, ())]
+    if not values:
+        return
+    inputs = control.store.traffic.calls.inputs([value.recorded_in for _, value in values])
+    sockets = {value.plug.queue: value.socket for _, value in values}
+    around = {queue: replays.scatters(control, socket) for queue, socket in sockets.items()}
+    outgoing = []
+    for first, (recorded_in, _, plug) in values:
+        given = inputs.get(recorded_in)
+        is_named = given is not None and given.content_type == ARGUMENTS
+        arguments = decoding.decode(given.body, dict[str, Raw]) if given and is_named else {}
+        if body := arguments.get(plug.spec.argument):
+            message = first.child(
+                child_call_id(first.id, f"{plug.queue} again", 0), Value(bytes(body)),
+                plug=plug.name, argument=plug.spec.argument, sent_at=first.sent_at,
+            )  # fmt: skip
+            # No call has sent it, so none counts it among its outputs.
+            message = replace(message, parent="", keyed=True)
+            message = replays.in_single_scatters(message, around[plug.queue])
+            outgoing.append(Outgoing(queue=plug.queue, message=message))
+    queues.ensure(control, sorted(sockets))
+    control.broker.publish(outgoing)

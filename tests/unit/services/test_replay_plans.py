@@ -11,10 +11,11 @@ from msgspec.structs import replace
 from flowctl.errors import InvalidInput, NotFound
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.inputs import StoredInput, keep
+from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.calls.replay_plans import Reached, ReplayPlan, Skip, repeat_id
 from flowctl.model.calls.values import Value
+from flowctl.model.networks.flow import Join, PlugSpec
 from flowctl.model.states import CallStatus
 from flowctl.render.calls.replay_plans import plan_text
 from flowctl.services.calls import replays
@@ -114,21 +115,53 @@ def test_a_failed_call_returns_from_its_dead_letter(control: Control) -> None:
     assert plan(control).skipped == {Skip.UNFINISHED: ["a"]}
 
 
-def test_joins_and_canvases_pass_results_on(control: Control) -> None:
-    joined = {"socket": "store.save", "plug": "p", "version": 0}
-    record(control, "root", socket="parse.tick", version=1)
-    record(control, "a", "root", parent="root")
-    record(control, "v1", "root", parent="a", status=CallStatus.JOINED, started_at=None, **joined)
-    record(control, "v2", "root", parent="root", **joined)
-    record(control, "mail", "root", parent="v2", socket="out.send")
+def joined_run(control: Control, join: Join, other_version: int = 1) -> None:
+    """Record a run in which `a`, of version 7, and `b` fill the arguments of `store.save`."""
+    parse, store = shop().processors
+    store = replace(store, sockets=(replace(store.sockets[0], join=join),))
+    plugs = tuple(
+        PlugSpec(source=f"parse.{socket}", target="store.save", argument=name)
+        for socket, name in (("rows", "a"), ("tick", "b"))
+    )
+    apply(control.store, shop(processors=(parse, store), plugs=plugs))
+    record(control, "a", "run")
+    record(control, "b", "run", socket="parse.tick", version=other_version)
+    value = {"socket": "store.save", "status": CallStatus.JOINED, "started_at": None}
+    record(control, "v1", "run", parent="a", argument="a", **value)
+    given = keep(Value(b'{"a":1,"b":[2]}', ARGUMENTS))
+    record(control, "v2", "run", parent="b", argument="b", socket="store.save", given=given)
+    record(control, "mail", "run", parent="v2", socket="out.send")
+
+
+def test_a_join_by_run_gets_its_other_values_again(control: Control) -> None:
+    joined_run(control, Join(by_run=True))
+    planned = plan(control)
+    assert ([*planned.reached], planned.joins) == (["shop/store.save", "shop/out.send"], {})
+    (repeat,) = replay_plans.carry_out(control, planned)
+    (value,) = queues.all_messages(control, planned.join_values["a"][0].plug.queue)
+    assert (value.run_id, value.argument, value.body) == (repeat.run_id, "b", b"[2]")
+
+
+def test_a_join_across_runs_is_not_put_out_of_step(control: Control) -> None:
+    joined_run(control, Join())
+    assert plan(control).skipped == {Skip.JOIN: ["a"]}
+
+
+def test_a_faulty_value_is_not_sent_to_a_join_again(control: Control) -> None:
+    joined_run(control, Join(by_run=True), other_version=7)
+    planned = plan(control)
+    assert (chosen(planned), planned.join_values) == (["a", "b"], {})
+    assert "shop/store.save combined the results of 2 calls" in plan_text(planned)
+
+
+def test_later_steps_of_a_canvas_follow_but_would_not_run(control: Control) -> None:
     later = NOON + timedelta(seconds=1)
     record(control, "c", socket="pipeline", version=0)
+    record(control, "c0", "c", parent="c", socket="store.save")
     record(control, "c1", "c", parent="c", finished_at=later)
     record(control, "c2", "c", parent="c", socket="out.print", sent_at=later)
     planned = plan(control)
-    assert [*planned.reached] == ["shop/store.save", "shop/out.send", "shop/out.print"]
-    assert (chosen(planned), planned.skipped) == (["a"], {Skip.CANVAS: ["c1"]})
-    assert planned.joins == {"shop/store.save": 1}
+    assert ([*planned.reached], planned.skipped) == (["shop/out.print"], {Skip.CANVAS: ["c1"]})
 
 
 def test_a_tag_repeats_its_run_from_the_beginning_once(control: Control) -> None:
