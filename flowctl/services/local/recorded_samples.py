@@ -83,7 +83,7 @@ class SampleWriter:
         self._copied: set[str] = set()
 
     def write(
-        self, calls: Sequence[Call], file: Path, on_page: Callable[[], None]
+        self, calls: Sequence[Call], file: Path, on_page: Callable[[], object]
     ) -> list[CallFinding]:
         """Write the calls that can run, and return findings for the others."""
         records, untried = self._control.store.traffic.calls, []
