@@ -127,24 +127,37 @@ def _canary(sides: Sides) -> Fact:
     return Fact("◇", (f"canary at {share}", f"canary {share}", "canary"), Role.WAITING)
 
 
+def _rollout_rows(numbers: ProcessorLive, sides: Sides, width: int, height: int) -> list[Row]:
+    """Return the lines of both versions, and above them as much else as fits."""
+    own = state(numbers)
+    facts = [_canary(sides) if own.sign in "●▲" else own]
+    facts += [fact for fact in troubles(numbers) if fact.role is Role.BAD][: height > 4]
+    first, *failed = (fact.row(width) for fact in facts)
+    activity = _activity(numbers, width, max(0, height - 2 - len(facts)))
+    return [first, *activity, *failed, *_side_rows(sides, width)][-height:]
+
+
 def _side_rows(sides: Sides, width: int) -> list[Row]:
     """Return a line for each version with its share, failures and median duration, as far as they fit."""
-    both = sides.old, sides.new
-    is_worse = sides.new.failed * sides.old.calls > sides.old.failed * sides.new.calls
-    names, shares = [f"@{side.version}" for side in both], [f"{side.share:g}%" for side in both]
-    failures, times = [*map(_failures, both)], [_mean(side.median) for side in both]
-    roles = [
-        (Role.PLAIN, Role.WAITING), (Role.DIM, Role.DIM),
-        (Role.DIM, Role.BAD if is_worse else Role.DIM), (Role.TIME, Role.TIME),
-    ]  # fmt: skip
-    columns = list(zip((names, shares, failures, times), roles, strict=True))
-    widths = [max(map(len, texts)) + bool(index) for index, (texts, _) in enumerate(columns)]
-    choices = (0, 1, 2, 3), (0, 2, 3), (0, 2), (0,)
-    shown = next((some for some in choices if sum(widths[i] for i in some) <= width), ())
-    return [
-        tuple((columns[i][0][row].rjust(widths[i]), columns[i][1][row]) for i in shown)
-        for row in (0, 1)
-    ]
+    old, new = both = sides.old, sides.new
+    is_worse = new.failed * old.calls > old.failed * new.calls
+    name = [f"@{side.version}" for side in both], (Role.PLAIN, Role.WAITING)
+    title = [f"old @{old.version}", f"new @{new.version}"], name[1]
+    share = [f"{side.share:g}%" for side in both], (Role.DIM, Role.DIM)
+    failed = [*map(_failures, both)], (Role.DIM, Role.BAD if is_worse else Role.DIM)
+    took = [_mean(side.median) for side in both], (Role.TIME, Role.TIME)
+    for columns in (title, share, failed, took), (name, failed, took), (name, failed):
+        first, *others = (max(map(len, texts)) for texts, _ in columns)
+        if gap := max(0, width - first - sum(others)) // len(others):
+            widths = [first, *(cells + gap for cells in others)]
+            return [
+                tuple(
+                    (texts[row].rjust(cells), roles[row])
+                    for (texts, roles), cells in zip(columns, widths, strict=True)
+                )
+                for row in (0, 1)
+            ]
+    return [((cut(text, width), role),) for text, role in zip(*name, strict=True)]
 
 
 def _failures(side: Side) -> str:
@@ -198,9 +211,7 @@ def headline(numbers: ProcessorLive) -> Fact:
 def card_rows(numbers: ProcessorLive, width: int, height: int) -> list[Row]:
     """Return two or more lines: the state, the recent calls, and the troubles or else the load."""
     if numbers.sides and (height > 2 or state(numbers).sign in "●▲"):
-        first = [state(numbers), _canary(numbers.sides)][state(numbers).sign in "●▲"]
-        above = [first.row(width), *_activity(numbers, width, max(0, height - 3))]
-        return [*above, *_side_rows(numbers.sides, width)][-height:]
+        return _rollout_rows(numbers, numbers.sides, width, height)
     facts = list(troubles(numbers))
     shown = facts[: max(1, min(height - 1, 2), height - 2)]
     last = [fact.row(width) for fact in shown]

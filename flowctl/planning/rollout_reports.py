@@ -49,7 +49,9 @@ def remedy(rollout: Rollout) -> str:
     if rollout.state is RolloutState.UNDECIDED:
         return f"flowctl rollout promote {rollout.name}, or flowctl rollout abort {rollout.name}"
     if rollout.state is RolloutState.WITHDRAWN and rollout.serving_at:
-        return f"to retry its failed calls on the old version: flowctl errors retry --ran-by {rollout.name}"
+        return (
+            f"flowctl errors retry --ran-by {rollout.name} runs its failed calls on the old version"
+        )
     return f"flowctl rollout status {rollout.name}" if rollout.is_active else ""
 
 

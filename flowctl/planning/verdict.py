@@ -1,7 +1,7 @@
 """Decides from the calls of both versions whether a canary is promoted or withdrawn.
 
 Each value of one version is compared with the values of the other that ended just before it at the same socket,
-so an outage or a change of the load affects both alike. A comparison gives a score from -1 to 1, and the odds
+so an outage or a change of the load affects both alike. A comparison gives a score of -1 or more, and the odds
 of a claim are multiplied by `1 + stake * score`. If the claim is false, the mean score is not positive, and the
 odds ever reach `n` with a probability of at most `1/n` (Ville's inequality), however often they are looked at.
 
@@ -22,7 +22,7 @@ from flowctl.model.cluster.evidence import Comparison, Evidence, SideTotals, Soc
 from flowctl.model.states import CallStatus
 from flowctl.text.formatting import duration, first_of, plural
 
-WITHDRAWAL_ODDS = 1000.0
+WITHDRAWAL_ODDS = 2000.0
 """Multiplied by the number of sockets, since each is a chance of a false alarm."""
 PROMOTION_ODDS = 100.0
 SHORTEST = 30.0
@@ -35,24 +35,45 @@ of the longest call of the old version."""
 
 _STAKES = (0.05, 0.2, 0.5, 0.85)
 """The odds are the mean of those with each stake: small ones suit noisy values, large ones clear differences."""
-_SUSPICIOUS = log(1.3)
-"""Reached by one failure that the old version does not share."""
-_PAIRS, _RUNS = 16, 200
+_TIMES_AS_OFTEN = (2, 5, 20, 200)
+"""The stakes on more failures are the best ones for a version that fails so many times as often."""
+_PAIRS, _RUNS = 50, 200
 """The values that wait for a comparison, and the runs that a socket remembers."""
 _USUAL_CALLS = 50
 """Successful calls of the old version that show its usual durations."""
 
 
-def _share_scores(test: Comparison, tolerated: float, refused: float) -> tuple[float, float]:
-    """Score values that are 1 for a good call, by the part of these that the new version may lose."""
-    old, new = sum(test.old) / len(test.old), sum(test.new) / len(test.new)
+_Gains = tuple[list[float], list[float]]
+"""Each stake times the score, for the claims that the new version is worse, and that it is good enough."""
+
+
+def _staked(score: float) -> list[float]:
+    return [stake * score for stake in _STAKES]
+
+
+def _mean(*parts: list[float]) -> float:
+    return sum(map(sum, parts)) / sum(map(len, parts))
+
+
+def _failure_gains(test: Comparison) -> _Gains:
+    """Score values that are 1 for a success: no additional failures are tolerated, and 2 % are refused."""
+    old, new, both = _mean(test.old), _mean(test.new), _mean(test.old, test.new)
+    # If the versions are equal, a failure falls on each of these calls with the same probability.
+    excess, peers = (1 - new) / (1 - both) - 1 if both < 1 else 0.0, len(test.old) / len(test.new)
+    worse = [excess * (times - 1) / (times + peers) for times in _TIMES_AS_OFTEN]
     # Beside a version that fails often itself, a small difference would take hours to exclude.
-    refused = max(refused, min(0.8 * test.usual, 0.05))
+    refused = min(max(0.02, 0.8 * test.usual), 0.05)
     test.usual += 0.01 * (1 - old - test.usual)
-    return (1 - tolerated) * old - new, new - (1 - refused) * old
+    return worse, _staked(new - (1 - refused) * old)
 
 
-def _duration_scores(test: Comparison) -> tuple[float, float]:
+def _slow_call_gains(test: Comparison) -> _Gains:
+    """Score values that are 0 for an unusually slow call: 3 % more of them are tolerated, and 6 % refused."""
+    old, new = _mean(test.old), _mean(test.new)
+    return _staked(0.97 * old - new), _staked(new - 0.94 * old)
+
+
+def _duration_gains(test: Comparison) -> _Gains:
     """Score durations: up to 1.5 times is tolerated, twice is refused, and a millisecond is noise."""
     worse = good = 0
     for old in test.old:
@@ -60,17 +81,16 @@ def _duration_scores(test: Comparison) -> tuple[float, float]:
             worse += 1 if new > 1.5 * old and new > old + 0.001 else -1
             good += -1 if new > 2 * old and new > old + 0.0015 else 1
     pairs = len(test.old) * len(test.new)
-    return worse / pairs, good / pairs
+    return _staked(worse / pairs), _staked(good / pairs)
 
 
 FIRST_ATTEMPTS, OUTCOMES, DURATIONS, SLOW_CALLS = "attempts", "outcomes", "durations", "slow"
-_MEASURES: dict[str, Callable[[Comparison], tuple[float, float]]] = {
-    FIRST_ATTEMPTS: lambda test: _share_scores(test, 0.0, 0.02),
-    OUTCOMES: lambda test: _share_scores(test, 0.0, 0.02),
-    DURATIONS: _duration_scores,
-    SLOW_CALLS: lambda test: _share_scores(test, 0.03, 0.06),
+_MEASURES: dict[str, Callable[[Comparison], _Gains]] = {
+    FIRST_ATTEMPTS: _failure_gains,
+    OUTCOMES: _failure_gains,
+    DURATIONS: _duration_gains,
+    SLOW_CALLS: _slow_call_gains,
 }
-"""Each returns the scores of the claims that the new version is worse, and that it is good enough."""
 
 
 class RunningCall(NamedTuple):
@@ -153,9 +173,9 @@ def _compare(socket: SocketEvidence, name: str, value: float, is_new: bool) -> N
     waiting.append(float(value))
     if test.old and test.new:
         worse, good = _MEASURES[name](test)
-        for index, stake in enumerate(_STAKES):
-            test.worse[index] += log1p(stake * worse)
-            test.good[index] += log1p(stake * good)
+        for index in range(len(_STAKES)):
+            test.worse[index] += log1p(worse[index])
+            test.good[index] += log1p(good[index])
         test.old, test.new = [], []
     elif len(waiting) > _PAIRS:
         del waiting[0]
@@ -240,12 +260,18 @@ def _doubt(processor: str, sockets: Mapping[str, SocketEvidence], now: float) ->
             return f"most calls of {processor} fail"
         return f"too few runs of {processor} to compare the versions"
     for name, own in sockets.items():
-        is_suspicious = any(_log_odds(t.worse) > _SUSPICIOUS for t in own.comparisons.values())
-        if is_suspicious and progress([own]) < 1:
+        if _is_suspicious(own) and progress([own]) < 1:
             return f"{name} may be worse, but has too few runs to be certain"
     if now - first / 1e6 < SHORTEST:
         return f"the new version of {processor} has run for less than {duration(SHORTEST)}"
     return ""
+
+
+def _is_suspicious(socket: SocketEvidence) -> bool:
+    """Return whether a socket looks worse, even if its few calls do not prove it."""
+    old, new = (side.failed / max(1, side.calls) for side in (socket.old, socket.new))
+    tests = socket.comparisons.values()
+    return new > old + 0.2 or any(_log_odds(test.worse) > log(20) for test in tests)
 
 
 def progress(sockets: Iterable[SocketEvidence]) -> float:

@@ -11,6 +11,9 @@ import pytest
 
 from flowctl import CallFailed, Flow, exit_codes
 from flowctl.errors import Refused
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.states import CallStatus
+from tests.api import Api
 from tests.cluster import Cluster, until
 
 RECIPE = """
@@ -30,17 +33,23 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     started.stop()
 
 
+@pytest.fixture
+def api(cluster: Cluster) -> Iterator[Api]:
+    server = Api(cluster)
+    yield server
+    server.stop()
+
+
 def test_a_bad_canary_is_withdrawn_and_one_without_traffic_waits_for_a_person(
-    cluster: Cluster,
+    cluster: Cluster, api: Api
 ) -> None:
     def apply(result: str, *options: str, more: str = "") -> int:
         recipe = RECIPE.format(result=result, more=more)
         return cluster.invoke("apply", "-", *options, stdin=recipe).returncode
 
-    def calls(status: str) -> int:
-        return len(
-            cluster.flowctl("ls", "calls", "--status", status, "--all", "-o", "name").split()
-        )
+    def finished() -> int:
+        with cluster.control() as control:
+            return control.store.traffic.calls.count(CallFilter(status=(CallStatus.FINISHED,)))
 
     def alerts() -> str:
         return cluster.flowctl("alerts", "-o", "name")
@@ -59,14 +68,26 @@ def test_a_bad_canary_is_withdrawn_and_one_without_traffic_waits_for_a_person(
         (sides,) = json.loads(done.stdout)["sides"]
         assert (sides["old"]["failed"], sides["new"]["failed"]) == (0, sides["new"]["calls"])
         until(lambda: "canary-withdrawn:shop@2" in alerts(), "the alert")
-        cluster.flowctl(*done.stderr.rpartition(": flowctl ")[2].split())
-        until(lambda: calls("finished") == sent, "the failed calls succeed on the old version")
+        assert "flowctl errors retry --ran-by shop@2" in done.stderr
+        cluster.flowctl("errors", "retry", "--ran-by", "shop@2")
+        until(lambda: finished() == sent, "the failed calls succeed on the old version")
 
         options = "--canary", "10%", "--decide-within", "1s", "--wait"
         assert apply("2 * x", *options) == exit_codes.UNDECIDED
         assert apply("2 * x", "--wait") == exit_codes.UNDECIDED
         until(lambda: "canary-undecided" in alerts(), "the alert")
-        cluster.flowctl("rollout", "promote", "-m", "checked by hand")
+        viewer, developer = (
+            cluster.flowctl("token", "add", role, "--role", role).strip()
+            for role in ("viewer", "developer")
+        )
+        assert api("GET", "/v1/rollouts/shop", viewer).json()["status"] == "undecided"
+        assert api("POST", "/v1/rollouts/shop/promote", viewer).status_code == 403
+        assert api("POST", "/v1/rollouts/shop@2/promote", developer).status_code == 409
+        decided = api(
+            "POST", "/v1/rollouts/shop/promote", developer, json={"comment": "checked by hand"}
+        )
+        assert decided.json()["status"] == "promoted"
+        cluster.flowctl("rollout", "promote")
         with pytest.raises(Refused, match=r"was promoted: decided by .*: checked by hand"):
             flow.rollout().abort()
         assert apply("2 * x", "--wait") == 0

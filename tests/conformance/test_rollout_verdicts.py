@@ -150,12 +150,12 @@ def test_the_canary_of_a_recipe_is_the_default(tmp_path: Path) -> None:
         deployed(control.for_user("cli"))
         plans = applying.plan(control, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
 
-        def planned(share: str = "", within: float = 0.0) -> tuple[float, float] | None:
+        def planned(share: str | None = None, within: float = 0.0) -> tuple[float, float] | None:
             canary = rollouts.with_canaries(control, plans, share, within)[0].canary
             return (canary.share, canary.within) if canary else None
 
-        assert [planned(), planned("20%"), planned("", 60)] == [(5, 3600), (20, 3600), (5, 60)]
+        assert [planned(), planned("20%"), planned(None, 60)] == [(5, 3600), (20, 3600), (5, 60)]
         assert planned("0") is None
-        for wrong in ("10",), ("100%",), ("0", 60):
+        for wrong in ("",), ("10",), ("100%",), ("0", 60):
             with pytest.raises(InvalidInput):
                 planned(*wrong)

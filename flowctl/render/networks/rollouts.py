@@ -82,7 +82,7 @@ def rollout_sheet(rollout: Rollout, now: datetime) -> Sheet:
     if rollout.state is RolloutState.RUNNING:
         left = max(0, round((rollout.deadline - now).total_seconds()))
         pairs["evidence"] = f"{min(both.progress for both in sides):.0%} of what a promotion needs"
-        pairs["undecided"] = f"in {duration(left)}"
+        pairs["time left"] = duration(left)
     elif remedy := rollout_reports.remedy(rollout):
         pairs["next"] = remedy
     document = rollouts([rollout], now).items[0] | {"sides": builtin(sides)}

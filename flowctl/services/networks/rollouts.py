@@ -24,7 +24,7 @@ _LATE = 60.0
 
 
 def with_canaries(
-    control: Control, plans: Sequence[Plan], share: str = "", within: float = 0.0
+    control: Control, plans: Sequence[Plan], share: str | None = None, within: float = 0.0
 ) -> list[Plan]:
     """Return plans with a canary of a share such as `10%`, none for `0`, and by default those of their recipes.
 
@@ -34,7 +34,7 @@ def with_canaries(
         InvalidInput: the share is invalid, or `within` is given for no canary.
         Refused: two versions cannot run side by side.
     """
-    percent = _percent(share) if share else None
+    percent = None if share is None else _percent(share)
     has_default = any(spec.canary for plan in plans for spec in plan.recipe.spec.processors)
     if within and not (has_default if percent is None else percent):
         raise InvalidInput("a time to decide requires a canary", remedy="add --canary 10%")

@@ -10,6 +10,7 @@ from flowctl.services.calls.replays import Choice
 from flowctl.services.control import Control
 from flowctl.services.networks import rollouts
 from flowctl.services.operations import Danger
+from flowctl.services.records.call_selectors import selecting
 from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command
 from flowctl.tui.core.listview import ListView
@@ -55,9 +56,9 @@ def _decision(verb: str, key: str, words: str, state: RolloutState) -> Action:
 
 
 def _retry(control: Control, target: Target, _argument: str) -> str:
-    rollout = rollouts.find(control, target.name)
-    ran_by = CallFilter(network=rollout.network, version=rollout.version, limit=_MOST_RETRIED)
+    ran_by = selecting(control, CallFilter(limit=_MOST_RETRIED), ran_by=target.name)
     failed, _ = replays.by_cancelled_run(control, replays.failures(control, Choice(filter=ran_by)))
+    failed, _ = replays.by_removed_socket(control, failed)
     return f"{target.name}: {plural(len(replays.retry(control, failed)), 'call')} retried"
 
 

@@ -93,6 +93,16 @@ def test_a_run_with_many_calls_counts_once() -> None:
     assert evidence.sockets["price.total"].new.failed == 100
 
 
+def test_three_calls_that_fail_slowly_are_enough() -> None:
+    evidence = Evidence()
+    for number in range(1, 301):
+        is_new = number % 100 == 0
+        observe(
+            evidence, attempt(str(number), 0, "failed" if is_new else "finished"), is_new=is_new
+        )
+        assert (decide(evidence, ["price"], (), START).action is Action.WITHDRAW) == (number == 300)
+
+
 def with_outage(code: Code, until: float) -> Version:
     return lambda random, run, at: (Code(1) if 5 < at < until else code)(random, run, at)
 
@@ -138,6 +148,13 @@ def test_sockets_are_compared_separately() -> None:
 def test_a_busy_socket_does_not_hide_a_rare_one_that_fails() -> None:
     old, new = (with_second("price.refund", 0.01, code) for code in (SOUND, Code(1)))
     assert actions(old, new, 900) == {Action.WITHDRAW: 2}
+
+
+def test_many_sockets_share_their_evidence() -> None:
+    def spread(random: Random, run: str, at: float) -> list[Attempt]:
+        return with_second(f"price.s{random.randrange(20)}", 1, Code())(random, run, at)
+
+    assert actions(spread, spread, 600, seeds=3) == {Action.PROMOTE: 3}
 
 
 def test_each_processor_needs_its_own_evidence() -> None:
