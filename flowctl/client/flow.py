@@ -238,7 +238,7 @@ class Flow:
         wait: bool = False,
         timeout: Duration = 0.0,
         comment: str = "",
-        canary: str | Literal[0] = "",
+        canary: str | Literal[0] | None = None,
         decide_within: Duration = 0.0,
     ) -> bool:
         """Apply recipes, and return whether anything changed.
@@ -273,9 +273,8 @@ class Flow:
         timeout = timeout_seconds(timeout)
         with within(timeout or None):
             plans = applying.plan(control, found)
-            plans = rollouts.with_canaries(
-                control, plans, str(canary), timeout_seconds(decide_within)
-            )
+            share = None if canary is None else str(canary)
+            plans = rollouts.with_canaries(control, plans, share, timeout_seconds(decide_within))
             for planned in plans:
                 _warn(planned.warnings)
             return applying.carry_out(

@@ -106,6 +106,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "waits": by_pair(figures, "waits", "100,000 runs in delays and joins"),
         "unused": by_pair(figures, "unused", "agent with all its processes; scheduler"),
         "workers": workers(figures),
+        "releases": releases(figures),
         "endurance": endurance(figures),
         "api": api(figures),
         "idle": idle(figures),
@@ -396,6 +397,15 @@ def celery(figures: Figures) -> str:
         for name in (OURS, CELERY, CELERY_REDIS)
     ]
     return _table(rows, ["two processes", *measures])
+
+
+def releases(figures: Figures) -> str:
+    """The verdicts on canaries."""
+    rows = [
+        [*what.split("/", 1), _cell(figures, f"releases/{what}")]
+        for what in figures.below("releases/")
+    ]
+    return _table(rows, ["new version", "what is measured", "value"])
 
 
 def workers(figures: Figures) -> str:

@@ -48,7 +48,7 @@ Comment = Annotated[
     str, typer.Option("-m", "--comment", help="Reason for the change, kept with the version.")
 ]
 Share = Annotated[
-    str,
+    str | None,
     typer.Option(
         "--canary",
         metavar="SHARE",
@@ -117,6 +117,7 @@ def plan(
         str, typer.Option("--out", help="Save the plan to this file, for `flowctl apply --plan`.")
     ] = "",
     exit_code: ExitCode = False,
+    canary: Share = None,
     against: Against = "",
     socket: NamedSockets = None,
     sample: Sample = None,
@@ -135,7 +136,8 @@ def plan(
         raise InvalidInput("no period of recorded calls given", remedy="write --against 24h")
     found = _read(session, place, file, celery, django)
     with session.control() as control:
-        plans = [recipes.with_affected(control, item) for item in applying.plan(control, found)]
+        plans = rollouts.with_canaries(control, applying.plan(control, found), canary)
+        plans = [recipes.with_affected(control, item) for item in plans]
         warn(session, plans)
         compared = []
         if since := moment(against, control.clock.now()):
@@ -143,7 +145,8 @@ def plan(
     show_plans(session, plans, compared)
     if out:
         save(out, recipes.save(plans))
-        print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}")
+        option = f" --canary {canary}" if canary else ""
+        print_message(session.flags, f"plan saved; to apply it: flowctl apply --plan {out}{option}")
     if failed := {item.conclusion.value for item in compared if not item.passed}:
         raise typer.Exit(exit_codes.DIFFERENT if "different" in failed else exit_codes.UNTRIED)
     _leave(plans, exit_code=exit_code)
@@ -238,7 +241,7 @@ def apply(
         str, typer.Option("--plan", help="Apply a plan saved with `flowctl plan --out`.")
     ] = "",
     comment: Comment = "",
-    canary: Share = "",
+    canary: Share = None,
     decide_within: Within = "",
     yes: Yes = False,
     wait: Wait = False,
@@ -316,6 +319,7 @@ def _show_applied(session: Session, applied: applying.Applied) -> None:
         emit(f"network/{item.changes.network}\n")
     else:
         document = plan_document(item.changes, item.waiting, item.revision)
+        document["rollout"] = applied.rollout and applied.rollout.name
         show_object("applied", document | {"warnings": list(item.warnings)}, session.flags)
 
 
@@ -401,7 +405,7 @@ def show_plans(
         return
     documents = [
         plan_document(item.changes, item.waiting, item.revision, item.affected)
-        | {"warnings": list(item.warnings)}
+        | {"warnings": list(item.warnings), "canary": builtin(item.canary)}
         for item in plans
     ]
     for document, comparison in zip(documents, compared, strict=False):
@@ -411,7 +415,10 @@ def show_plans(
 
 
 def _text(planned: Plan) -> str:
-    return plan_text(planned.changes, planned.waiting, planned.affected)
+    text = plan_text(planned.changes, planned.waiting, planned.affected)
+    if canary := planned.canary:
+        text += f"canary: {', '.join(canary.processors)}, for {canary.share:g}% of the runs\n"
+    return text
 
 
 def _comparison_text(comparison: Comparison) -> str:

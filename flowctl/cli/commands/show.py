@@ -77,7 +77,17 @@ _TAKEN_BY = {
     "since": _CALLS,
     "tag": ("call", "run"),
     "ran_by": ("call", "run"),
-    "processor": ("socket", "wait", "join", "approval", "deployment", "worker", "call", "version"),
+    "processor": (
+        "socket",
+        "wait",
+        "join",
+        "approval",
+        "deployment",
+        "worker",
+        "call",
+        "version",
+        "rollout",
+    ),
     "agent": ("deployment", "worker"),
     "everything": ("queue",),
 }

@@ -13,6 +13,7 @@ _REPEATING = (
     "calls.edit",
     "failure.retry",
     "version.replay",
+    "rollout.retry",
 )
 _REQUEUING = ("message.requeue", "queue.requeue", "processor.retry")
 _NEEDS = {
@@ -21,7 +22,7 @@ _NEEDS = {
     Right.OPERATE: _REQUEUING,
     Right.DEVELOP: (
         "charts.pin", "page.unpin", "page.rename", "page.delete", "library.insert", "source.run",
-        "draft.add",
+        "draft.add", "rollout.promote", "rollout.abort",
     ),
 }  # fmt: skip
 
