@@ -46,6 +46,7 @@ _FIELDS = {
 """The field of a message for each header; W3C defines the name `traceparent`."""
 _field_values = attrgetter(*(field.name for field in _FIELDS.values()))
 _DEFAULTS = tuple(field.default for field in _FIELDS.values())
+_last_headers: list[tuple[tuple[Any, ...], dict[str, Any]]] = [(_DEFAULTS, {})]
 _NUMBERS = tuple(header for header, field in _FIELDS.items() if field.type is int)
 _AS_JSON = tuple(header for header, field in _FIELDS.items() if field.type not in (str, bool, int))
 _STORED = {
@@ -168,15 +169,23 @@ def _headers(message: Message) -> dict[str, Any]:
     values = _field_values(message)
     headers: dict[str, Any] = {}
     if values != _DEFAULTS:
-        headers.update(compress(zip(_FIELDS, values, strict=True), map(ne, values, _DEFAULTS)))
-        for header in _NUMBERS:
-            if not 0 <= headers.get(header, 0) <= MAX_NUMBER:
-                raise Malformed(f"{_FIELDS[header].name} {headers[header]} cannot be sent")
-        for header in _AS_JSON:
-            if header in headers:
-                headers[header] = msgspec.json.encode(headers[header]).decode()
+        # The messages of one send have the same values; to compare them is faster than a hash.
+        if (last := _last_headers[0])[0] != values:
+            _last_headers[0] = last = values, _field_headers(values)
+        headers.update(last[1])
     if message.extra:
         headers |= {name: text for name, text in message.extra.items() if _is_foreign(name)}
+    return headers
+
+
+def _field_headers(values: tuple[Any, ...]) -> dict[str, Any]:
+    headers = dict(compress(zip(_FIELDS, values, strict=True), map(ne, values, _DEFAULTS)))
+    for header in _NUMBERS:
+        if not 0 <= headers.get(header, 0) <= MAX_NUMBER:
+            raise Malformed(f"{_FIELDS[header].name} {headers[header]} cannot be sent")
+    for header in _AS_JSON:
+        if header in headers:
+            headers[header] = msgspec.json.encode(headers[header]).decode()
     return headers
 
 

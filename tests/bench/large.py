@@ -29,6 +29,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.recipe.changes.diff import diff
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
+from flowctl.services.search import found_runs
 from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
 from tests.bench.figures import Notes
@@ -41,6 +42,11 @@ CALLS = (10_000, 100_000, 1_000_000)
 AGENTS = 100
 SLICE = 250_000
 """How many calls are written in one transaction, which takes a few seconds."""
+_TAGS = """
+INSERT INTO run_tag (run_id, name, value, input_value, network, socket, at)
+SELECT run_id, 'order', '', substr(run_id, 5), network, socket, at FROM call
+WHERE seq BETWEEN {first} AND {last} ON CONFLICT DO NOTHING
+"""
 
 
 def measure(home: Path, notes: Notes, options: Options) -> None:
@@ -109,7 +115,7 @@ def _beat(name: str, slots: int) -> AgentBeat:
 
 
 def history(control: Control, count: int) -> None:
-    """Write so many finished calls, 10,000 a minute, up to now, by the database itself.
+    """Write so many finished calls, 10,000 a minute, up to now, and a tag of each run, by the database itself.
 
     In slices: SQLite looks up each page in all that one transaction has written, and nobody could
     stop a statement that takes minutes.
@@ -120,8 +126,9 @@ def history(control: Control, count: int) -> None:
         for first in range(1, count + 1, SLICE):
             last = min(first + SLICE - 1, count)
             connection.cursor().execute(_calls(postgres, first, last, began))
+            connection.cursor().execute(_TAGS.format(first=first, last=last))
         if postgres:
-            connection.cursor().execute("VACUUM ANALYZE call")
+            connection.cursor().execute("VACUUM ANALYZE call, run_tag")
 
 
 def _calls(postgres: bool, first: int, last: int, began: int) -> str:
@@ -199,6 +206,7 @@ def traffic(control: Control) -> dict[str, float]:
     (newest,), _ = control.store.traffic.calls.page(CallFilter(limit=1))
     # To write ten million takes minutes: by the clock, nothing would have happened lately.
     now, run = newest.received_at or control.clock.now(), RunId(newest.run_id)
+    order = str(int(run.removeprefix("run-")) // 2)
     found = {
         "ls calls": best(lambda: kinds.page(control, "call", Selection(network="large"))),
         "ls calls of a network that has few": best(
@@ -212,6 +220,8 @@ def traffic(control: Control) -> dict[str, float]:
         ),
         "ls runs": best(lambda: kinds.page(control, "run")),
         "trace": best(lambda: calls.run(control, run)),
+        "find": best(lambda: _find(control, order)),
+        "ls calls --tag": best(lambda: _list_tagged(control, order)),
         "show of a call": best(lambda: kinds.sheet(control, "call", newest.id)),
         "pace of a network": best(
             lambda: control.store.traffic.calls.pace("large", now - timedelta(seconds=30))
@@ -221,6 +231,15 @@ def traffic(control: Control) -> dict[str, float]:
         lambda: control.store.traffic.calls.expire(now, 500)
     )
     return found
+
+
+def _find(control: Control, order: str) -> None:
+    assert [run.id for run in found_runs.find(control, (order,))] == [f"run-{order}"]
+
+
+def _list_tagged(control: Control, order: str) -> None:
+    which = Selection(network="large", calls=CallFilter(tags=(f"order={order}",)))
+    assert {item["run_id"] for item in kinds.page(control, "call", which).items} == {f"run-{order}"}
 
 
 def change(control: Control) -> None:

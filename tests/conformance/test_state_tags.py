@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
+from contextlib import closing
 from datetime import timedelta
+from pathlib import Path
 
 import pytest
 
@@ -10,8 +13,9 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.tags import Tag, TagRow
 from flowctl.model.ids import keyed_call_id
+from flowctl.state.db.drivers import Mode
 from flowctl.state.records import tags as stored_tags
-from flowctl.state.store import Store
+from flowctl.state.store import Store, open_store
 from tests import stores
 
 SAVE = "store.save"
@@ -53,6 +57,29 @@ def test_a_selector_finds_the_runs_that_match_all_its_parts(
     assert found(store, "order=1", "shop=ch") == ["d", "a"]
     assert found(store, "order=1", "shop=fr") == found(store, "order=01") == []
     assert found(store.limit_to(["mail"]), "1") == ["d"]
+    which = CallFilter(tags=("1", "ch"), network="shop", since=stores.NOON - timedelta(days=1))
+    assert {call.id for call in store.traffic.calls.page(which)[0]} == {"a2", "c2", "d2"}
+
+
+def test_sqlite_finds_the_calls_of_a_tag_without_reading_their_network(tmp_path: Path) -> None:
+    with closing(open_store(f"sqlite:///{tmp_path}/state.db")) as store:
+        stores.migrate(store)
+        stores.apply(store, stores.shop())
+        store.tags.add([given(f"r{number}", "order", "1") for number in range(50)], stores.NOON)
+        database, statements = store.tags.database, list[str]()
+        connection = database.run(lambda: database.cursor().connection, Mode.READ)
+        connection.set_trace_callback(statements.append)
+        for reader in (store, store.limit_to(["shop"])):
+            reader.traffic.calls.page(CallFilter(tags=("1",), network="shop", status=("failed",)))
+        connection.set_trace_callback(None)
+        plans = [
+            row[-1]
+            for sql in statements
+            if '"call"' in sql
+            for row in connection.execute(f"EXPLAIN QUERY PLAN {sql}")
+        ]
+    assert any("call_run" in plan for plan in plans)
+    assert not [plan for plan in plans if re.search("SCAN (t1|.*call)|call_(network|status)", plan)]
 
 
 def test_a_tag_that_is_given_and_in_the_input_counts_as_given(store: Store) -> None:

@@ -21,8 +21,8 @@ log = logging.getLogger(__name__)
 def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Committed:
     """Commit outcomes, one by one if the database refuses them together."""
     recorder = control.store.traffic.recorder
-    if tags := [row for item in commits if item.finished.sent for row in sent_tags(item.finished)]:
-        record_tags(control, tags)
+    senders = [commit.finished for commit in commits if commit.finished.sent]
+    record_tags(control, [row for finished in senders for row in sent_tags(finished)])
     try:
         return recorder.commit([commit.finished for commit in commits], sent=sent)
     except Unavailable:
@@ -43,6 +43,8 @@ def record(control: Control, commits: list[Commit], sent: list[Outgoing]) -> Com
 
 def record_tags(control: Control, rows: list[TagRow]) -> None:
     """Write tags, which the next commit makes durable; no call fails if the database refuses them."""
+    if not rows:
+        return
     try:
         control.store.tags.add_ahead(rows, control.clock.now())
     except Unavailable:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from msgspec import Struct
 
 from flowctl.errors import InvalidInput
-from flowctl.model.calls.field_paths import canonical, text_at
+from flowctl.model.calls.field_paths import canonical, find
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import CallId, RunId
@@ -158,11 +158,12 @@ def input_rows(
     socket: Socket, message: Message, value: Value, argument: str, *, named: bool = False
 ) -> list[TagRow]:
     """Return the rows for the paths of a socket; `argument` receives a value that names none."""
-    return [
-        (message.run_id, name, "", text, socket.network, socket.name)
-        for name, path in socket.spec.tags.items()
-        if (text := text_at(path, value, message.argument or argument, named=named))
-    ]
+    rows = []
+    for name, path in socket.spec.tags.items():
+        field = find(path, value, message.argument or argument, named=named)
+        if field is not None and field != "":
+            rows.append((message.run_id, name, "", canonical(field), socket.network, socket.name))
+    return rows
 
 
 def paths_checksum(paths: Mapping[str, str]) -> int:

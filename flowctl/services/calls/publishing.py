@@ -34,6 +34,8 @@ PUBLISH_TIMEOUT = 60.0
 """Seconds until a batch must be confirmed if the caller set no deadline."""
 GRACE = 1.0
 """Seconds more for the broker to report why it confirmed nothing in time."""
+_TAGGED_AT_ONCE = 2 * BATCH
+"""Messages whose tags are recorded together, while workers run the earlier ones."""
 _NOTE_TIMEOUT = 2.0
 _REFUSED = ("full", "refused")
 _CREATION_PAUSES = Backoff(0.05, 1.2, factor=4.0)
@@ -59,13 +61,21 @@ def publish(
     """
     control.may_send(socket.network, socket.name)
     _prepare_urgency(control, socket, made)
-    if made and (made[0].tags or socket.spec.tags):
-        from flowctl.services.records import tags  # its imports take time
-
-        with tags.recording(control, socket, made, delay, meanwhile) as tagged:
-            _deliver(control, socket, tagged, delay, meanwhile, may_be_offered)
-    else:
+    if not (made and (made[0].tags or socket.spec.tags)):
         _deliver(control, socket, made, delay, meanwhile, may_be_offered)
+        return
+    from flowctl.services.records import tags  # its imports take time
+
+    size = len(made) if delay else _TAGGED_AT_ONCE  # timers are stored all or none
+    for start in range(0, len(made), size):
+        try:
+            with tags.recording(
+                control, socket, made[start : start + size], delay, meanwhile
+            ) as some:
+                _deliver(control, socket, some, delay, meanwhile, may_be_offered)
+        except PublishFailed as error:
+            error.accepted = (*(message.id for message in made[:start]), *error.accepted)
+            raise
 
 
 def _deliver(

@@ -9,7 +9,7 @@ from datetime import timedelta
 from msgspec import structs
 
 from flowctl.clock import within
-from flowctl.errors import BrokerDenied, Denied, PublishFailed, Unavailable
+from flowctl.errors import BrokerDenied, Denied, FlowError, PublishFailed, Unavailable
 from flowctl.model.calls.messages import Message
 from flowctl.model.calls.tags import (
     Match,
@@ -50,10 +50,10 @@ def recording(
     if len(made) == 1:
         yield made
         if not (has_reply and has_reply()):
-            with suppress(Unavailable, Denied), within(_WRITE_TIMEOUT):
+            with suppress(FlowError), within(_WRITE_TIMEOUT):
                 tags.add_ahead(_rows(socket, made, _may_add_inputs(control)), at)
         return
-    with suppress(Unavailable, Denied), within(_WRITE_TIMEOUT):
+    with suppress(FlowError), within(_WRITE_TIMEOUT):
         with_inputs = _may_add_inputs(control)
         tags.add(_rows(socket, made, with_inputs), at)
         checksum = paths_checksum(socket.spec.tags) if with_inputs else 0
@@ -63,7 +63,7 @@ def recording(
     except (PublishFailed, BrokerDenied) as error:  # after other errors, they may have arrived
         accepted = set(error.accepted if isinstance(error, PublishFailed) else ())
         begun = {message.run_id for message in made if message.id in accepted}
-        with suppress(Unavailable, Denied):
+        with suppress(FlowError):
             tags.withdraw(sorted({message.run_id for message in made} - begun), at)
         raise
 

@@ -97,7 +97,9 @@ def _is_canvas(call: Call) -> bool:
 
 
 def _reason(call: Call) -> str:
-    return f"{call.failure.type}: {call.failure.message}" if call.failure else ""
+    if call.failure is None:
+        return ""
+    return f"{call.failure.type}: {call.failure.message}".removeprefix("cancelled: ")
 
 
 def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace]:

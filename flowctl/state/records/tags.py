@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
 from datetime import datetime, timedelta
-from operator import attrgetter
+from functools import reduce
+from operator import and_, attrgetter
 from typing import Any
 
-from peewee import SQL, fn
+from peewee import SQL, Case, fn
 
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
 from flowctl.model.ids import keyed_call_id
@@ -123,14 +124,14 @@ def rename_network(database: Database, old: str, new: str) -> None:
     update(database, RunTagRow, [is_recent, RunTagRow.network == old, _HAS_NO_CALL], network=new)
 
 
-def calls_tagged(database: Database, selector: Selector) -> list[Any]:
-    """Return the conditions that a call belongs to a run that matches a selector."""
-    if not selector:
-        return []
+def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) -> list[Any]:
+    """Return the conditions that a call belongs to a run that matches a selector, and meets the `others`."""
     search = _Search(database, selector)
+    # Hidden from the planner, which would read all calls of a network by its index.
+    where = [Case(None, [(reduce(and_, others), 1)], 0) == 1] if others else []
     if (few := search.few()) is not None:
-        return [CallRow.run_id.in_(sorted({match.run_id for match in few}))]
-    return [search.includes(term, CallRow.run_id) for term in selector]
+        return [*where, CallRow.run_id.in_(sorted({match.run_id for match in few}))]
+    return where + [search.includes(term, CallRow.run_id) for term in selector]
 
 
 def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:
