@@ -195,10 +195,12 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
         raise _not_in_recipe(old)
     socket = control.store.flows.socket(place, network)
     edited = edited and sendable(control, network, [edited])[0]
-    message = new_message(control, old, _input_of(control, old, edited))
+    message = new_message(
+        control, old, _input_of(control, old, edited), schedules.due_of(control, old)
+    )
     call_id = message.id
     _send(control, socket, in_single_scatters(message, scatters(control, socket)))
-    control.store.tags.copy(old.run_id, call_id, socket.network, socket.name)
+    control.store.tags.copy({call_id: old.run_id}, socket.network, socket.name)
     note(control, "replayed", [(old, f"as {call_id}")])
     return Repeat(old=old, id=call_id, run_id=message.run_id)
 
@@ -259,8 +261,8 @@ def _retry(
         rest = [call for call in reversed(some) if call.id not in letters]
         around = scatters(control, socket) if rest else ()
         for call in rest:
-            value = _input_of(control, call, edited)
-            message = new_message(control, call, value, run_id=call.run_id, once=once)
+            value, due = _input_of(control, call, edited), schedules.due_of(control, call)
+            message = new_message(control, call, value, due, run_id=call.run_id, once=once)
             message = structs.replace(message, parent=call.parent, plug=call.plug)
             _send(control, socket, in_single_scatters(message, around))
             note(control, "sent again", [(call, f"as {message.id}")])
@@ -424,10 +426,9 @@ def in_single_scatters(message: Message, around: Sequence[Socket]) -> Message:
 
 
 def new_message(
-    control: Control, old: Call, value: Value, *, run_id: str = "", once: bool = False
+    control: Control, old: Call, value: Value, due: str, *, run_id: str = "", once: bool = False
 ) -> Message:
     """Return the message that repeats a call in a run, by default a new one; with `once` it has a key."""
-    due = schedules.due_of(control, old)
     options = SendOptions(run_id=run_id, replays=old.id, due=due, key=old.id if once else "")
     call_id = repeat_id(old.id) if once else CallId(new_id())
     return Message.first(call_id, value, options, sent_at=control.clock.now())

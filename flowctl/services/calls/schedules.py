@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import datetime
 
@@ -144,6 +145,14 @@ def due_of(control: Control, call: Call) -> str:
         socket = sockets.find(control, fired.socket.replace(".", "/", 1))
         return due_text(socket.spec.schedule or Schedule(), fired.due_at)
     return ""
+
+
+def due_times(control: Control, calls: Sequence[Call]) -> dict[str, str]:
+    """Return the `due_of` some calls by ID, with few queries if most have none; those are omitted."""
+    runs = sorted({call.run_id for call in calls})
+    likely = control.store.scheduling.fired_runs(runs)
+    likely |= {first.id for first in control.store.traffic.calls.ended_calls(runs) if first.replays}
+    return {call.id: due_of(control, call) for call in calls if call.run_id in likely}
 
 
 def scheduled_socket(control: Control, address: str) -> Socket:

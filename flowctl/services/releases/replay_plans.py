@@ -26,7 +26,7 @@ from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.planning.lineage import Lineage
 from flowctl.planning.replay_joins import Lack, join_sockets
-from flowctl.services.calls import publishing, replays
+from flowctl.services.calls import publishing, replays, schedules
 from flowctl.services.calls.replays import Repeat
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
@@ -251,15 +251,15 @@ def _send(
     """Send calls as new runs, without those whose records have expired since the plan."""
     inputs = control.store.traffic.calls.inputs([call.id for call in calls])
     around, messages = replays.scatters(control, socket), {}
+    due = schedules.due_times(control, calls)
     for call in calls:
         if value := inputs.get(call.id):
-            message = replays.new_message(control, call, value, once=True)
+            message = replays.new_message(control, call, value, due.get(call.id, ""), once=True)
             messages[call.id] = replays.in_single_scatters(message, around)
     _send_join_values(control, planned, messages.values())
     publishing.publish(control, socket, list(messages.values()))
     sent = [(call, CallId(messages[call.id].id)) for call in calls if call.id in messages]
-    for call, new in sent:
-        control.store.tags.copy(call.run_id, new, socket.network, socket.name)
+    control.store.tags.copy({new: call.run_id for call, new in sent}, socket.network, socket.name)
     replays.note(control, "replayed", [(call, f"as {new}") for call, new in sent])
     return [Repeat(old=call, id=new, run_id=messages[call.id].run_id) for call, new in sent]
 
