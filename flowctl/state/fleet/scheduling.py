@@ -158,6 +158,12 @@ class Scheduling(Repository):
         """Return the due time at which a schedule started a run."""
         return self._one_fire((FireRow.due_at,), FireRow.call_id == run_id)
 
+    @reading
+    def fired_runs(self, run_ids: Sequence[str]) -> set[str]:
+        """Return those of some runs that a schedule started."""
+        rows = select(self.database, [FireRow.call_id], FireRow.call_id.in_(list(run_ids)))
+        return {run_id for (run_id,) in rows}
+
     def _one_fire(self, order: Sequence[Any], *where: Any) -> Fire | None:
         names = ("socket", "due_at", "call_id", "sent_at")
         query = FireRow.select(*(getattr(FireRow, name) for name in names)).where(*where)

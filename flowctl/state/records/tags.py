@@ -6,7 +6,7 @@ socket. No query for few runs names a table twice, since the scope of a token wo
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any
@@ -59,13 +59,14 @@ class Tags(Repository):
             forget_tags(self.database, some, RunTagRow.at == at)
 
     @writing
-    def copy(self, source: str, target: str, network: str, socket: str) -> None:
-        """Give a new run at a socket the tags of another. Those of other networks stay in them."""
+    def copy(self, sources: Mapping[str, str], network: str, socket: str) -> None:
+        """Give each of some new runs at a socket the tags of its source. Those of other networks stay in them."""
         database, row = self.database, RunTagRow
         others = {name for (name,) in select(database, [NetworkRow.name])} - {network}
         fields = [row.network, row.name, row.value, *[row.input_value] * _reads_inputs(database)]
         rows = [
             (target, name, value, "".join(from_input), home if home in others else network, socket)
+            for target, source in sources.items()
             for home, name, value, *from_input in select(database, fields, row.run_id == source)
             if value or from_input
         ]
