@@ -32,7 +32,7 @@ TITLES = {
     "typed": "Typed calls", "causes": "Causes of failures", "planner": "Planning", "containers": "Containers",
     "batches": "Batches", "partitions": "Limits by a field", "waits": "Waiting runs", "streams": "Streams",
     "unused": "Processors that nobody calls", "endurance": "Memory over millions of calls",
-    "workers": "Many workers", "releases": "Canaries",
+    "workers": "Many workers", "tags": "Versions and tags", "releases": "Canaries",
     "large": "Large", "backlog": "A million messages that wait", "run": "This run",
 }  # fmt: skip
 

@@ -98,6 +98,7 @@ def page_tables(record: dict[str, Any]) -> dict[str, str]:
         "payloads": payloads(figures),
         "causes": causes(figures),
         "typed": by_pair(figures, "typed", "median round trip of a dataclass"),
+        "tags": by_pair(figures, "tags", "a tag on every run"),
         "celery": celery(figures),
         "partitions": partitions(figures),
         "batches": batches(figures),

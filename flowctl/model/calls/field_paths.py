@@ -80,7 +80,7 @@ def find(path: str, value: Value, argument: str = "", *, named: bool = False) ->
     steps, body = parse(path), msgspec.Raw(value.body)
     try:
         if named or value.content_type == ARGUMENTS:
-            arguments = _level(body)
+            arguments = _level_decoder()(body)
             if isinstance(arguments, dict) and len(arguments) == 2:  # `$celery` is no argument
                 arguments = {name: item for name, item in arguments.items() if name[:1] != "$"}
             if not isinstance(arguments, dict) or len(arguments) != 1:
@@ -162,21 +162,18 @@ def path_text(place: FieldPlace, *, any_index: bool = False) -> str:
 
 def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:
     """Follow the steps; only the levels on the way are decoded."""
+    decode = _level_decoder()
     for step in steps:
         if body is None:
             return None
-        level = _level(body)
+        level = decode(body)
         if isinstance(level, list):
             is_inside = _INDEX.fullmatch(step) and -len(level) <= int(step) < len(level)
             body = level[int(step)] if is_inside else None
         else:
             body = level.get(step) if isinstance(level, dict) and KEY not in level else None
-    found = None if body is None else _level(body)
-    return None if isinstance(found, list | dict) else found
-
-
-def _level(body: msgspec.Raw) -> _Level:
-    return _level_decoder()(body)
+    found = None if body is None else decode(body)
+    return None if isinstance(found, (list, dict)) else found  # a union would be made at each call
 
 
 @cache

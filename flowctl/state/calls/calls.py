@@ -483,7 +483,6 @@ def _conditions(database: Database, call_filter: CallFilter) -> list[Any]:
         parent=call_filter.parent,
     )
     where += _statuses(call_filter.status)
-    where += calls_tagged(database, call_filter.tags)
     if names := call_filter.ran_by:
         where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
         where.append(
@@ -499,6 +498,8 @@ def _conditions(database: Database, call_filter: CallFilter) -> list[Any]:
         where.append(CallRow.at < call_filter.until)
     if call_filter.text:
         where.append(_mentions(call_filter.text))
+    if call_filter.tags:
+        return calls_tagged(database, call_filter.tags, where)
     return where or [SQL("1 = 1")]
 
 

@@ -33,6 +33,12 @@ def _begins(column: str, separator: str) -> Condition:
     return condition
 
 
+def _call(networks: str, schema: str) -> str:
+    """Select calls; SQLite has no statistics, and would prefer the index of networks to those of IDs and runs."""
+    condition = f"network IN ({networks})"
+    return f"likelihood({condition}, 0.1)" if schema else condition
+
+
 def _of_call(column: str) -> Condition:
     return lambda networks, schema: (
         f'EXISTS (SELECT 1 FROM {schema}"call" AS owner WHERE owner.id = {column}'
@@ -68,7 +74,7 @@ CONDITIONS: Mapping[str, Condition] = {
     "network": _equals("name"),
     **dict.fromkeys(
         (
-            "agent_spec", "call", "deployment", "journal", "object_lock", "plug",
+            "agent_spec", "deployment", "journal", "object_lock", "plug",
             "processor", "project_blob", "rollout", "run_tag", "secret", "socket", "task", "task_entry",
             "worker",
         ),
@@ -76,6 +82,7 @@ CONDITIONS: Mapping[str, Condition] = {
     ),
     **dict.fromkeys(("slot", "gathering", "firing", "fire", "held_call"), _begins("socket", ".")),
     **dict.fromkeys(("outbox", "timer", "queue_trait"), _begins("queue", ".")),
+    "call": _call,
     "call_owner": _owner,
     **dict.fromkeys(("alert", "event"), _with_hosts),
     "trash": _begins("origin", "."),
