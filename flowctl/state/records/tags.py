@@ -6,12 +6,13 @@ socket. No query for few runs names a table twice, since the scope of a token wo
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
-from operator import attrgetter
+from functools import reduce
+from operator import and_, attrgetter
 from typing import Any
 
-from peewee import SQL, fn
+from peewee import SQL, Case, fn
 
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
 from flowctl.model.ids import keyed_call_id
@@ -59,13 +60,14 @@ class Tags(Repository):
             forget_tags(self.database, some, RunTagRow.at == at)
 
     @writing
-    def copy(self, source: str, target: str, network: str, socket: str) -> None:
-        """Give a new run at a socket the tags of another. Those of other networks stay in them."""
+    def copy(self, sources: Mapping[str, str], network: str, socket: str) -> None:
+        """Give each of some new runs at a socket the tags of its source. Those of other networks stay in them."""
         database, row = self.database, RunTagRow
         others = {name for (name,) in select(database, [NetworkRow.name])} - {network}
         fields = [row.network, row.name, row.value, *[row.input_value] * _reads_inputs(database)]
         rows = [
             (target, name, value, "".join(from_input), home if home in others else network, socket)
+            for target, source in sources.items()
             for home, name, value, *from_input in select(database, fields, row.run_id == source)
             if value or from_input
         ]
@@ -123,14 +125,14 @@ def rename_network(database: Database, old: str, new: str) -> None:
     update(database, RunTagRow, [is_recent, RunTagRow.network == old, _HAS_NO_CALL], network=new)
 
 
-def calls_tagged(database: Database, selector: Selector) -> list[Any]:
-    """Return the conditions that a call belongs to a run that matches a selector."""
-    if not selector:
-        return []
+def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) -> list[Any]:
+    """Return the conditions that a call belongs to a run that matches a selector, and meets the `others`."""
     search = _Search(database, selector)
+    # Hidden from the planner, which would read all calls of a network by its index.
+    where = [Case(None, [(reduce(and_, others), 1)], 0) == 1] if others else []
     if (few := search.few()) is not None:
-        return [CallRow.run_id.in_(sorted({match.run_id for match in few}))]
-    return [search.includes(term, CallRow.run_id) for term in selector]
+        return [*where, CallRow.run_id.in_(sorted({match.run_id for match in few}))]
+    return where + [search.includes(term, CallRow.run_id) for term in selector]
 
 
 def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:
