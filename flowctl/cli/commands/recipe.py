@@ -102,10 +102,7 @@ SocketTime = Annotated[
 
 @plan_app.command(
     name="plan",
-    epilog=(
-        "flowctl plan recipe.yaml\nflowctl plan recipe.yaml --out shop.plan\n"
-        "flowctl plan recipe.yaml --against 24h"
-    ),
+    epilog="flowctl plan recipe.yaml --out shop.plan\nflowctl plan recipe.yaml --against 24h",
 )
 def plan(
     ctx: typer.Context,
