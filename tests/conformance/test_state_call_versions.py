@@ -9,18 +9,26 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from flowctl.errors import Denied
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.inputs import keep
+from flowctl.model.calls.values import Value
+from flowctl.model.cluster.access import Role
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.recipe.changes.diff import with_edited
+from flowctl.services.calls.replays import Repeat
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, recipes, renaming, undo, versions
 from flowctl.services.records.call_selectors import selecting
+from flowctl.services.releases import replay_plans
 from flowctl.state.store import Store, open_store
+from tests.accounts import Team
 from tests.conformance.test_state_embedded_networks import billing, user
 from tests.conformance.test_state_released import RELEASED
 from tests.conformance.test_state_versions import log_in
+from tests.servers.postgres import PostgresServer
 from tests.stores import NOON, call, shop
 
 
@@ -116,3 +124,29 @@ def test_a_dump_of_schema_35_gets_the_numbers_of_its_processors(
             ("price.total", "failed", 0),
             ("price.total", "finished", 0),
         ]
+
+
+@pytest.mark.postgres
+def test_accounts_number_versions_and_replay_within_their_rights(
+    postgres_server: PostgresServer, tmp_path: Path
+) -> None:
+    with closing(Team(postgres_server)) as team:
+        team.add("replay_developer", Role.DEVELOPER, networks=("shop",))
+        team.add("replay_operator", Role.OPERATOR, networks=("shop",))
+        team.add("replay_hidden", Role.OPERATOR, hides_payloads=True)
+        with log_in(team.url("replay_developer"), tmp_path) as developer:
+            apply(developer, shop())
+            apply(developer, shop(), edited="parse")
+        assert numbers(team.owner) == {"parse": 2, "store": 1}
+        team.owner.traffic.recorder.commit(
+            [Finished(call=call("a", version=1), given=keep(Value(b"1")))]
+        )
+
+        def replay(name: str) -> list[Repeat]:
+            with log_in(team.url(name), tmp_path) as control:
+                which = selecting(control, CallFilter(), ran_by="shop/parse@1")
+                return replay_plans.carry_out(control, replay_plans.plan(control, which))
+
+        with pytest.raises(Denied, match="may not read the inputs"):
+            replay("replay_hidden")
+        assert [len(replay("replay_operator")) for _ in range(2)] == [1, 0]

@@ -9,6 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from msgspec import structs
 
 from flowctl.errors import InvalidInput, Refused, SchemaMismatch
 from flowctl.model.calls.messages import Failure
@@ -80,7 +81,7 @@ def test_new_rows_are_numbered_after_the_loaded_ones(
     assert other.events.list(newest=True, limit=1)[0].id > last
 
 
-def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], other: Store) -> None:
+def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], store: Store, other: Store) -> None:
     with closing(sqlite3.connect(":memory:")) as released:
         released.executescript((Path(__file__).parents[1] / "released/sqlite.sql").read_text())
         query = "SELECT t.name, c.name FROM sqlite_master AS t, pragma_table_info(t.name) AS c"
@@ -97,7 +98,11 @@ def test_a_dump_of_an_older_schema_is_migrated(dump: list[str], other: Store) ->
     older.append(dump[-1])
     other.dumps.load(iter(older), "dump")
     other.check_schema()
-    assert rows_of(dump_lines(other)) == rows_of(dump)
+    loaded, dumped = rows_of(dump_lines(other)), rows_of(dump)
+    assert loaded | {"processor": []} == dumped | {"processor": []}
+    # The fixture writes no history, from which the migration could take the versions.
+    unnumbered = [structs.replace(item, network_version=0) for item in store.flows.processors()]
+    assert other.flows.processors() == unnumbered
 
 
 def test_a_database_with_content_is_refused(dump: list[str], store: Store) -> None:

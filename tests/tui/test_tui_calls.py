@@ -206,3 +206,27 @@ def test_a_tick_while_a_filtered_list_is_reopened_does_not_end_the_cockpit(ran: 
         await screen.until_shows("1 of 3 calls")
 
     ran.play(play)
+
+
+def test_tags_and_versions_select_calls_runs_and_errors(ran: Home) -> None:
+    failure = Failure(type="ValueError", message="other")
+    other = stores.finished_commit(
+        "d" * 32, socket="mail.do", status=CallStatus.FAILED, failure=failure, version=4
+    )
+    ran.control.store.traffic.recorder.commit([other])
+    ran.control.store.tags.add([(RUN, "order", "17", "", "shop", "parse.do")], ran.clock.now())
+
+    async def play(screen: Screen) -> None:
+        await screen.press("9", "\\")
+        await screen.until_shows("4 calls")
+        screen.main_screen.view.search("ran-by=mail@4")
+        await screen.until_shows(" 1 call ")
+        assert screen.main_screen.view.command() == "flowctl ls calls --ran-by mail@4"
+        screen.main_screen.command_line.run("runs /tag=order=17")
+        await screen.until_shows(" 1 run ")
+        screen.main_screen.command_line.run("errors /tag=17")
+        await screen.until_shows("no address")
+        await screen.press("D")
+        await screen.until_shows("--type ValueError --tag 17 -y")
+
+    ran.play(play, size=(140, 30))

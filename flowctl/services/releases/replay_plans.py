@@ -280,7 +280,7 @@ def _send_join_values(control: Control, planned: ReplayPlan, firsts: Iterable[Me
         if body := arguments.get(plug.spec.argument):
             message = first.child(
                 child_call_id(first.id, f"{plug.queue} again", 0), Value(bytes(body)),
-                plug=plug.name, argument=plug.spec.argument, sent_at=first.sent_at,
+                plug=plug.name, argument=plug.spec.argument, sent_at=control.clock.now(),
             )  # fmt: skip
             # No call has sent it, so none counts it among its outputs.
             message = replace(message, parent="", keyed=True)

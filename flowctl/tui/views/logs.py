@@ -131,6 +131,7 @@ class Logs(SearchableView):
             found.append(Span(f"  {line_filter.level} and above", Tone.NOTE))
         if self._searched:
             found += [Span("  /"), Span(self._searched, Tone.MATCH)]
+        if line_filter.pattern:
             found.append(Span(f" {plural(self.scroll.matches, 'line')}", Tone.DIM))
             only = {Show.ALL: "", Show.ONLY: " only", Show.AROUND: " with context"}
             found.append(Span(only[line_filter.show], Tone.WARN))
