@@ -38,7 +38,6 @@ from flowctl.render.basics.layouts import Layouts, layouts_of
 from flowctl.render.basics.table import Table
 from flowctl.render.networks import flow_tables as flow_views
 from flowctl.services.control import Control
-from flowctl.services.records.call_selectors import selecting
 
 ls_app = command_app()
 show_app = command_app()
@@ -137,7 +136,7 @@ def ls(
             processor=processor,
             agent=agent,
             trash=everything,
-            calls=selecting(control, call_filter, tag, ran_by),
+            calls=_selected(control, call_filter, tag, ran_by),
             page=page,
             rows=rows,
         )
@@ -152,6 +151,16 @@ def ls(
                 list_kind(session, control, kind, selection, is_page=is_page)
 
         _each(session, targets, one)
+
+
+def _selected(
+    control: Control, base: CallFilter, tags: list[str] | None, ran_by: str
+) -> CallFilter:
+    if not (tags or ran_by):
+        return base
+    from flowctl.services.records.call_selectors import selecting  # other listings do not need it
+
+    return selecting(control, base, tags, ran_by)
 
 
 def _check_options(ctx: typer.Context, kind: str) -> None:

@@ -385,8 +385,7 @@ def refuse_slow(call_filter: CallFilter) -> None:
     """Raise `InvalidInput` if sorting would require reading all calls."""
     key = call_filter.sort.removeprefix("-")
     narrow = call_filter.run_id or call_filter.parent or call_filter.since or call_filter.status
-    narrow = narrow or call_filter.tags
-    if not key or key in SORTED_AT_ONCE or (key in SORTED_IF_FEW and narrow):
+    if not key or key in SORTED_AT_ONCE or (key in SORTED_IF_FEW and (narrow or call_filter.tags)):
         return
     few, always = ", ".join(SORTED_IF_FEW), ", ".join(SORTED_AT_ONCE)
     if key in SORTED_IF_FEW:
