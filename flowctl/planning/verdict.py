@@ -183,7 +183,7 @@ def _compare(socket: SocketEvidence, name: str, value: float, is_new: bool) -> N
 
 def _log_odds(*parts: Sequence[float]) -> float:
     """Return the logarithm of the odds from the evidence of one or more sockets."""
-    logs = [sum(values) for values in zip(*parts, strict=True)] or [0.0]
+    logs: list[float] = [sum(values) for values in zip(*parts, strict=True)] or [0.0]
     top = max(logs)
     return top + log(sum(exp(value - top) for value in logs) / len(logs))
 

@@ -99,8 +99,9 @@ class _Release:
         settings, sent, began = self._cluster.settings, 0, time.monotonic()
         with Flow(self._network, state=settings.state, broker=settings.broker) as flow:
             while not stop.wait(began + sent / RATE - time.monotonic()):
-                flow.price.total.send(sent)
-                sent += 1
+                due = int((time.monotonic() - began) * RATE) + 1
+                flow.price.total.send_many(range(sent, due))
+                sent = due
         return sent
 
     def _retry(self, *options: str) -> int:
