@@ -36,7 +36,7 @@ def was_made_before(id_: str, moment: datetime, seconds: float) -> bool:
     if not is_id(id_):
         return False
     end, start = (int((moment.timestamp() - ago) * 1e9) >> 26 for ago in (0.0, seconds))
-    return 0 < (end - int(id_[:ERA], 16)) % 16**ERA <= end - start
+    return 0 < (end - int(id_[:ERA], 16)) % (1 << 4 * ERA) <= end - start
 
 
 def alone(call_id: str) -> str:

@@ -162,7 +162,7 @@ class Rollouts(Repository):
         return ""
 
     @writing
-    def note(self, rollout: Rollout, *, term: int | None = None, **columns: Any) -> bool:
+    def note(self, /, rollout: Rollout, *, term: int | None = None, **columns: Any) -> bool:
         """Write columns of a rollout, such as `evidence`; return False if it has ended.
 
         Raises:
