@@ -98,6 +98,8 @@ def test_runs_stay_on_their_side_until_the_rollout_ends(shop: Shop) -> None:
     shop.send(40)
     assert set(shop.ended(40)) == {"a a", "b b"}
     canaries.promote(control, shop.rollout, "")
+    workers = control.store.fleet.workers
+    until(lambda: [worker.generation for worker in workers()] == [2, 2], "it has all runs")
 
     # A canary that hangs in its first call keeps its runs, and holds back no others.
     needed = shop.folder.with_name("needed")

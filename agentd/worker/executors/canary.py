@@ -77,15 +77,15 @@ class Canary:
         concurrency = canary_concurrency(self._setup.deployment.concurrency, self.line.side.share)
         self.executors.pool.resize(self._setup.processor.spec, concurrency * self._is_built)
 
-    def check(self, patience: float) -> None:
-        """Start when the agent has built it; fail if its line is full, and no call ends for `patience` seconds."""
+    def check(self, timeout: float) -> None:
+        """Start when the agent has built it; fail if its line is full, and no call ends for `timeout` seconds."""
         if not self._is_built:
             self._read_build()
         now, ended = self._clock.monotonic(), self.executors.pace.seen
         if ended != self._progress[0] or len(self.line.waiting) < MAX_WAITING:
             self._progress = ended, now
-        elif now - self._progress[1] > patience:
-            self._fail(f"no call has ended for {patience:.0f} s, and {MAX_WAITING} wait for it")
+        elif now - self._progress[1] > timeout:
+            self._fail(f"no call has ended for {timeout:.0f} s, and {MAX_WAITING} wait for it")
 
     def _read_build(self) -> None:
         path = Path(self._identity.status).with_suffix(".canary")

@@ -25,7 +25,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import with_code_of
 
-PATIENCE, PATIENCE_CALLS = 10.0, 10
+HANG_SECONDS, HANG_CALLS = 10.0, 10
 """The time after which a call of a canary counts as hanging: seconds, and mean calls of the stable side."""
 
 
@@ -90,10 +90,10 @@ class Sides:
             self._admission.set_canary(None)
             self._callbacks.returned(canary.executors.withdraw_batches())
             if interrupts:
-                canary.interrupt_at = self._clock.monotonic() + self._patience()
+                canary.interrupt_at = self._clock.monotonic() + self._hang_timeout()
 
-    def _patience(self) -> float:
-        return max(PATIENCE, PATIENCE_CALLS * self.stable.pace.mean)
+    def _hang_timeout(self) -> float:
+        return max(HANG_SECONDS, HANG_CALLS * self.stable.pace.mean)
 
     def stop(self) -> None:
         """Stop the executors of both sides when their calls have ended."""
@@ -104,7 +104,7 @@ class Sides:
     def maintain(self, limit: float) -> None:
         """Maintain all pools; end a canary that has failed, and forget former ones without executors."""
         if canary := self._canary:
-            canary.check(self._patience())
+            canary.check(self._hang_timeout())
             if canary.is_loaded or canary.failure:
                 self.report = canary.line.side.rollout, canary.failure
             if canary.failure:

@@ -9,16 +9,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable
 from hashlib import blake2b
-from typing import TYPE_CHECKING
 
 from agentd.execution.worker_timeouts import current
 from agentd.worker.call.active_call import ActiveCall
+from agentd.worker.intake.executors import Executors
 from flowctl.model.cluster.rollouts import CanarySide
 from flowctl.model.ids import was_made_before
 from flowctl.model.networks.flow import Task
-
-if TYPE_CHECKING:
-    from agentd.worker.intake.admission import Executors
 
 EARLIER_RUNS = 1800.0
 """Seconds before the division in which runs are recognised as older; they may have passed the stable side."""
