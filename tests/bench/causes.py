@@ -12,8 +12,8 @@ from tests.bench.options import Options
 from tests.planted_causes import PLANTED, subjects, trial
 
 TRIALS, RANDOM_TRIALS = 5, 200
-HISTORIES = (120_000, 1_200_000)
-"""A tenth of the calls is of the failing socket: all of them are read in the first, and probed in the second."""
+CALLS = 1_100_000
+"""A tenth is of the failing socket: too many to read them all, so they are probed."""
 _INPUTS = """UPDATE call SET input_type = 'application/json',
     input = '{"id": "' || id || '", "country": "' || CASE WHEN status = 'failed' THEN 'CH' ELSE 'DE' END || '"}',
     failure = CASE WHEN status = 'failed' THEN '{"type": "KeyError", "message": "CH"}' END,
@@ -25,10 +25,7 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
     """Simulate, then measure on both databases."""
     notes.take("simulated", _rates)
     for name, url in _databases():
-        for size in HISTORIES:
-            notes.take(
-                f"{name}/{size:,} calls, s", partial(_time, home / f"{name}{size}", url(), size)
-            )
+        notes.take(f"{name}/{CALLS:,} calls, s", partial(_time, home / name, url()))
 
 
 def _rates() -> dict[str, float]:
@@ -47,9 +44,9 @@ def _rates() -> dict[str, float]:
     }  # fmt: skip
 
 
-def _time(home: Path, url: str, size: int) -> float:
+def _time(home: Path, url: str) -> float:
     with _open(home, url) as control:
-        history(control, size)
+        history(control, CALLS)
         with _connect(control.settings.state) as connection:
             connection.cursor().execute(_INPUTS)
         explain = partial(failures.explain, control, replays.Choice(processor="p00000"))

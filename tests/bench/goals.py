@@ -258,5 +258,5 @@ GOALS = (
     Goal("14d", "its chords that do not fire exactly once when workers are killed", of(f"celery/{OURS}/chords that did not fire once"), 0),
     Goal("19a", "planted causes that `errors explain` finds among noise, without a false one", of("causes/simulated/planted causes found, and no other, %"), 95, False, unit="%"),
     Goal("19b", "simulations of random failures in which it reports a cause", of("causes/simulated/random failures with a cause, %"), 1, unit="%"),
-    Goal("19c", "its time among 1,200,000 calls, compared with 120,000", _largest(*(ratio(f"causes/{n}/1,200,000 calls, s", f"causes/{n}/120,000 calls, s") for n in ("SQLite", "Postgres"))), 3, unit="x"),
+    Goal("19c", "its time among 1,100,000 calls", worst(*(f"causes/{n}/1,100,000 calls, s" for n in ("SQLite", "Postgres"))), 2, unit="s"),
 )  # fmt: skip

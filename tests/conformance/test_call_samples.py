@@ -47,7 +47,8 @@ def test_a_sample_has_only_matching_calls_of_the_whole_period(calls: Store) -> N
 
 
 def test_too_many_calls_are_probed(calls: Store, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(call_samples, "MOST_READ", 200)
+    monkeypatch.setattr(call_samples, "MOST_READ", 400)
+    monkeypatch.setattr(call_samples, "_PROBES", 100)
     sample = calls.call_samples.draw(FINISHED, 60)
     numbers = {int(call.id) for call in sample.calls}
     assert (len(numbers), sample.is_estimate) == (60, True)

@@ -59,15 +59,16 @@ class CallSamples(Repository):
 
     def _probe(self, which: CallFilter, exception: str, size: int) -> tuple[list[int], int]:
         """Return the numbers of matching calls among random ones, and an estimate of all matches."""
-        numbers = self._all_numbers()
-        probes = Random(0).sample(numbers, min(MOST_READ, len(numbers)))
+        numbers, random = self._all_numbers(), Random(0)
+        probed: set[int] = set()
         found: list[int] = []
-        done = 0
-        while done < len(probes) and len(found) < size:
-            some = probes[done : done + _PROBES]
-            found += self._numbers(which, exception, some)
-            done += len(some)
-        return found, len(found) * len(numbers) // max(1, done)
+        for _ in range(MOST_READ // _PROBES):
+            if some := set(random.choices(numbers, k=_PROBES)) - probed:
+                found += self._numbers(which, exception, sorted(some))
+                probed |= some
+            if len(found) >= size:
+                break
+        return found, len(found) * len(numbers) // len(probed)
 
     @reading
     def _all_numbers(self) -> range:
