@@ -175,9 +175,9 @@ class CauseSearch:
         return parts
 
     def _rounded(self, part: Candidate, among: int) -> CallCondition:
-        family = part.family
-        is_bound = isinstance(family, Thresholds)
-        return family.rounded(part.condition, among) if is_bound else part.condition
+        if isinstance(part.family, Thresholds):
+            return part.family.rounded(part.condition, among)
+        return part.condition
 
     def _alike(self, parts: Combination, pool: Sequence[Candidate]) -> tuple[CallCondition, ...]:
         """Return conditions about other things that select nearly the same failed and successful calls."""

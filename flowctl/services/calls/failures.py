@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -27,7 +27,7 @@ ALL = 100_000
 _ANY = CallFilter()
 MOST_EXPLAINED = 10
 """Kinds of errors that one request explains."""
-_SAMPLES = {CallStatus.FAILED: 1_000, CallStatus.FINISHED: 2_000}
+_FAILED_SAMPLE, _SUCCESSFUL_SAMPLE = 1_000, 2_000
 _SAMPLE_BYTES = 8 << 20
 """Of inputs, after which a sample ends early."""
 _CHUNK = 100
@@ -141,18 +141,13 @@ def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilt
     network, socket, exception = kind
     processor = socket.partition(".")[0]
     which = replace(within, network=network, processor=processor, socket=socket, ran_by=())
-    samples = [
-        control.store.call_samples.draw(
-            replace(which, status=(status,)), size, exception if status is CallStatus.FAILED else ""
-        )
-        for status, size in _SAMPLES.items()
-    ]
+    draw = control.store.call_samples.draw
+    bad = draw(replace(which, status=(CallStatus.FAILED,)), _FAILED_SAMPLE, exception)
+    good = draw(replace(which, status=(CallStatus.FINISHED,)), _SUCCESSFUL_SAMPLE)
     try:
-        found = compare(
-            *(replace(one, calls=[*_with_inputs(control, one)]) for one in samples), error=error
-        )
+        found = compare(_with_inputs(control, bad), _with_inputs(control, good), error)
     except StateDenied:
-        found = compare(*samples, error=error, has_inputs=False)
+        found = compare(bad, good, error, has_inputs=False)
     with suppress(NotFound):
         if control.store.flows.processor(processor, network).spec.track is not Track.ALL:
             note = f"successful calls are recorded only with `track: all`, which {processor} lacks"
@@ -162,12 +157,14 @@ def explain_kind(control: Control, kind: ErrorKind, error: str, within: CallFilt
     )
 
 
-def _with_inputs(control: Control, sample: CallSample) -> Iterator[SampledCall]:
+def _with_inputs(control: Control, sample: CallSample) -> CallSample:
+    calls: list[SampledCall] = []
     size = 0
     for start in range(0, len(sample.calls), _CHUNK):
-        if size > _SAMPLE_BYTES:
-            return
         some = sample.calls[start : start + _CHUNK]
         inputs = control.store.traffic.calls.inputs([call.id for call in some])
+        calls += [replace(call, input=inputs[call.id]) for call in some if call.id in inputs]
         size += sum(len(value.body) for value in inputs.values() if value)
-        yield from (replace(call, input=inputs[call.id]) for call in some if call.id in inputs)
+        if size > _SAMPLE_BYTES:
+            break
+    return replace(sample, calls=calls)
