@@ -74,7 +74,7 @@ def running(place: str, folder: Path, report: Callable[[Status], None]) -> Itera
         recipe = _read_when_valid(stack.enter_context(closing(reader)), place, folder, report)
         network = recipe.spec.name
         home = dev_instances.home_of(network)
-        settings = run_recipe.private_settings(home, {**os.environ, "FLOWCTL_ADAPTORS": ""})
+        settings = run_recipe.private_settings(home, os.environ)
         settings.paths.make()
         stack.enter_context(dev_instances.running_alone(network, project_around(folder)))
         control = stack.enter_context(open_control(settings, name="flowctl dev"))

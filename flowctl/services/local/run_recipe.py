@@ -52,6 +52,7 @@ _MOVED = frozenset(
         "SECRET_KEYS",
         "REQUIRED",
         "READONLY",
+        "ADAPTORS",
     )
 ) | {"CREDENTIALS_DIRECTORY"}
 """Environment variables that are about the shared instance, not about a private one."""

@@ -95,13 +95,16 @@ def test_a_private_home_shares_only_the_cache(tmp_path: Path) -> None:
         "FLOWCTL_HOME": str(tmp_path),
         "FLOWCTL_STATE": "postgresql://u@h/d",
         "FLOWCTL_READONLY": "1",
+        "FLOWCTL_ADAPTORS": "socket:ops/pager.notify",
         "HOME": "/root",
     }
+    (tmp_path / "config.toml").write_text('adaptors = ["socket:ops/tickets.open"]')
     with run_recipe.private_home(environ) as settings:
         home = settings.paths.config.parent
         assert settings.embedded
         assert not settings.readonly
         assert not load({**environ, **settings.environment()}).readonly  # that of its daemons
+        assert load({**environ, **settings.environment()}).adaptors == ()
         assert str(home) in settings.state
         assert settings.paths.cache == tmp_path / "cache"
         assert home.is_dir()
