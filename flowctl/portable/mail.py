@@ -19,6 +19,9 @@ TLS_PORT = 465
 """The port at which connections begin with TLS (RFC 8314)."""
 _HARMLESS = (errors.NonASCIILocalPartDefect, errors.ObsoleteHeaderDefect)
 
+Replies = Mapping[str, tuple[int, bytes | str]]
+"""Code and text of replies of the server, by what they refer to."""
+
 
 class MailServer(NamedTuple):
     """An SMTP server; without `tls` and `user`, STARTTLS is used if it is offered, with any certificate."""
@@ -138,10 +141,10 @@ def _body(given: Mapping[str, Any]) -> bytes:
     return mail.as_bytes()
 
 
-def deliver(server: MailServer, mail: Mail, *, skip_unknown: bool = False) -> list[str]:
+def deliver(server: MailServer, mail: Mail, *, skip_refused: bool = False) -> Replies:
     """Send an e-mail to all recipients or none, and return the refusals that were skipped.
 
-    With `skip_unknown`, recipients that the server refuses permanently do not hold up the others.
+    With `skip_refused`, recipients that the server refuses do not hold up the others.
 
     Raises:
         ConnectionError: it was not sent, and may be repeated.
@@ -152,7 +155,7 @@ def deliver(server: MailServer, mail: Mail, *, skip_unknown: bool = False) -> li
     try:
         with closing(_connect(server)) as session:
             _log_in(session, server)
-            skipped = _send_envelope(session, server.host, mail, skip_unknown)
+            skipped = _send_envelope(session, server.host, mail, skip_refused)
             _set_timeout(session, 600)  # RFC 5321, 4.5.3.2.6
             is_sending = True
             _check({f"the e-mail to {', '.join(mail.recipients)}": session.data(mail.content)})
@@ -204,7 +207,7 @@ def _log_in(session: smtplib.SMTP, server: MailServer) -> None:
         session.login(server.user, server.password)
 
 
-def _send_envelope(session: smtplib.SMTP, host: str, mail: Mail, skip_unknown: bool) -> list[str]:
+def _send_envelope(session: smtplib.SMTP, host: str, mail: Mail, skip_refused: bool) -> Replies:
     addresses = [mail.sender, *mail.recipients]
     is_ascii = mail.content.isascii() and "".join(addresses).isascii()
     if not (is_ascii or session.has_extn("smtputf8")):
@@ -216,30 +219,31 @@ def _send_envelope(session: smtplib.SMTP, host: str, mail: Mail, skip_unknown: b
     for address in mail.recipients:
         replies[address] = session.rcpt(address)
         if replies[address][0] == 421:  # the server closes the connection
-            break
-    if skip_unknown and {code // 100 for code, _ in replies.values()} == {2, 5}:
-        return _describe({what: reply for what, reply in replies.items() if reply[0] >= 500})
-    _check(replies)
-    return []
+            raise _Refused({address: replies[address]})
+    refused = {what: reply for what, reply in replies.items() if reply[0] // 100 != 2}
+    if not skip_refused or len(refused) == len(replies):
+        _check(refused)
+    return refused
 
 
 class _Refused(Exception):
     """Has the replies that are not positive, by what they refer to."""
 
 
-def _check(replies: Mapping[str, tuple[int, bytes]]) -> None:
+def _check(replies: Replies) -> None:
     if refused := {what: reply for what, reply in replies.items() if reply[0] // 100 != 2}:
         raise _Refused(refused)
 
 
-def _describe(replies: Mapping[str, tuple[int, bytes | str]]) -> list[str]:
+def describe(replies: Replies) -> list[str]:
+    """Return each subject with the reply of the server."""
     return [
         f"{what} ({code} {text if isinstance(text, str) else text.decode(errors='replace')})"
         for what, (code, text) in replies.items()
     ]
 
 
-def _refusal(replies: Mapping[str, tuple[int, bytes | str]]) -> Exception:
+def _refusal(replies: Replies) -> Exception:
     is_temporary = all(code // 100 == 4 for code, _ in replies.values())
-    message = f"nothing was sent: the server refused {', '.join(_describe(replies))}"
+    message = f"nothing was sent: the server refused {', '.join(describe(replies))}"
     return ConnectionError(message) if is_temporary else ValueError(message)

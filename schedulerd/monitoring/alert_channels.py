@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import socket
 from abc import ABC, abstractmethod
+from collections import deque
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
+from math import inf
 from urllib.parse import SplitResult, unquote
 
 import msgspec
@@ -29,6 +31,8 @@ from schedulerd.monitoring.alert_messages import AlertMessage, chat_text
 _HTTP_TIMEOUT, _CALL_TIMEOUT = 15.0, 30.0
 _MAIL_SCHEMES = {"smtp": ("", 25), "smtp+starttls": ("starttls", 587), "smtps": ("implicit", 465)}
 """The kind of TLS and the default port of each."""
+_MOST_DEFERRED, _DEFERRED_PAUSE = 100, 60.0
+"""E-mails that are kept for a recipient whom the server refuses temporarily, and seconds between attempts."""
 
 
 @dataclass(frozen=True)
@@ -70,6 +74,9 @@ class Channel(ABC):
         """Send a message, and check as far as possible that it has arrived."""
         return self.send(message, key)
 
+    def catch_up(self) -> None:  # noqa: B027 - most channels have one receiver
+        """Repeat messages for those who could not get them when others did."""
+
 
 class MailChannel(Channel):
     """`smtp://USER:PASSWORD@HOST:PORT?to=ADDRESS,ADDRESS&from=ADDRESS`."""
@@ -87,13 +94,47 @@ class MailChannel(Channel):
         sender = user if "@" in user else f"flowctl@{socket.gethostname()}"
         self._addresses = {"from": [sender], **given}
         mail.compose(self._addresses, "")  # invalid addresses are reported before the first alert
+        self._deferred: dict[str, deque[mail.Mail]] = {}
+        self._tried_at = -inf
 
     def send(self, message: AlertMessage, key: str) -> str:
-        """Send an e-mail."""
+        """Send an e-mail, and keep it for recipients whom the server refuses temporarily."""
+        self._send_deferred()  # a begin comes before its end
+        composed = self._compose(message, key)
+        refused = mail.deliver(self._server, composed, skip_refused=True)
+        for address, (code, _) in refused.items():
+            if code < 500:
+                kept = self._deferred.setdefault(address, deque(maxlen=_MOST_DEFERRED))
+                kept.append(composed._replace(recipients=[address]))
+        return _describe_refused(refused)
+
+    def confirm(self, message: AlertMessage, key: str) -> str:
+        """Send an e-mail once."""
+        composed = self._compose(message, key)
+        return _describe_refused(mail.deliver(self._server, composed, skip_refused=True))
+
+    def catch_up(self) -> None:
+        """Send the kept e-mails, after a pause."""
+        if self._control.clock.monotonic() - self._tried_at >= _DEFERRED_PAUSE:
+            self._send_deferred()
+
+    def _compose(self, message: AlertMessage, key: str) -> mail.Mail:
         fields = {**self._addresses, "subject": message.subject, "text": message.text}
-        composed = mail.compose(fields, key, is_automatic=True)
-        refused = ", ".join(mail.deliver(self._server, composed, skip_unknown=True))
-        return refused and f"the server refused {refused}; the other recipients got the e-mail"
+        return mail.compose(fields, key, is_automatic=True)
+
+    def _send_deferred(self) -> None:
+        for kept in self._deferred.values():
+            with suppress(ConnectionError, RuntimeError):  # they stay for the next attempt
+                while kept:
+                    with suppress(ValueError):  # now the refusal is permanent
+                        mail.deliver(self._server, kept[0])
+                    kept.popleft()
+        self._tried_at = self._control.clock.monotonic()
+
+
+def _describe_refused(replies: mail.Replies) -> str:
+    refused = ", ".join(mail.describe(replies))
+    return refused and f"the server refused {refused}; the other recipients got the e-mail"
 
 
 class ChatChannel(Channel):

@@ -47,6 +47,8 @@ FOR_ALERTS = frozenset({"slack", "smtp", "smtps", "socket"})
 """The names of the adaptors in `alert_channels.py`, which takes time to import."""
 _MAX_RETRY_AFTER = 3600.0
 """Maximum seconds of a pause that a server requests."""
+_USUAL_DELAY = 5.0
+"""Seconds that a delivery may take without being a sign of trouble."""
 
 Deliver = Callable[[Sequence[dict[str, Any]]], None]
 
@@ -113,8 +115,10 @@ class Adaptor:
 
     def status(self) -> tuple[str, float, str]:
         """Return its URL, for how many seconds it has accepted nothing, and why."""
-        why = self.error or ("it does not respond" if self._is_busy() else "")
-        return self.place, self._control.clock.monotonic() - self._since if why else 0.0, why
+        is_behind = self.error or self._is_busy()
+        seconds = self._control.clock.monotonic() - self._since if is_behind else 0.0
+        why = self.error or ("it does not respond" if seconds > _USUAL_DELAY else "")
+        return self.place, seconds, why
 
     def finish(self, timeout: float) -> None:
         """Wait for a running delivery, unless the adaptor fails: the next leader would repeat it."""
@@ -202,6 +206,7 @@ class AlertAdaptor(Adaptor):
     def _work(self) -> None:
         channel, alerts, term = self._open(), self._control.store.alerts, self._term
         name, options = channel.identity, channel.options
+        channel.catch_up()
         sent, sending = alerts.position(name) or alerts.add_channel(name, term=term)
         if self._delivered > sent:
             sent = sending = self._delivered

@@ -15,18 +15,21 @@ from tests.servers.ports import free_port
 
 
 class Mailbox:
-    """Keeps the e-mails; refuses recipients whose address begins with `gone`."""
+    """Keeps the e-mails; refuses recipients whose address begins with `gone`, and for now those in `full`."""
 
     def __init__(self, port: int) -> None:
         self.port = port
         self.mails: list[Any] = []
         self.recipients: list[list[str]] = []
+        self.full: set[str] = set()
 
     async def handle_RCPT(
         self, _server: Any, _session: Any, envelope: Any, address: str, _options: Any
     ) -> str:
         if address.startswith("gone"):
             return "550 no such user"
+        if address in self.full:
+            return "452 4.2.2 mailbox full"
         envelope.rcpt_tos.append(address)
         return "250 OK"
 

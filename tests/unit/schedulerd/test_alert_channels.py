@@ -205,6 +205,7 @@ def test_a_hanging_channel_is_reported_and_delays_no_other(
         adaptors = Leader(control, slack(hanging), slack(chat)).adaptors
         adaptors.run()
         until(lambda: hanging.requests and chat.requests, "both got the message")
+        assert adaptors.channels()[0].status()[2] == "", "every delivery takes a moment"
         clock.pass_(31)
         status = adaptors.channels()[0].status()
         released.set()
@@ -303,3 +304,21 @@ def test_an_unknown_recipient_does_not_hold_up_the_others(control: Control) -> N
         assert "nothing was sent" in Leader(control, url).test()
         assert "gone@test (550 no such user)" in Leader(control, f"{url},ana@test").test()
     assert mailbox.recipients == [["ana@test"]]
+
+
+def test_a_full_mailbox_holds_up_nobody_and_gets_its_mail_later(control: Control) -> None:
+    with smtp_server() as mailbox:
+        mailbox.full.add("bo@test")
+        url = f"smtp://127.0.0.1:{mailbox.port}?to=bo@test,gone@test,ana@test"
+        leader = Leader(control, url).turn()
+        assert "bo@test (452 4.2.2 mailbox full)" in leader.test()
+        control.store.alerts.change([alert()], [])
+        leader.turn(10)
+        control.store.alerts.change([], [alert()])
+        leader.turn(60).turn(60)
+        assert mailbox.recipients == [["ana@test"]] * 3
+        mailbox.full.clear()
+        leader.turn(60).turn(600)
+    assert mailbox.recipients[3:] == [["bo@test"]] * 2
+    subjects = [mail["Subject"] for mail in mailbox.mails]
+    assert subjects[3:] == subjects[1:3]
