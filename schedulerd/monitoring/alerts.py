@@ -48,6 +48,10 @@ Failures = Sequence[tuple[Finding, int]]
 BLOCKED: Subject = ("broker", "", "broker", "blocked")
 CERTIFICATES_EVERY = 3600.0
 """Seconds between reads of the certificates, which need connections to the servers."""
+_TIMED_HERE = frozenset({"growing", "failing", "blocked"})
+"""Metrics that are durations, which each leader counts from 0."""
+_NOTICED_WITHIN = 15.0
+"""Seconds in which a new leader notices such a condition."""
 _GONE = (AgentStatus.SUSPECT, AgentStatus.LOST)
 _JUST_NOW = timedelta(minutes=2)
 
@@ -67,6 +71,7 @@ class AlertMonitor:
         self._blocked_since: float | None = None
         self._certificates: dict[str, Certificate] = {}
         self._certificates_read_at = -inf
+        self._began = inf
 
     def run(self, now: datetime) -> int:
         """Measure, raise and clear; return the number of changes."""
@@ -78,6 +83,8 @@ class AlertMonitor:
         described = dict(self._canaries(seen, now)) | extension_readings(report, seen.fleet.agents)
         readings = self._readings(seen, failures, now, moment)
         readings |= {subject: value for subject, (value, _) in described.items()}
+        self._began = min(self._began, moment)
+        readings |= _continued(rules, raised.values(), readings, moment - self._began)
         verdict = judge(rules.values(), readings, frozenset(raised), self._since, moment)
         self._since = verdict.since
         texts = self._texts(seen, failures, now) if raised or verdict.raised else {}
@@ -192,6 +199,18 @@ class AlertMonitor:
             )
             for socket in due
         }
+
+
+def _continued(
+    rules: Mapping[str, Rule], active: Iterable[Alert], readings: Readings, term_age: float
+) -> Iterator[tuple[Subject, float]]:
+    """Yield the least durations of conditions that have lasted since an earlier leader raised their alerts."""
+    for alert in sorted(active, key=lambda alert: alert.value):
+        if (rule := rules.get(alert.rule)) and rule.metric in _TIMED_HERE:
+            subject = alert.kind, alert.network, alert.object, rule.metric
+            seconds = readings.get(subject) or 0.0
+            if max(1.0, term_age - _NOTICED_WITHIN) <= seconds < alert.value:
+                yield subject, alert.value
 
 
 def queue_readings(
