@@ -474,14 +474,18 @@ def _call(row: tuple[Any, ...]) -> Call:
 
 
 def _conditions(database: Database, call_filter: CallFilter) -> list[Any]:
+    network = "" if call_filter.ran_by else call_filter.network
+    is_failed = call_filter.status == (CallStatus.FAILED,)
     where = within(
         CallRow,
-        network="" if call_filter.ran_by else call_filter.network,
+        network="" if is_failed else network,
         processor=call_filter.processor,
         socket=call_filter.socket,
         run_id=call_filter.run_id,
         parent=call_filter.parent,
     )
+    if network and is_failed:  # by its index, SQLite would read all calls of the network
+        where.append(CallRow.network.concat("") == network)
     where += _statuses(call_filter.status)
     if names := call_filter.ran_by:
         where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
