@@ -12,7 +12,6 @@ from collections.abc import Callable, Collection, Sequence
 from enum import Enum, auto
 from itertools import chain, islice
 from operator import attrgetter
-from typing import Protocol
 
 from msgspec import Struct
 
@@ -26,6 +25,7 @@ from agentd.worker.call.routing import EXPIRED, MAX_HOPS, CallEnd
 from agentd.worker.call.tags import arriving_tags
 from agentd.worker.intake.canary_line import CanaryLine
 from agentd.worker.intake.cancellations import CANCELLED, Cancellations
+from agentd.worker.intake.executors import Executors
 from agentd.worker.intake.priorities import Backlogs
 from agentd.worker.intake.rate import TokenBucket
 from flowctl.clock import Clock
@@ -274,22 +274,6 @@ class Decisions(Struct):
                 self.stale.append(call)
             case Action.WAIT | Action.HOLD | Action.FETCH:
                 assert call.state is not _RECEIVED, "only a start rule can let a call wait"
-
-
-class Executors(Protocol):
-    """What runs the calls that are admitted."""
-
-    def has_loaded(self) -> bool:
-        """Return whether the code is loaded."""
-        ...
-
-    def has_room(self) -> bool:
-        """Return whether a further call would start at once."""
-        ...
-
-    def take(self, call: ActiveCall) -> bool:
-        """Start a call, or queue it behind a short one; return False if neither is possible."""
-        ...
 
 
 def _bucket(present: TokenBucket | None, rate: Rate | None, workers: int) -> TokenBucket:
