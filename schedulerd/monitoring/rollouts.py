@@ -123,6 +123,9 @@ def _carry_out(
         action, reason = Action.WAIT, f"after its time limit it proved {reason}"
     is_late = action is Action.WAIT and control.clock.now() >= rollout.deadline
     state = RolloutState.UNDECIDED if is_late else rollout.state
+    if action is not Action.WAIT:  # the row is kept, and read for alerts
+        for socket in evidence.sockets.values():
+            socket.runs.clear()
     columns = {"evidence": evidence.text(), "reason": reason, "state": state}
     if any(getattr(rollout, name) != value for name, value in columns.items()):
         rollouts.note(rollout, term=term, **columns)

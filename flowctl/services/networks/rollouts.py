@@ -86,7 +86,7 @@ def find(control: Control, name: str = "") -> Rollout:
         if not at or version == str(rollout.version)
     ]
     if not found:
-        refuse_unknown(control, network)
+        refuse_unknown(control, "" if processor else network)
         message = f"{name or scope(control) or 'this cluster'} has no rollout"
         raise NotFound("rollout", name, message=message, remedy="flowctl ls rollouts lists them")
     active = [rollout.name for rollout in found if rollout.is_active]
