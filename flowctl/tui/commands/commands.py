@@ -79,6 +79,7 @@ SUBCOMMANDS = {
     "host": frozenset({"install", "upgrade", "status", "remove", "passwd"}),
     "library": frozenset({"ls", "search", "show", "add", "insert", "update", "delete"}),
     "queue": frozenset({"ls", "peek", "purge", "rm", "trash", "retry", "move"}),
+    "rollout": frozenset({"status", "promote", "abort"}),
     "schedule": frozenset({"ls", "set", "rm", "pause", "resume", "fire", "backfill"}),
     "task": frozenset({"ls", "functions", "code", "edit"}),
 }
