@@ -158,7 +158,7 @@ def input_rows(
     socket: Socket, message: Message, value: Value, argument: str, *, named: bool = False
 ) -> list[TagRow]:
     """Return the rows for the paths of a socket; `argument` receives a value that names none."""
-    rows = []
+    rows: list[TagRow] = []
     for name, path in socket.spec.tags.items():
         field = find(path, value, message.argument or argument, named=named)
         if field is not None and field != "":
