@@ -71,6 +71,26 @@ def test_a_new_leader_raises_nothing_again_and_a_deposed_one_nothing_at_all(
     assert len(alert_events(control)) == 1
 
 
+def test_a_queue_that_keeps_growing_keeps_its_alert_under_a_new_leader(
+    control: Control, clock, declare: Callable[..., None], alarms: AlertMonitor
+) -> None:
+    def watch(monitor: AlertMonitor, turns: int, messages: int) -> list[str]:
+        for _ in range(turns):
+            for _ in range(messages):
+                calls.send(control, socket, [calls.json_payload("1")])
+            monitor.run(clock.now())
+            clock.pass_(20)
+        return [action for action, _ in alert_events(control)]
+
+    declare(parse={"concurrency": 0})
+    socket = sockets.find(control, "shop/parse.rows")
+    assert watch(alarms, 33, 1) == ["raised"]
+    control.store.scheduling.yield_("test", 1)
+    second = alarms_of(control, control.store.scheduling.acquire("other", 1e6).term)
+    assert watch(second, 5, 1) == ["raised"]
+    assert watch(second, 10, 0) == ["raised", "cleared"]
+
+
 def test_custom_rules_for_dead_letters_and_deep_queues(
     control: Control, clock, declare: Callable[..., None], alarms: AlertMonitor
 ) -> None:
