@@ -23,6 +23,7 @@ from tests.screen import Screen
 
 NAMES = {"network": ["shop"], "processor": ["price"], "socket": ["price.total"]}
 IN_COCKPIT = {
+    "find": Look("find", "tags", "a.x"),
     "approve": ChangeCommand("approve", (("", "a.x"),)),
     "reject": ChangeCommand("reject", (("", "a.x"),)),
     "cancel": ChangeCommand("cancel", (("", "a.x"),)),
