@@ -61,6 +61,8 @@ def _call(function: Any, arguments: list[Any], logged: set[str]) -> bytes:
         return _fault(f"raised {_describe(error)}")
     if isinstance(result, float) and not isfinite(result):  # JSON would turn it into null
         return _fault(f"returned {result}")
+    if isinstance(result, str):  # the reason of a check may contain an undecodable file name
+        result = result.encode(errors="replace").decode()
     try:
         return msgspec.json.encode(Reply(dict(result) if isinstance(result, Mapping) else result))
     except Exception:  # noqa: BLE001 - any object

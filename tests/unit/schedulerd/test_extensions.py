@@ -88,6 +88,14 @@ def test_errors_and_invalid_results_leave_the_process_usable(site):
     assert (extension.call(load), len(load.options)) == (7, 1)
 
 
+def test_a_check_may_name_a_file_that_is_not_utf8(site):
+    code = "def check(): return 'cannot read \\udcff.log'"
+    install(site, "disks", code, {CHECK.group: {"disks": "disks:check"}})
+    extension = ExtensionProcess(CHECK, "disks")
+    assert extension.is_ready(wait=180)
+    assert extension.call() == "cannot read ?.log"
+
+
 def test_a_process_that_ends_or_hangs_is_replaced(site, monkeypatch):
     extension = ExtensionProcess(POLICY, "evaluate")
     for expression, cause in (
