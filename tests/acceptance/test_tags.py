@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from flowctl import Flow, exit_codes
+from flowctl.services.records import tags
 from tests.api import Api
 from tests.cluster import Cluster, until
 
@@ -31,7 +32,7 @@ processors:
       again: {task: fail, retry: {max: 1, backoff: 1m}}
       pair: pair
       slow: {task: run_while, limit: {concurrency: 1}}
-      small: {task: take, queue: {max_length: 1}}
+      small: {task: take, queue: {max_length: 1001}}
   ship:
     source: *code
     sockets: {take: {tags: {parcel: parcel}}}
@@ -56,8 +57,8 @@ def flow(cluster: Cluster) -> Iterator[Flow]:
         yield opened
 
 
-def places(flow: Flow, tags: object) -> list[tuple[str, str]]:
-    return [(run.status, run.places[0].socket) for run in flow.find_runs(tags)]
+def places(flow: Flow, selector: object) -> list[tuple[str, str]]:
+    return [(run.status, run.places[0].socket) for run in flow.find_runs(selector)]
 
 
 def reaches(flow: Flow, value: object, status: str, socket: str) -> None:
@@ -130,8 +131,11 @@ def test_refused_sends_leave_no_tags(cluster: Cluster, flow: Flow) -> None:
     done = cluster.invoke("send", "p.take", "1", "--tag", "order")
     assert (done.returncode, "expected NAME=VALUE" in done.stderr) == (exit_codes.USAGE, True)
     cluster.flowctl("pause", "p", "--wait")
-    done = cluster.invoke("send", "p.small", "--each", "--tag", "load=x", "-", stdin="1\n2\n3\n")
+    done = cluster.invoke("send", "p.small", "--each", "--tag", "load=x", "-", stdin="1\n" * 1003)
     assert done.returncode == exit_codes.PARTIAL
-    assert [run.id for run in flow.find_runs("load=x")] == done.stdout.split()
+    with cluster.control() as control:
+        found = sorted(tags.runs(control, ("load=x",), 2000))
+    assert (len(found), found) == (1001, sorted(done.stdout.split()))
+    cluster.flowctl("queue", "purge", "p.small", "-y")
     cluster.flowctl("resume", "p")
     assert cluster.invoke("find", "load=y").returncode == exit_codes.NOT_FOUND
