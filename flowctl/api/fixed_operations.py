@@ -122,10 +122,11 @@ def _comment_body() -> Schema:
 
 
 def _of_rollouts() -> dict[str, Schema]:
+    name = _TEXT | {"pattern": "^[A-Za-z][A-Za-z0-9_-]{0,62}(@[0-9]{1,9})?$"}
     responses = {"200": _json("The rollout"), "409": problem("It has ended the other way")}
     return {
         f"/v1/rollouts/{{name}}/{verb}": {
-            "parameters": [_path("name", "A network, or its rollout such as shop@8")],
+            "parameters": [_path("name", "A network, or its rollout such as shop@8", name)],
             "post": _read_operation(f"{verb}_rollout", summary, responses) | _comment_body(),
         }
         for verb, summary in (("promote", "Promote a canary"), ("abort", "Withdraw a canary"))

@@ -223,10 +223,7 @@ def diff(
 
 @apply_app.command(
     name="apply",
-    epilog=(
-        "flowctl apply recipe.yaml --wait\nflowctl apply recipe.yaml --canary 10% --wait\n"
-        "flowctl apply --celery proj.celery:app"
-    ),
+    epilog="flowctl apply recipe.yaml --wait\nflowctl apply recipe.yaml --canary 10% --wait",
 )
 def apply(
     ctx: typer.Context,
