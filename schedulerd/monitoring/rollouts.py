@@ -87,11 +87,12 @@ def _compare(control: Control, rollout: Rollout, evidence: Evidence) -> Decision
 
 
 def _counts(attempt: Attempt, rollout: Rollout) -> bool:
-    """Return whether the code of a version is responsible for an attempt, unlike for an expired message."""
+    """Return whether a version is responsible for an attempt; also if it refused the input before the start."""
     assert rollout.serving_at is not None
     has_run = attempt.duration > 0 or attempt.status == CallStatus.FINISHED
+    is_own = has_run or attempt.version in (rollout.version, *rollout.previous.values())
     is_in_time = attempt.started >= rollout.serving_at.timestamp() * 1e6
-    return has_run and is_in_time and not attempt.error.startswith("interrupted:")
+    return is_own and is_in_time and not attempt.error.startswith(("interrupted:", "expired:"))
 
 
 def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[RunningCall]:

@@ -100,6 +100,12 @@ def test_each_call_counts_once_until_the_canary_is_withdrawn(
     assert [rollout.state for rollout, _ in attention] == ["withdrawn"]
 
 
+def test_a_canary_that_refuses_calls_before_their_start_is_withdrawn(release: Release) -> None:
+    failure = Failure(type="malformed", message='f has no argument "order"')
+    release.record(20, status=CallStatus.FAILED, failure=failure, duration=0.0)
+    assert release.look(20).state == "withdrawn"
+
+
 def test_a_good_canary_is_promoted_only_by_the_leader_and_in_time(
     release: Release, monkeypatch: pytest.MonkeyPatch
 ) -> None:
