@@ -127,6 +127,13 @@ def test_runs_are_divided_when_all_workers_have_loaded_the_canary(me: Control) -
         apply(me, NEW, 10)
 
 
+def test_a_leader_that_would_give_no_verdict_is_refused(me: Control) -> None:
+    me.store.scheduling.acquire("old", 60.0)
+    me.store.scheduling.database.execute("UPDATE lease SET term = term + 1")
+    with pytest.raises(Refused, match="scheduler old is too old for a canary"):
+        apply(me, NEW, 10)
+
+
 def test_only_settings_change_during_a_rollout(me: Control) -> None:
     apply(me, NEW, 10)
     for change in (

@@ -21,6 +21,7 @@ from flowctl.model.networks.limits import Canary
 from flowctl.model.states import ProcessorStatus
 from flowctl.recipe.changes import canary_changes
 from flowctl.services import change_log, waiting
+from flowctl.services.cluster import extensions
 from flowctl.services.cluster.health import first_line
 from flowctl.services.control import Control
 from flowctl.services.networks import edited_files
@@ -53,6 +54,7 @@ def with_canary(
     if not chosen:
         return planned if names is not None else _without_code(planned, others)
     control.store.rollouts.check(changes.network, chosen)
+    extensions.refuse_earlier_leader(control, "a canary")
     reasons = [*canary_changes.obstacles(changes, chosen), *_obstacles(control, planned, chosen)]
     if reasons:
         more = f"; and {len(reasons) - 3} more" * (len(reasons) > 3)
@@ -133,7 +135,7 @@ def await_start(control: Control, network: str) -> Rollout:
 
 def start_text(rollout: Rollout) -> str:
     """Return what a canary gets, shortly after its start."""
-    name = f"canary {rollout.network}@{rollout.version} of {first_of(list(rollout.previous))}"
+    name = f"canary {rollout.name} of {first_of(list(rollout.previous))}"
     if not rollout.is_active:
         return f"{name} was {rollout.state}: {first_line(rollout.reason)}"
     later = "" if rollout.serving_at else ", when its hosts have loaded it"
@@ -169,7 +171,7 @@ def _end(
         who=entry.who or SCHEDULER,
         interface=entry.interface or SCHEDULER,
         objects=tuple(f"processor/{name}" for name in rollout.previous),
-        result=f"canary {network}@{rollout.version} {state}",
+        result=f"canary {rollout.name} {state}",
         comment=entry.comment or reason.partition("\n")[0],
     )
     return control.store.rollouts.end(rollout, state, reason, entry, term=term)

@@ -217,8 +217,7 @@ class Rollouts(Repository):
         return changes
 
     def _record(self, rollout: Rollout, action: str, note: str) -> None:
-        name = f"{rollout.network}@{rollout.version}"
-        record(self.database, "rollout", name, action, note, rollout.network)
+        record(self.database, "rollout", rollout.name, action, note, rollout.network)
 
 
 def _serving(deployments: Collection[Deployment]) -> list[Deployment]:
