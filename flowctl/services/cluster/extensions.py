@@ -31,11 +31,9 @@ def check_names(
     chosen = extension_findings.chosen(spec)
     if not (new := {path: found for path, found in chosen.items() if before.get(path) != found}):
         return
+    kind, name = next(iter(new.values()))
+    refuse_earlier_leader(control, f'the {kind.noun} "{name}"')
     leader, report = fleet.leader(control), control.store.scheduling.extensions()
-    if leader and leader.term != report.term:
-        kind, name = next(iter(new.values()))
-        text = f'scheduler {leader.holder} is too old for the {kind.noun} "{name}"'
-        raise Refused(text, remedy="upgrade all schedulers")
     problems = []
     for path, (kind, name) in new.items():
         known = {*kind.built_in, *(report.installed or {}).get(kind.name, ())}
@@ -45,6 +43,14 @@ def check_names(
             problems.append(_unknown(path, kind, name, sorted(known)))
     if problems:
         raise RecipeError(tuple(problems), source=source or spec.name)
+
+
+def refuse_earlier_leader(control: Control, feature: str) -> None:
+    """Raise `Refused` if a scheduler before 0.5.0 leads, which makes no report in its term."""
+    leader = fleet.leader(control)
+    if leader and leader.term != control.store.scheduling.extensions().term:
+        text = f"scheduler {leader.holder} is too old for {feature}"
+        raise Refused(text, remedy="upgrade all schedulers")
 
 
 def _unknown(path: str, kind: Kind, name: str, known: Sequence[str]) -> Problem:
