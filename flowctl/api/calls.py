@@ -229,6 +229,11 @@ class CallHandlers:
         def act() -> list[Cancelled]:
             token, given = token_of(self._session, request), request.query_params
             check(token, Right.SEND, next(iter(token.networks), ""))
+            if given.keys() - {"tag", "network"}:  # to ignore a filter would cancel too much
+                raise InvalidInput(
+                    "runs are cancelled only by `tag` and `network`",
+                    remedy="remove the other parameters",
+                )
             control = scope_control(self._session.control, token, given.get("network", ""))
             return cancellations.cancel_tagged(
                 control.for_user("api"), selector(given.getlist("tag"))
