@@ -8,6 +8,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.canvas import COMPLETE
 from flowctl.model.states import CallStatus
+from flowctl.portable.derived_ids import is_keyed_id
 
 _Place = tuple[str, str, str]
 """Run, network and socket."""
@@ -68,6 +69,11 @@ class Lineage:
             return parent
         is_step = not call.socket.endswith(f".{COMPLETE}")
         return parent if is_step and _address(parent) in self._canvases else None
+
+    def has_key(self, call: Call) -> bool:
+        """Return whether a function sent a call with an idempotency key."""
+        is_sent = call.parent and not (call.plug or call.replays or self.pattern_of(call))
+        return bool(is_sent) and is_keyed_id(call.id, call.parent)
 
     def arrivals(
         self, sources: Iterable[Call], origins: Mapping[str, str]

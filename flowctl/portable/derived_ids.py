@@ -50,6 +50,19 @@ def sent_id(parent: str, index: int, queue: str, key: str) -> str:
     return keyed_id(queue, key) if key else descendant_id(parent, "sent", parent, queue, str(index))
 
 
+def is_keyed_id(id_: str, parent: str) -> bool:
+    """Return whether the ID of a sent call is derived from a text that its sender chose, not from its parent.
+
+    >>> [is_keyed_id(sent_id("0" * 32, 0, "q", key), "0" * 32) for key in ("k", "")]
+    [True, False]
+    >>> is_keyed_id(uuid.uuid4().hex, "0" * 32)
+    False
+    """
+    return (
+        is_id(id_) and is_id(parent) and id_[:ERA] != parent[:ERA] and uuid.UUID(id_).version == 5
+    )
+
+
 def trace_of(run: str, traceparent: str) -> tuple[str, str, bool]:
     """Return the ID of the trace of a run, the span of its sender (may be empty), and whether it is sampled."""
     if found := re.fullmatch(_TRACEPARENT, traceparent):

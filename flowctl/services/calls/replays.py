@@ -199,8 +199,8 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
         control, old, _input_of(control, old, edited), schedules.due_of(control, old)
     )
     call_id = message.id
-    _send(control, socket, in_single_scatters(message, scatters(control, socket)))
     control.store.tags.copy({call_id: old.run_id}, socket.network, socket.name)
+    _send(control, socket, in_single_scatters(message, scatters(control, socket)))
     note(control, "replayed", [(old, f"as {call_id}")])
     return Repeat(old=old, id=call_id, run_id=message.run_id)
 

@@ -14,11 +14,13 @@ from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
 from flowctl.model.calls.messages import Failure, Outgoing
 from flowctl.model.calls.replay_plans import Reached, ReplayPlan, Skip, repeat_id
+from flowctl.model.calls.tags import Tag
 from flowctl.model.calls.values import Value
 from flowctl.model.networks.flow import Join, PlugSpec
 from flowctl.model.states import CallStatus
+from flowctl.portable.derived_ids import sent_id
 from flowctl.render.calls.replay_plans import plan_text
-from flowctl.services.calls import replays
+from flowctl.services.calls import publishing, replays
 from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
@@ -95,7 +97,9 @@ def test_a_replay_that_the_faulty_version_ran_is_repeated_once_that_is_replaced(
         first = f"a{version}"
         record(control, first, version=version)
         record(control, repeat_id(first), replays=first, version=version)
-        assert chosen(plan(control, f"shop/parse@{version}")) == expected
+        planned = plan(control, f"shop/parse@{version}")
+        assert chosen(planned) == expected
+        assert ("only after it is replaced" in plan_text(planned)) == (not expected)
 
 
 def test_what_follows_from_an_earlier_replay_is_not_repeated(control: Control) -> None:
@@ -173,6 +177,35 @@ def test_a_tag_repeats_its_run_from_the_beginning_once(control: Control) -> None
     record(control, repeat.id, replays="a")
     again = plan(control, "", "order=4711")
     assert (again.runs, chosen(again)) == (2, [])
+
+
+def test_a_replay_that_is_interrupted_after_a_send_has_its_tags(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    record(control, "a")
+    control.store.tags.add([("a", "order", "4711", "", "shop", "parse.rows")], NOON)
+    publish = publishing.publish
+
+    def interrupted(*arguments: Any) -> None:
+        publish(*arguments)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(publishing, "publish", interrupted)
+    with pytest.raises(KeyboardInterrupt):
+        replay_plans.carry_out(control, plan(control))
+    assert control.store.tags.of_run(repeat_id("a"), 10) == [Tag("order", "4711")]
+
+
+def test_the_plan_names_followers_that_do_not_run_again_or_still_run(control: Control) -> None:
+    first = "0" * 32
+    keyed, plain, delayed = (sent_id(first, n, "q", key) for n, key in enumerate(("k", "", "")))
+    record(control, first)
+    for id_ in (keyed, plain):
+        record(control, id_, first, parent=first)
+    record(control, delayed, first, parent=first, status=CallStatus.QUEUED, version=0)
+    with_key, unfinished = plan(control).warnings
+    assert with_key.startswith(f"1 call that followed ({keyed[:12]}): sent with a key")
+    assert unfinished.startswith(f"1 call that followed ({delayed[:12]}): not ended yet")
 
 
 def test_a_version_has_its_calls_after_a_renaming(control: Control) -> None:
