@@ -106,6 +106,7 @@ def test_a_version_selects_the_calls_of_its_copies(control: Control) -> None:
     assert selected("billing/till@2") == selected("billing@2") == {"own", "copy"}
     assert selected("billing/till@2", "4711") == selected("shop/pay@2") == {"copy"}
     assert selected("shop@2") == {"other"}
+    assert selecting(control, CallFilter(), 0).tags == ("0",)
 
 
 def test_a_dump_of_schema_35_gets_the_numbers_of_its_processors(

@@ -38,7 +38,7 @@ def selecting(
         InvalidInput: a tag or the version is malformed.
         NotFound: the version names no network or processor.
     """
-    found = replace(base, tags=selector(tagged)) if tagged else base
+    found = base if tagged in (None, "") else replace(base, tags=selector(tagged))
     if not ran_by:
         return found
     version, names = resolve_version(control, ran_by)
