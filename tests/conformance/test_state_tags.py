@@ -61,6 +61,13 @@ def test_a_selector_finds_the_runs_that_match_all_its_parts(
     assert {call.id for call in store.traffic.calls.page(which)[0]} == {"a2", "c2", "d2"}
 
 
+def test_runs_with_a_value_in_several_tags_are_all_found(store: Store) -> None:
+    runs = [f"r{number:03}" for number in range(400)]
+    rows = [given(run, name, "ann") for run in runs for name in ("buyer", "payer", "receiver")]
+    store.tags.add(rows, stores.NOON)
+    assert sorted(found(store, "ann", limit=401)) == runs
+
+
 def test_sqlite_finds_the_calls_of_a_tag_without_reading_their_network(tmp_path: Path) -> None:
     with closing(open_store(f"sqlite:///{tmp_path}/state.db")) as store:
         stores.migrate(store)

@@ -163,7 +163,7 @@ class _Search:
         found = self.few() if others else None
         if found is None:
             where = [self.includes(term, RunTagRow.run_id) for term in others]
-            found = self._tagged(first, limit + FEW, *where, *within(RunTagRow, network=network))
+            found = self._of_runs(first, limit, *where, *within(RunTagRow, network=network))
             found += [] if others else self._keyed[first]
         found = [match for match in found if network in ("", match.network)]
         by_run = {match.run_id: match for match in found}  # the match of a key comes later
@@ -188,6 +188,15 @@ class _Search:
         is_tagged = run_id.in_(row.select(row.run_id).where(first | other[0] if other else first))
         keyed = [match.run_id for match in self._keyed[term]]
         return is_tagged | run_id.in_(keyed) if keyed else is_tagged
+
+    def _of_runs(self, term: str, runs: int, *where: Any) -> list[Match]:
+        """Return the newest matches of so many runs; each may have the value in several tags or networks."""
+        rows = runs + FEW
+        while True:
+            found = self._tagged(term, rows, *where)
+            if len(found) < rows or len({match.run_id for match in found}) >= runs:
+                return found
+            rows *= 4
 
     def _tagged(self, term: str, limit: int, *where: Any) -> list[Match]:
         found = []
