@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from flowctl.model.calls.causes import CallSample, SampledCall
 from flowctl.model.calls.values import Value
-from flowctl.planning.causes.explaining import CallComparison, compare
+from flowctl.planning.causes.explaining import CauseReport, compare
 
 START = datetime(2030, 1, 1, tzinfo=UTC)
 Order = dict[str, Any]
@@ -73,12 +73,12 @@ def sampled(number: int, value: object, **fields: Any) -> SampledCall:
     return SampledCall(**usual | {"at": START + timedelta(seconds=number), "input": given} | fields)
 
 
-def compared(failed: list[SampledCall], successful: list[SampledCall]) -> CallComparison:
+def compared(failed: list[SampledCall], successful: list[SampledCall]) -> CauseReport:
     """Compare all of these calls."""
     return compare(CallSample(failed, len(failed)), CallSample(successful, len(successful)))
 
 
-def trial(seed: int, calls: int, noise: float, planted: Planted | None = None) -> CallComparison:
+def trial(seed: int, calls: int, noise: float, planted: Planted | None = None) -> CauseReport:
     """Explain orders of which the share `noise` fails at random, besides those that are planted."""
     random = Random(seed)
     sides: tuple[list[SampledCall], list[SampledCall]] = [], []
@@ -90,6 +90,6 @@ def trial(seed: int, calls: int, noise: float, planted: Planted | None = None) -
     return compared(*sides)
 
 
-def subjects(found: CallComparison) -> list[set[str]]:
+def subjects(found: CauseReport) -> list[set[str]]:
     """Return what the conditions of each cause are about."""
     return [{part.field or part.subject for part in cause.conditions} for cause in found.causes]

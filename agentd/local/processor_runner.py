@@ -316,9 +316,8 @@ def _runner(
     context = None if _needs_process(identity) else _context(assignment, identity)
     is_shared = isinstance(switcher, SharedSwitcher)
     if context and is_shared:
-        switcher.show(
-            None
-        )  # the modules of the previous processor would pass for those of the test
+        # The modules of the previous processor would pass for those of the test.
+        switcher.show(None)
         private = (*context.sources, str(scratch_of(identity)))
         context.sources = () if is_imported(spec.source) else private
     switcher.show(context)

@@ -193,9 +193,8 @@ def _set_timeout(session: smtplib.SMTP, seconds: float) -> None:
 
 def _log_in(session: smtplib.SMTP, server: MailServer) -> None:
     session.ehlo_or_helo_if_needed()
-    is_required = (
-        server.user or server.tls
-    )  # a password goes only to a server with a valid certificate
+    # A password goes only to a server with a valid certificate.
+    is_required = server.user or server.tls
     if not isinstance(session, smtplib.SMTP_SSL) and (is_required or session.has_extn("starttls")):
         session.starttls(context=ssl.create_default_context() if is_required else None)
         session.ehlo_or_helo_if_needed()

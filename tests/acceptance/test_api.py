@@ -375,6 +375,7 @@ def test_client_warns_if_its_options_collide_with_function_parameters(
 
 def test_failures_are_explained(api: Api, web: str) -> None:
     assert api("POST", at("fail"), web, json=7).status_code == 500
-    (item,) = api("GET", "/v1/errors/explain?socket=price.fail&type=LookupError", web).json()["items"]
+    explained = api("GET", "/v1/errors/explain?socket=price.fail&type=LookupError", web)
+    (item,) = explained.json()["items"]
     assert (item["type"], item["summary"]) == ("LookupError", "no successful call to compare with")
     assert api("GET", "/v1/errors/explain?since=soon", web).status_code == 400

@@ -58,7 +58,7 @@ class Cause(Struct, frozen=True, kw_only=True):
     sentence: str = ""
 
 
-class ComparedCalls(Struct, frozen=True):
+class SampleSize(Struct, frozen=True):
     """The size of one side of a comparison."""
 
     compared: int
@@ -80,8 +80,8 @@ class Explanation(Struct, frozen=True, kw_only=True):
     """The sentence of the first cause, or why there is none."""
     causes: tuple[Cause, ...]
     """Each explains failures that those before it do not."""
-    failed: ComparedCalls
-    successful: ComparedCalls
+    failed: SampleSize
+    successful: SampleSize
     notes: tuple[str, ...]
     """What was sampled, counted once, or not visible."""
     example: str

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from flowctl.model.calls.causes import CallCondition, CallSample, Cause, ComparedCalls, SampledCall
+from flowctl.model.calls.causes import CallCondition, CallSample, Cause, SampledCall, SampleSize
 from flowctl.model.calls.values import Value
 from flowctl.planning.causes import candidates
 from flowctl.planning.causes.candidates import LEAST_CALLS, InputFields
@@ -22,20 +22,20 @@ _UNIQUE = 0.9
 """Share of different inputs among successful calls from which equal inputs are taken as repeats."""
 
 
-class CallComparison(NamedTuple):
+class CauseReport(NamedTuple):
     """The fields of `Explanation` that follow from the calls."""
 
     summary: str
     causes: tuple[Cause, ...]
-    failed: ComparedCalls
-    successful: ComparedCalls
+    failed: SampleSize
+    successful: SampleSize
     notes: tuple[str, ...]
     example: str
 
 
 def compare(
     failed: CallSample, successful: CallSample, error: str = "", *, has_inputs: bool = True
-) -> CallComparison:
+) -> CauseReport:
     """Return what failed calls have in common; without `has_inputs`, only by version, host and time."""
     good = _without_replays(successful.calls)
     bad = _without_replays(failed.calls)
@@ -55,9 +55,7 @@ def compare(
     summary = (
         causes[0].sentence if causes else _no_cause(len(bad), len(good), has_inputs=has_inputs)
     )
-    return CallComparison(
-        summary, causes, *sides, tuple(notes), _smallest(typical) or _smallest(bad)
-    )
+    return CauseReport(summary, causes, *sides, tuple(notes), _smallest(typical) or _smallest(bad))
 
 
 def _without_replays(calls: Sequence[SampledCall]) -> list[SampledCall]:
@@ -87,12 +85,12 @@ def _without_resent(
     return [*kept.values()], next((value for value, n in counts.most_common(1) if n > 1), None)
 
 
-def _side(sample: CallSample, compared: Sequence[SampledCall]) -> ComparedCalls:
+def _side(sample: CallSample, compared: Sequence[SampledCall]) -> SampleSize:
     is_sample = sample.is_estimate or len(sample.calls) < sample.total
-    return ComparedCalls(len(compared), sample.total, sample.is_estimate, is_sample)
+    return SampleSize(len(compared), sample.total, sample.is_estimate, is_sample)
 
 
-def _cause(found: FoundCause, bad_set: int, *sides: ComparedCalls) -> Cause:
+def _cause(found: FoundCause, bad_set: int, *sides: SampleSize) -> Cause:
     cause = Cause(
         conditions=tuple(map(_with_time, found.conditions)),
         failed=(found.calls & bad_set).bit_count(),
@@ -122,7 +120,7 @@ def _smallest(calls: Sequence[SampledCall]) -> str:
     return min(known, default=(0, ""))[1]
 
 
-def _sample_notes(failed: ComparedCalls, successful: ComparedCalls) -> Iterator[str]:
+def _sample_notes(failed: SampleSize, successful: SampleSize) -> Iterator[str]:
     for side, outcome in ((failed, "failed"), (successful, "successful")):
         if side.is_sample:
             yield f"compared a random sample of {side.compared:,} of {count_text(side, outcome)}"

@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from flowctl.model.calls.causes import CallCondition, Cause, ComparedCalls
+from flowctl.model.calls.causes import CallCondition, Cause, SampleSize
 from flowctl.regex import lazy_compile
 from flowctl.text.formatting import clock_time, one_line, percent, plural
 
@@ -14,7 +14,7 @@ _ORDER = {"input": 0, "version": 1, "host": 2, "time": 3}
 _WORD = lazy_compile(r"(?!(?:true|false|null)\Z)[^\W\d][\w.@/-]{0,59}")
 
 
-def cause_text(cause: Cause, failed: ComparedCalls, successful: ComparedCalls) -> str:
+def cause_text(cause: Cause, failed: SampleSize, successful: SampleSize) -> str:
     """Return a sentence such as `all 214 have country=CH; 2% of the others do`."""
     some = "all" if cause.failed == failed.compared else f"{cause.failed:,} of"
     calls = f"{some} {failed.compared:,}{' sampled' * failed.is_sample}"
@@ -79,7 +79,7 @@ def _literal(value: Any) -> str:
     return one_line(json.dumps(value, ensure_ascii=not str(value).isprintable()))
 
 
-def count_text(side: ComparedCalls, outcome: str) -> str:
+def count_text(side: SampleSize, outcome: str) -> str:
     """Return the number of calls on record, such as `about 2,100,000 successful calls`."""
     if not side.is_estimate:
         return plural(side.total, f"{outcome} call")

@@ -192,9 +192,7 @@ class _Planner:
         """Yield the selected calls that cannot be repeated, by reason; the first reason counts."""
         control, left = self._control, [c for c in self._selected if c.id not in self._skips]
         yield Skip.UNFINISHED, [call for call in left if call.status not in TERMINAL]
-        if (
-            self._filter.version
-        ):  # a tag names what the user wants to run, also after a cancellation
+        if self._filter.version:  # a tag names what is to run, also after a cancellation
             yield Skip.CANCELLED, [call for call in left if call.status is CallStatus.CANCELLED]
         failed = [call for call in left if call.status is CallStatus.FAILED]
         yield Skip.CANCELLED, replays.by_cancelled_run(control, failed)[1]

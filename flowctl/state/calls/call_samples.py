@@ -19,7 +19,7 @@ from peewee import SQL, Case, fn
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.causes import CallSample, SampledCall
 from flowctl.model.states import CallStatus
-from flowctl.state.calls.calls import _conditions
+from flowctl.state.calls.calls import conditions_of
 from flowctl.state.db.database import Repository, reading
 from flowctl.state.db.rows import select
 from flowctl.state.db.tables import columns
@@ -51,7 +51,9 @@ class CallSamples(Repository):
     @reading
     def _is_narrow(self, which: CallFilter) -> bool:
         some = (
-            CallRow.select(SQL("1")).where(*_conditions(self.database, which)).limit(MOST_READ + 1)
+            CallRow.select(SQL("1"))
+            .where(*conditions_of(self.database, which))
+            .limit(MOST_READ + 1)
         )
         # The order keeps Postgres from a scan of the table, in the hope of early matches.
         some = some if which.tags else some.order_by(CallRow.at.desc())
@@ -81,13 +83,13 @@ class CallSamples(Repository):
     def _numbers(
         self, which: CallFilter, exception: str, among: CallFilter | list[int]
     ) -> list[int]:
-        where = _conditions(self.database, which)
+        where = conditions_of(self.database, which)
         if exception:
             where.append(fn.SUBSTR(CallRow.error, 1, len(exception) + 1) == f"{exception}:")
         # Inside of CASE, conditions cannot make the database choose another index.
         matches = Case(None, [(reduce(and_, where), 1)], 0) == 1
         rows = (
-            _conditions(self.database, among)
+            conditions_of(self.database, among)
             if isinstance(among, CallFilter)
             else [self._one_of(among)]
         )

@@ -89,7 +89,7 @@ class Calls(Repository):
 
         If `most` limits the count, a result of `most` + 1 means that there are more.
         """
-        where = _conditions(self.database, filter)
+        where = conditions_of(self.database, filter)
         query = CallRow.select(*columns(CallRow, _LISTED)).where(*where)
         query = query.order_by(*_order(filter))
         page = self.database.rows(query.limit(filter.limit).offset(filter.offset))
@@ -106,7 +106,7 @@ class Calls(Repository):
         The second value is the place of the last of them, or None where no call follows. Calls that are
         recorded between two pages neither shift nor repeat the others. `offset` is ignored.
         """
-        where = [*_conditions(self.database, filter), *(_beyond(filter, place) if place else [])]
+        where = [*conditions_of(self.database, filter), *(_beyond(filter, place) if place else [])]
         query = CallRow.select(*columns(CallRow, _LISTED), CallRow.at, CallRow.seq).where(*where)
         rows = self.database.rows(query.order_by(*_order(filter)).limit(filter.limit))
         calls = [_call(row[:-2]) for row in rows]
@@ -125,7 +125,7 @@ class Calls(Repository):
     @reading
     def count(self, filter: CallFilter) -> int:  # noqa: A002
         """Return how many calls there are of which `page` returns a page."""
-        return count(self.database, CallRow, *_conditions(self.database, filter))
+        return count(self.database, CallRow, *conditions_of(self.database, filter))
 
     @reading
     def result(self, call_id: str) -> Result:
@@ -192,7 +192,7 @@ class Calls(Repository):
     @reading
     def versions(self, call_filter: CallFilter) -> list[int]:
         """Return the versions that ran the calls of a filter, in order; 0 stands for calls without one."""
-        query = CallRow.select(CallRow.version).where(*_conditions(self.database, call_filter))
+        query = CallRow.select(CallRow.version).where(*conditions_of(self.database, call_filter))
         return sorted(version for (version,) in self.database.rows(query.distinct()))
 
     @reading
@@ -200,7 +200,9 @@ class Calls(Repository):
         """Return one matching call for each socket and each period between `times` in which calls ended."""
         ends = [(CallRow.finished_at <= time, number) for number, time in enumerate(sorted(times))]
         period = [Case(None, ends, len(ends))] if ends else []
-        first = CallRow.select(fn.MIN(CallRow.seq)).where(*_conditions(self.database, call_filter))
+        first = CallRow.select(fn.MIN(CallRow.seq)).where(
+            *conditions_of(self.database, call_filter)
+        )
         return self._list_calls(
             CallRow.seq.in_(first.group_by(CallRow.network, CallRow.socket, *period))
         )
@@ -397,7 +399,7 @@ class Calls(Repository):
 
     @reading
     def _resolve(self, call_filter: CallFilter) -> list[Any]:
-        return _conditions(self.database, call_filter)
+        return conditions_of(self.database, call_filter)
 
     def expire(
         self, before: datetime, limit: int, network: str = "", *, with_cancellations: bool = False
@@ -473,7 +475,8 @@ def _call(row: tuple[Any, ...]) -> Call:
     return Call(**dict(zip(_LISTED, row, strict=True)))
 
 
-def _conditions(database: Database, call_filter: CallFilter) -> list[Any]:
+def conditions_of(database: Database, call_filter: CallFilter) -> list[Any]:
+    """Return the conditions for the rows of the calls that a filter selects."""
     network = "" if call_filter.ran_by else call_filter.network
     is_failed = call_filter.status == (CallStatus.FAILED,)
     where = within(
@@ -486,14 +489,7 @@ def _conditions(database: Database, call_filter: CallFilter) -> list[Any]:
     )
     if network and is_failed:  # by its index, SQLite would read all calls of the network
         where.append(CallRow.network.concat("") == network)
-    where += _statuses(call_filter.status)
-    if names := call_filter.ran_by:
-        where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
-        where.append(
-            CallRow.network.concat("/").concat(CallRow.processor).in_([*map("/".join, names)])
-        )
-    if call_filter.version:
-        where.append(CallRow.version == call_filter.version)
+    where += _statuses(call_filter.status) + _ran_by(call_filter)
     if call_filter.parent:
         where.append(SQL("parent <> ''"))
     if call_filter.since:
@@ -505,6 +501,15 @@ def _conditions(database: Database, call_filter: CallFilter) -> list[Any]:
     if call_filter.tags:
         return calls_tagged(database, call_filter.tags, where)
     return where or [SQL("1 = 1")]
+
+
+def _ran_by(call_filter: CallFilter) -> list[Any]:
+    where = [CallRow.version == call_filter.version] if call_filter.version else []
+    if names := call_filter.ran_by:
+        address = CallRow.network.concat("/").concat(CallRow.processor)
+        where.append(CallRow.processor.in_(sorted({processor for _, processor in names})))
+        where.append(address.in_([*map("/".join, names)]))
+    return where
 
 
 def _statuses(statuses: tuple[CallStatus, ...]) -> list[Any]:

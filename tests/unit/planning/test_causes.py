@@ -12,12 +12,12 @@ from msgspec.structs import replace
 from flowctl.model.calls.causes import CallSample, SampledCall
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import BYTES, Value
-from flowctl.planning.causes.explaining import CallComparison, compare
+from flowctl.planning.causes.explaining import CauseReport, compare
 from flowctl.planning.causes.search import CauseSearch
 from tests.planted_causes import PLANTED, compared, sampled, subjects, trial
 
 
-def explained(values: Iterable[object], fails: Callable[..., object]) -> CallComparison:
+def explained(values: Iterable[object], fails: Callable[..., object]) -> CauseReport:
     """Compare calls with these inputs, which arrive in random order."""
     values = list(values)
     Random(1).shuffle(values)
@@ -114,7 +114,7 @@ def test_a_field_that_runs_inherit_counts_once_for_each_run() -> None:
         value = {"row": n // runs, "shop": "ab"[n % runs in (0, 4)], "file": n % runs}
         return sampled(n, value, run_id=str(n % runs))
 
-    def split(calls: list[SampledCall], every: int) -> CallComparison:
+    def split(calls: list[SampledCall], every: int) -> CauseReport:
         return compared(calls[::every], [c for n, c in enumerate(calls) if n % every])
 
     assert split([call(n, 8) for n in range(400)], 8).causes == ()
