@@ -18,7 +18,7 @@ from zlib import crc32
 
 from flowctl.model.calls.call_events import Attempt
 from flowctl.model.cluster.charts import bucket_of
-from flowctl.model.cluster.evidence import Comparison, Evidence, SideTotals, SocketEvidence
+from flowctl.model.cluster.evidence import Evidence, SequentialTests, SideTotals, SocketEvidence
 from flowctl.model.states import CallStatus
 from flowctl.text.formatting import duration, first_of, plural
 
@@ -55,7 +55,7 @@ def _mean(*parts: list[float]) -> float:
     return sum(map(sum, parts)) / sum(map(len, parts))
 
 
-def _failure_gains(test: Comparison) -> _Gains:
+def _failure_gains(test: SequentialTests) -> _Gains:
     """Score values that are 1 for a success: no additional failures are tolerated, and 2 % are refused."""
     old, new, both = _mean(test.old), _mean(test.new), _mean(test.old, test.new)
     # If the versions are equal, a failure falls on each of these calls with the same probability.
@@ -67,13 +67,13 @@ def _failure_gains(test: Comparison) -> _Gains:
     return worse, _staked(new - (1 - refused) * old)
 
 
-def _slow_call_gains(test: Comparison) -> _Gains:
+def _slow_call_gains(test: SequentialTests) -> _Gains:
     """Score values that are 0 for an unusually slow call: 3 % more of them are tolerated, and 6 % refused."""
     old, new = _mean(test.old), _mean(test.new)
     return _staked(0.97 * old - new), _staked(new - 0.94 * old)
 
 
-def _duration_gains(test: Comparison) -> _Gains:
+def _duration_gains(test: SequentialTests) -> _Gains:
     """Score durations: up to 1.5 times is tolerated, twice is refused, and a millisecond is noise."""
     worse = good = 0
     for old in test.old:
@@ -85,7 +85,7 @@ def _duration_gains(test: Comparison) -> _Gains:
 
 
 FIRST_ATTEMPTS, OUTCOMES, DURATIONS, SLOW_CALLS = "attempts", "outcomes", "durations", "slow"
-_MEASURES: dict[str, Callable[[Comparison], _Gains]] = {
+_MEASURES: dict[str, Callable[[SequentialTests], _Gains]] = {
     FIRST_ATTEMPTS: _failure_gains,
     OUTCOMES: _failure_gains,
     DURATIONS: _duration_gains,
@@ -168,7 +168,9 @@ def _is_repeated(socket: SocketEvidence, run: int) -> bool:
 
 def _compare(socket: SocketEvidence, name: str, value: float, is_new: bool) -> None:
     if (test := socket.comparisons.get(name)) is None:
-        test = socket.comparisons[name] = Comparison([0.0] * len(_STAKES), [0.0] * len(_STAKES))
+        test = socket.comparisons[name] = SequentialTests(
+            [0.0] * len(_STAKES), [0.0] * len(_STAKES)
+        )
     waiting = test.new if is_new else test.old
     waiting.append(float(value))
     if test.old and test.new:

@@ -21,9 +21,8 @@ def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRo
         return rows
     arguments = arguments or (socket.task.arguments if socket.task else ())
     if call.input.content_type == BOUND:
-        bind(
-            call := copy(call), arguments
-        )  # its own input waits for the parameters of the loaded task
+        call = copy(call)  # its own input waits for the parameters of the loaded task
+        bind(call, arguments)
     argument = arguments[0].name if arguments else ""
     return rows + input_rows(socket, message, call.input, argument, named=call.named)
 

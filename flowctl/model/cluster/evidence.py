@@ -35,7 +35,7 @@ def sum_of(sides: Iterable[SideTotals]) -> SideTotals:
     return total
 
 
-class Comparison(Struct):
+class SequentialTests(Struct):
     """The state of the two sequential tests of one measure."""
 
     worse: list[float]
@@ -54,7 +54,7 @@ class SocketEvidence(Struct):
 
     old: SideTotals
     new: SideTotals
-    comparisons: dict[str, Comparison] = {}
+    comparisons: dict[str, SequentialTests] = {}
     """By the name of the measure."""
     first_start: int = 0
     """Of a call of the new version, in microseconds since 1970."""

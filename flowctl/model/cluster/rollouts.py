@@ -12,7 +12,7 @@ from enum import StrEnum
 from msgspec import Struct, structs
 
 from flowctl.model.networks.flow import Processor, ProcessorSpec
-from flowctl.model.networks.limits import DECIDE_WITHIN as DECIDE_WITHIN
+from flowctl.model.networks.limits import DECIDE_WITHIN
 
 CODE_FIELDS = (
     "source", "requirements", "env", "env_file", "python", "memory", "container", "typed",

@@ -148,10 +148,8 @@ def prepare(
 def start(control: Control, begun: Begun) -> Committed:
     """Send canvases; they are durable when this returns."""
     control.may_write(Right.SEND, *{item.call.network for item in begun.items})
-    if begun.tags:
-        control.store.tags.add_ahead(
-            begun.tags, control.clock.now()
-        )  # the commit waits for the disk
+    if begun.tags:  # the commit waits for the disk
+        control.store.tags.add_ahead(begun.tags, control.clock.now())
     committed = control.store.traffic.recorder.commit(begun.items)
     first_steps = [step for steps in committed.next_steps.values() for step in steps]
     _publish(control, first_steps, begun.sockets)

@@ -10,14 +10,13 @@ from msgspec.structs import replace
 from flowctl.errors import Refused, TimedOut
 from flowctl.model.cluster.access import Right
 from flowctl.model.cluster.rollouts import (
-    DECIDE_WITHIN,
     SCHEDULER,
     PlannedRollout,
     Rollout,
     RolloutState,
 )
 from flowctl.model.networks.flow import ProcessorSpec
-from flowctl.model.networks.limits import Canary
+from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
 from flowctl.model.states import ProcessorStatus
 from flowctl.recipe.changes import canary_changes
 from flowctl.services import change_log, waiting

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 
 from flowctl.errors import InvalidInput, NotFound, Refused, Undecided, Withdrawn
-from flowctl.model.cluster.rollouts import DECIDE_WITHIN, Rollout, RolloutState
+from flowctl.model.cluster.rollouts import Rollout, RolloutState
+from flowctl.model.networks.limits import DECIDE_WITHIN
 from flowctl.planning import findings
 from flowctl.planning.rollout_reports import BY_HAND, remedy, sentence
 from flowctl.recipe.syntax import scalars
