@@ -22,6 +22,7 @@ from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.locks import Lock
 from flowctl.model.states import WorkerStatus
+from flowctl.services.access import secret_values
 from flowctl.services.control import Control, open_control
 from flowctl.services.networks import applying, canaries, recipes, renaming, undo, versions
 from flowctl.state.store import Store
@@ -125,6 +126,21 @@ def test_runs_are_divided_when_all_workers_have_loaded_the_canary(me: Control) -
     assert sides(me) == [(OLD, 2, 3)], "that agent must replace its executors"
     with pytest.raises(Refused, match="agent h has flowctl"):
         apply(me, NEW, 10)
+
+
+def test_a_secret_of_the_stable_side_is_in_use_until_the_promotion(me: Control) -> None:
+    secret_values.new_key(me)
+    apply(me, OLD, env={"KEY": {"secret": "old"}})
+    secret_values.set_value(me, "n/old", "first")
+    rollout = apply(me, NEW, 10)
+    assert [secret.used_by for secret in secret_values.list_secrets(me)] == [("p",)]
+    with pytest.raises(Refused, match="is used by 1 processor: p"):
+        secret_values.delete(me, "n/old")
+    before = assignment(me).processor.generation
+    assert secret_values.set_value(me, "n/old", "second") == ("n/old", ["p"])
+    assert assignment(me).processor.generation == before + 1
+    canaries.promote(me, rollout, "")
+    assert secret_values.delete(me, "n/old") == "n/old"
 
 
 def test_a_leader_that_would_give_no_verdict_is_refused(me: Control) -> None:

@@ -107,8 +107,10 @@ def list_secrets(control: Control, network: str = "") -> list[ListedSecret]:
     """Return the secrets of a network (or of all), and those that recipes refer to but have no value."""
     network = scope(control, network)
     users = defaultdict[tuple[str, str], list[str]](list)
+    stable = control.store.secrets.of_stable_sides(network)
     for processor in control.store.flows.processors(network):
-        for name in processor.spec.all_secrets():
+        previous = stable.get((processor.network, processor.name), ())
+        for name in processor.spec.all_secrets().union(previous):
             users[processor.network, name].append(processor.name)
     stored = {
         (item.network, item.name): item for item in control.store.secrets.list_secrets(network)
@@ -146,13 +148,8 @@ def delete(control: Control, address: str, *, force: bool = False) -> str:
     """
     network, name = _address(control, address)
     control.may_write(Right.DEVELOP, network)
-    users = [
-        processor.name
-        for processor in control.store.flows.processors(network)
-        if name in processor.spec.all_secrets()
-    ]
-    known = {secret.name for secret in control.store.secrets.list_secrets(network)}
-    if users and name in known and not force:
+    stored = {item.name: item.used_by for item in list_secrets(control, network) if item.updated_at}
+    if (users := stored.get(name)) and not force:
         raise Refused(
             f"secret {network}/{name} is used by {plural(len(users), 'processor')}: {first_of(users)}",
             remedy="remove it from their recipe, or add --force; they cannot run without it",

@@ -52,6 +52,14 @@ class Secrets(Repository):
             self.database, Secret, SecretRow, *where, order=(SecretRow.network, SecretRow.name)
         )
 
+    @reading
+    def of_stable_sides(self, network: str = "") -> dict[tuple[str, str], frozenset[str]]:
+        """Return the secrets that the previous code in a rollout uses, by network and processor."""
+        fields = ProcessorRow.network, ProcessorRow.name, ProcessorRow.stable
+        where = ProcessorRow.stable.is_null(False), *within(ProcessorRow, network=network)
+        rows = select(self.database, fields, *where)
+        return {(owner, name): stable.secrets() for owner, name, stable in rows}
+
     @writing
     def save(self, secret: Secret) -> list[str]:
         """Store a secret; return the processors that use it, which get new executors.
@@ -101,11 +109,11 @@ class Secrets(Repository):
         return self._replace_executors(network, name)
 
     def _replace_executors(self, network: str, name: str) -> list[str]:
-        inside = ProcessorRow.network == network
+        inside, stable = ProcessorRow.network == network, self.of_stable_sides(network)
         users = [
             processor.name
             for processor in load(self.database, Processor, ProcessorRow, inside)
-            if name in processor.spec.secrets()
+            if name in processor.spec.secrets().union(stable.get((network, processor.name), ()))
         ]
         for user in users:
             where = exactly(ProcessorRow, network=network, name=user)
