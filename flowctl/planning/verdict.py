@@ -4,6 +4,8 @@ Each value of one version is compared with the values of the other that ended ju
 so an outage or a change of the load affects both alike. A comparison gives a score of -1 or more, and the odds
 of a claim are multiplied by `1 + stake * score`. If the claim is false, the mean score is not positive, and the
 odds ever reach `n` with a probability of at most `1/n` (Ville's inequality), however often they are looked at.
+In a burst, one side can end all its calls before the other, which leaves few comparisons; so the total failures
+are compared as well, whenever all calls have ended.
 
 The run decides the side, and calls of a run tend to fail together, so a run counts once for each socket.
 """
@@ -29,6 +31,8 @@ SHORTEST = 30.0
 """Seconds for which the new version runs before it can be promoted."""
 WARM_UP = 10.0
 """Seconds after the first call of the new version in which durations are not compared."""
+QUIET = 5.0
+"""Seconds after the last call of a socket from which the totals of both sides are complete."""
 OVERDUE, HUNG = (5.0, 3), (60.0, 10)
 """A running call of the new version delays a promotion, or withdraws it, after these seconds and this multiple
 of the longest call of the old version."""
@@ -129,6 +133,9 @@ def observe(evidence: Evidence, attempt: Attempt, *, is_new: bool) -> None:
     if not (is_first or has_ended) or _is_repeated(socket, crc32(attempt.run.encode(), is_first)):
         return
     if is_first:
+        side = socket.new if is_new else socket.old
+        side.runs += 1
+        side.failed_runs += not succeeded
         _compare(socket, FIRST_ATTEMPTS, succeeded, is_new)
     if has_ended:
         _compare(socket, OUTCOMES, succeeded, is_new)
@@ -146,6 +153,7 @@ def _compare_duration(socket: SocketEvidence, attempt: Attempt, is_new: bool) ->
 def _count(socket: SocketEvidence, attempt: Attempt, is_new: bool) -> None:
     side = socket.new if is_new else socket.old
     side.calls += 1
+    socket.last_end = max(socket.last_end, attempt.started + int(attempt.duration * 1e6))
     if is_new and not socket.first_start:
         socket.first_start = attempt.started
     if attempt.status != CallStatus.FINISHED:
@@ -197,7 +205,7 @@ def decide(
 
     One socket that is worse withdraws all processors, and each processor must be good enough for a promotion.
     """
-    if fault := next(_faults(evidence, running), ""):
+    if fault := next(_faults(evidence, running, now), ""):
         return Decision(Action.WITHDRAW, fault)
     for call in _overdue(evidence, running, *OVERDUE):
         return Decision(Action.WAIT, f"a call of {call.socket} runs unusually long")
@@ -211,12 +219,17 @@ def decide(
     return Decision(Action.PROMOTE, reason)
 
 
-def _faults(evidence: Evidence, running: Sequence[RunningCall]) -> Iterator[str]:
+def _faults(evidence: Evidence, running: Sequence[RunningCall], now: float) -> Iterator[str]:
     limit = log(WITHDRAWAL_ODDS * max(1, len(evidence.sockets)))
     for name, socket in evidence.sockets.items():
         for measure in _MEASURES:
             if (test := socket.comparisons.get(measure)) and _log_odds(test.worse) >= limit:
                 yield f"{name} {_difference(measure, socket.old, socket.new)}"
+        is_busy = now - socket.last_end / 1e6 < QUIET or any(
+            call.socket == name for call in running
+        )
+        if not is_busy and _total_log_odds(socket.old, socket.new) >= limit:
+            yield f"{name} {_difference(FIRST_ATTEMPTS, socket.old, socket.new)}"
     for call in _overdue(evidence, running, *HUNG):
         # In an outage, calls of the old version are blocked as well.
         peers = (other for other in running if other.socket == call.socket and not other.is_new)
@@ -227,6 +240,20 @@ def _faults(evidence: Evidence, running: Sequence[RunningCall]) -> Iterator[str]
                 f"{call.socket} hangs: a call has run for {duration(int(call.seconds))}, "
                 f"the longest of the old version took {duration(own.old.percentile(100))}"
             )
+
+
+def _total_log_odds(old: SideTotals, new: SideTotals) -> float:
+    """Return the logarithm of the odds that the new version fails more often, from all runs so far.
+
+    With equal versions, a failure falls on the new side as often as a run does, also in an outage.
+    """
+    share, failed = new.runs / max(1, old.runs + new.runs), old.failed_runs + new.failed_runs
+    return _log_odds(
+        [
+            new.failed_runs * log(times) - failed * log1p(share * (times - 1))
+            for times in _TIMES_AS_OFTEN
+        ]
+    )
 
 
 def _overdue(

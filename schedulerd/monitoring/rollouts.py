@@ -96,7 +96,7 @@ def _counts(attempt: Attempt, rollout: Rollout) -> bool:
 
 
 def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[RunningCall]:
-    """Yield the longest running calls of the canary and, if it has any, those of the old side."""
+    """Yield the longest running calls of both sides."""
 
     def read(version: int, processor: str = "") -> list[Call]:
         running = CallFilter(
@@ -106,7 +106,7 @@ def _running(control: Control, rollout: Rollout, now: datetime) -> Iterator[Runn
         return control.store.traffic.calls.page_after(running)[0]
 
     new = [call for call in read(rollout.version) if _owner(call) in rollout.previous]
-    old = [call for name in {*map(_owner, new)} for call in read(rollout.previous[name], name)]
+    old = [call for name, version in rollout.previous.items() for call in read(version, name)]
     for call in (*new, *old):
         seconds = (now - (call.started_at or now)).total_seconds()
         yield RunningCall(call.socket, call.version == rollout.version, seconds)

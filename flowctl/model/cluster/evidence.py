@@ -18,6 +18,9 @@ class SideTotals(Struct):
     failed: int = 0
     durations: dict[int, int] = {}
     """The successful ones, by `bucket_of` their duration."""
+    runs: int = 0
+    """Like `calls`, but each run counts once; so does `failed_runs`."""
+    failed_runs: int = 0
 
     def percentile(self, rank: int) -> float | None:
         """Return the seconds that this percentage of the successful calls did not exceed."""
@@ -58,6 +61,8 @@ class SocketEvidence(Struct):
     """By the name of the measure."""
     first_start: int = 0
     """Of a call of the new version, in microseconds since 1970."""
+    last_end: int = 0
+    """Of a first attempt on either side, in the same unit."""
     slow_above: float = 0.0
     """Seconds from which a call counts as unusually slow; 0 until the old version has shown what is usual."""
     runs: dict[int, int] = {}

@@ -103,6 +103,31 @@ def test_three_calls_that_fail_slowly_are_enough() -> None:
         assert (decide(evidence, ["price"], (), START).action is Action.WITHDRAW) == (number == 300)
 
 
+def burst(seed: int, old: float, new: float, *, is_new_first: bool) -> Evidence:
+    """Return the evidence of 100 runs with these parts of failures, of which one side ends before the other."""
+    random, evidence = Random(seed), Evidence()
+    sides = sorted((random.random() < 0.3 for _ in range(100)), reverse=is_new_first)
+    for number, is_new in enumerate(sides):
+        status = "failed" if random.random() < (new if is_new else old) else "finished"
+        observe(evidence, attempt(str(number), 0, status), is_new=is_new)
+    return evidence
+
+
+@pytest.mark.parametrize("is_new_first", [False, True])
+def test_one_burst_is_judged_when_all_its_calls_have_ended(is_new_first: bool) -> None:
+    def action(evidence: Evidence, seconds: float, *running: RunningCall) -> Action:
+        return decide(evidence, ["price"], running, START + seconds).action
+
+    for failures in (1, 0.6):
+        evidence = burst(1, 0, failures, is_new_first=is_new_first)
+        assert action(evidence, 1) is Action.WAIT
+        assert action(evidence, 6, RunningCall("price.total", False, 6)) is Action.WAIT
+        assert action(evidence, 6) is Action.WITHDRAW
+    for failures in (0.05, 0.5, 1):
+        equal = (burst(seed, failures, failures, is_new_first=is_new_first) for seed in range(50))
+        assert {action(evidence, 6) for evidence in equal} == {Action.WAIT}
+
+
 def with_outage(code: Code, until: float) -> Version:
     return lambda random, run, at: (Code(1) if 5 < at < until else code)(random, run, at)
 
