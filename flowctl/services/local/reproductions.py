@@ -39,10 +39,26 @@ _SOURCE = '''\
 INPUT = {value}
 
 
+{test}'''
+_TEST = """\
 def test_{name}(local_flow):
     local_flow.load({recipe}, isolated=True)
     local_flow.send({socket!r}, INPUT{named}).result()
-'''
+"""
+_CRASH_TEST = """\
+def call():
+    with LocalFlow() as local_flow:
+        local_flow.load({recipe}, isolated=True)
+        local_flow.send({socket!r}, INPUT{named}).result()
+
+
+def test_{name}():
+    # The call ended its process, which must not be that of pytest.
+    process = multiprocessing.get_context("fork").Process(target=call)
+    process.start()
+    process.join()
+    assert process.exitcode == 0
+"""
 
 
 def write_test(
@@ -93,19 +109,26 @@ def _is_caused_by_input(found: Explanation) -> bool:
 def source(found: Explanation, socket: str, given: Value, recipe: str | Path) -> str:
     """Return the source of a test; a `Path` of a recipe is relative to the folder of the test."""
     value, is_file = _literal(given), isinstance(recipe, Path)
-    imports = ["import json\n"] * value.startswith("json.") + [
-        "from pathlib import Path\n"
-    ] * is_file
-    return _SOURCE.format(
-        imports="".join(imports) + "\n" * bool(imports),
-        call=printable(found.example),
-        error=repr(one_line(f"{found.type}: {found.error}", 200)),
-        summary=printable(found.summary),
-        value=value,
+    is_crash = found.type == "killed"
+    imports = (
+        "import json\n" * value.startswith("json.")
+        + "import multiprocessing\n" * is_crash
+        + "from pathlib import Path\n" * is_file
+        + "\nfrom flowctl import LocalFlow\n" * is_crash
+    )
+    test = (_CRASH_TEST if is_crash else _TEST).format(
         name=re.sub(r"[^a-z0-9]+", "_", f"{found.socket} raises no {found.type}".lower()),
         recipe=f"Path(__file__).parent / {str(recipe)!r}" if is_file else repr(recipe),
         socket=socket,
         named=", named=True" * (given.content_type == ARGUMENTS),
+    )
+    return _SOURCE.format(
+        imports=imports + "\n" * bool(imports),
+        call=printable(found.example),
+        error=repr(one_line(f"{found.type}: {found.error}", 200)),
+        summary=printable(found.summary),
+        value=value,
+        test=test,
     )
 
 

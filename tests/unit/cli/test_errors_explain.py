@@ -107,6 +107,23 @@ def test_the_written_test_fails_until_the_code_is_repaired(command: Command) -> 
     assert (after := run()).returncode == 0, after.stdout
 
 
+def test_the_test_of_a_crash_does_not_end_pytest(command: Command, tmp_path: Path) -> None:
+    with Flow("shop", state=load({"FLOWCTL_HOME": str(command.home)}).state) as flow:
+        found = replace(flow.explain_errors()[0], type="killed")
+    (folder := tmp_path / "crash").mkdir()
+    processor = {
+        "source": {"code": "import os\ndef f(n): return n and os._exit(n)"},
+        "sockets": {"f": "f"},
+    }
+    (folder / "r.yaml").write_text(json.dumps({"network": "n", "processors": {"p": processor}}))
+    for code in (0, 3):
+        text = source(found, "n/p.f", Value(b"%d" % code), Path("r.yaml"))
+        (folder / f"test_{code}.py").write_text(text)
+    line = [sys.executable, "-B", "-m", "pytest", "-q"]
+    done = subprocess.run(line, cwd=folder, capture_output=True, text=True, check=False)
+    assert "1 failed, 1 passed" in done.stdout, done.stdout
+
+
 @pytest.mark.parametrize(
     "value", [TEXT, TEXT.encode(), {TEXT: [None, 1e300, TEXT * 20]}, json.loads("[" * 240 + "]" * 240)],
     ids=["text", "bytes", "long", "deep"],
