@@ -123,6 +123,8 @@ class _SocketRun:
         self._differing: deque[_Differing] = deque()
         self._group: Sequence[ComparedCall] = ()
         self._timeouts = self._stored = self._waiting_bytes = 0
+        self._due = 0.0
+        """When the calls of `_group` may run again."""
         self._slowest = 0.0
         """Of the calls of the applied code on this machine."""
 
@@ -168,6 +170,7 @@ class _SocketRun:
         olds = self._call(self._old, calls) if self._old else []
         self._slowest = max([self._slowest, *(old.duration for old in olds if not old.failure)])
         news = news or self._call(self._new, calls)
+        self._due = self._clock.monotonic() + _CLOCK_TICK
         for number, (call, new) in enumerate(zip(calls, news, strict=True)):
             self._judge(call, olds[number] if olds else None, new)
 
@@ -181,6 +184,9 @@ class _SocketRun:
             is_beside=passed is not None,
         )
         if call.has_failed and not passed:
+            if old and old.failure and new.failure and old.failure.type != new.failure.type:
+                reason, detail = shortened(new.failure.type), self._describe(new.failure)
+                finding = replace(finding, reason=reason, detail=detail)
             self._write(
                 replace(finding, effect=Effect.STILL_FAILING if new.failure else Effect.FIXED)
             )
@@ -213,10 +219,8 @@ class _SocketRun:
                 before[YIELDED] = [self._new.decode(value) for value in call.values]
             after = {name: outputs[name] for name in before}
         if next(differences(before, after), None):
-            # Between the two runs of the applied code lies that of the new one; a record is older.
-            due = self._clock.monotonic() + (0.0 if old else _CLOCK_TICK)
             size = 1 + output_size(new) + full_size(call.message.body)  # also empty ones wait
-            self._differing.append(_Differing(due, self._group, finding, before, after, size))
+            self._differing.append(_Differing(self._due, self._group, finding, before, after, size))
             self._waiting_bytes += size
         elif not old and _is_result_empty(new, call):
             self._write(_untried(finding, "what it yields, sends or routes is not recorded"))

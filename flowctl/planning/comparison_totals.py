@@ -10,6 +10,7 @@ from statistics import fmean, stdev
 from msgspec.structs import replace
 
 from flowctl.model.calls.comparisons import (
+    FEWEST_TIMED,
     CallFinding,
     CallGroup,
     Conclusion,
@@ -23,8 +24,10 @@ from flowctl.model.calls.comparisons import (
 _EXAMPLES, _GROUPS = 3, 100
 _NOISE_SHARE = 0.25
 """A random field that differs between both versions also differs in half of the second runs, or more."""
-_FEWEST_TIMED = 5
-_LEAST_CHANGE, _LEAST_SECONDS = 0.05, 50e-6
+_DEVIATIONS = 3.5
+_UNIQUE_LENGTH = 16
+"""Characters of a random value that chance does not repeat, such as a UUID or an exact time."""
+_LEAST_CHANGE, _LEAST_SECONDS = 0.05, 250e-6
 """Two processes with the same code differ by so much."""
 _VARIES = "the result differs between two runs of the same code"
 
@@ -49,6 +52,7 @@ def add_up(socket: SocketComparison, findings: Sequence[CallFinding]) -> SocketC
             for change in {change.field: change for change in reversed(finding.changes)}.values()
         ),
         failures=_by_reason(findings, Effect.FAILING),
+        other_failures=_by_reason(findings, Effect.STILL_FAILING),
         reasons=_by_reason(findings, Effect.UNTRIED),
         varying=tuple(sorted(varying - {"."})[:_GROUPS]),
         duration=_duration(findings),
@@ -57,11 +61,33 @@ def add_up(socket: SocketComparison, findings: Sequence[CallFinding]) -> SocketC
 
 def _noise(findings: Iterable[CallFinding]) -> set[str]:
     """Return the kinds of changes that vary so often that a second run with the same value is chance."""
-    changed, varied = Counter[str](), Counter[str]()
+    changed, stable = Counter[str](), Counter[str]()
+    varied = defaultdict[str, list[FieldChange]](list)
     for finding in findings:
         changed.update({change.kind for change in finding.changes})
-        varied.update({change.kind for change in finding.changes if change.varies})
-    return {kind for kind, count in varied.items() if count >= _NOISE_SHARE * changed[kind]}
+        for change in finding.changes:
+            if change.varies:
+                varied[change.kind].append(change)
+            else:
+                stable[change.kind] += 1
+    return {
+        kind
+        for kind, some in varied.items()
+        if len(some) >= _NOISE_SHARE * changed[kind] and _is_chance(stable[kind], some)
+    }
+
+
+def _is_chance(stable: int, varied: Sequence[FieldChange]) -> bool:
+    """Return whether a field that varies in some calls may have kept its value in so many others by chance.
+
+    A second run hits the value of the other version by chance as often as that of its own. If it keeps its own
+    far more often, the field is random only for some inputs, or only in some items of a list.
+    """
+    hits = sum(not change.is_third for change in varied)
+    values = [value for change in varied for value in (change.before, change.after)]
+    if not hits and len({value for value in values if len(value) >= _UNIQUE_LENGTH}) == len(values):
+        return False
+    return stable - hits <= _DEVIATIONS * sqrt(stable + hits)
 
 
 def _without_noise(finding: CallFinding, noise: set[str]) -> CallFinding:
@@ -88,7 +114,7 @@ def _by_reason(findings: Iterable[CallFinding], effect: Effect) -> tuple[CallGro
     return _groups(
         (finding.reason, Example(call=finding.call, input=finding.input, detail=finding.detail))
         for finding in findings
-        if finding.effect is effect
+        if finding.effect is effect and finding.reason
     )
 
 
@@ -113,7 +139,7 @@ def _duration(findings: Sequence[CallFinding]) -> DurationChange | None:
         return None
     before, now = (fmean(column) for column in zip(*pairs, strict=True))
     is_significant = False
-    if is_beside and len(pairs) >= _FEWEST_TIMED:
+    if is_beside and len(pairs) >= FEWEST_TIMED:
         error = stdev(new - old for old, new in pairs) / sqrt(len(pairs))
         is_significant = abs(now - before) > max(3 * error, _LEAST_CHANGE * before, _LEAST_SECONDS)
     return DurationChange(

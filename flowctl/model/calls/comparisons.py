@@ -16,6 +16,8 @@ MAX_VALUE = 64 << 20
 """Bytes of the largest input that is tried, and of the largest output that is compared."""
 MAX_BYTES = 1 << 30
 """Bytes of all inputs of a socket, and of all its large results: both take room in a temporary folder."""
+FEWEST_TIMED = 5
+"""Calls from which a change of the duration can be significant."""
 
 
 class ComparedCall(Struct, frozen=True, kw_only=True):
@@ -74,6 +76,8 @@ class FieldChange(Struct, frozen=True, kw_only=True):
     """Changes of one kind are noise or not, whatever their input."""
     varies: bool
     """Whether the same code gave another value in a second run."""
+    is_third: bool = False
+    """Whether that value is neither `before` nor `after`."""
 
 
 class CallFinding(Struct, frozen=True, kw_only=True, tag="call"):
@@ -164,6 +168,8 @@ class SocketComparison(Struct, frozen=True, kw_only=True):
     untried: int = 0
     fields: tuple[CallGroup, ...] = ()
     failures: tuple[CallGroup, ...] = ()
+    other_failures: tuple[CallGroup, ...] = ()
+    """The calls that still fail, but with another type of error than the applied code."""
     reasons: tuple[CallGroup, ...] = ()
     """Why calls were not tried."""
     varying: tuple[str, ...] = ()

@@ -9,6 +9,7 @@ from math import isclose
 from typing import Any, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from flowctl.model.calls.comparisons import FieldChange
 from flowctl.model.calls.field_paths import FieldPlace, children, path_text
@@ -91,7 +92,7 @@ def changes(
     before: Outputs, after: Outputs, noise: Iterator[FieldDifference], hide: Hide
 ) -> tuple[FieldChange, ...]:
     """Return one change of each kind; `noise` is what differs between two runs of the same code."""
-    varying = {_cause(difference) for difference in noise}
+    varying = {_cause(difference): difference.after for difference in noise}
     places = {place for place, aspect in varying if aspect}
     found: tuple[dict[str, FieldChange], ...] = {}, {}
     for difference in differences(before, after):
@@ -100,8 +101,15 @@ def changes(
         varies = is_inside or _cause(difference) in varying
         # The last index counts: a list may be a pair of a time and a value.
         kind = f"{_path(place, any_index=True)} {place[-1]} {difference.aspect}"
-        if kind not in found[varies] and len(found[varies]) < _MOST_KINDS:
-            found[varies][kind] = _change(difference, hide(kind), varies, hide)
+        again = varying.get((place, _VALUE), difference.after)
+        is_third = difference.aspect == _VALUE and again not in (
+            difference.before,
+            difference.after,
+        )
+        known = found[varies].get(kind)
+        if (known.is_third and not is_third) if known else len(found[varies]) < _MOST_KINDS:
+            change = _change(difference, hide(kind), varies, hide)
+            found[varies][kind] = replace(change, is_third=is_third)
     return (*found[False].values(), *found[True].values())
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 
 from flowctl.model.calls.comparisons import (
+    FEWEST_TIMED,
     CallGroup,
     Comparison,
     Conclusion,
@@ -47,6 +48,7 @@ def _socket_rows(socket: SocketComparison) -> Iterator[tuple[str, Tone]]:
     yield f"    {_counts([socket])}", Tone.PLAIN
     yield from _group_rows("different in", socket.fields, Tone.BAD)
     yield from _group_rows("fail now with", socket.failures, Tone.BAD)
+    yield from _group_rows("still fail, but now with", socket.other_failures, Tone.WARN)
     yield from _group_rows("not tried:", socket.reasons, Tone.WARN)
     if socket.varying:
         fields = first_of(socket.varying, _GROUPS)
@@ -98,6 +100,8 @@ def _duration(found: DurationChange) -> str:
         change = f"{found.change + 1:.1f} times as long"
     if not found.side_by_side:
         return f"{means}, {change}; only a hint, as the records are from other hosts and times"
+    if found.calls < FEWEST_TIMED:
+        return f"{means}; only a hint, from {plural(found.calls, 'call')}"
     return f"{means}, {change if found.significant else 'no significant change'}"
 
 

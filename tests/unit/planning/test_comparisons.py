@@ -64,6 +64,40 @@ def test_random_fields_are_ignored_but_hide_no_change() -> None:
     assert [(group.calls, group.examples[0].path) for group in total.fields] == [(7, "pair[1]")]
 
 
+@pytest.mark.parametrize(("values", "changed"), [(10**30, 1), (1000, 40), (2, 60)])
+def test_a_random_item_hides_no_change_of_another(values: int, changed: int) -> None:
+    random = Random(1)
+
+    def result(price: int) -> list[dict[str, int]]:
+        return [{"value": random.randrange(values)}, {"value": price}]
+
+    findings = [finding(result(-1), result(-1 - (n < changed)), result(-1)) for n in range(60)]
+    assert comparison_totals.add_up(SOCKET, findings).different == changed
+
+
+def test_a_field_that_is_random_for_some_inputs_is_compared_for_the_others() -> None:
+    random = Random(1)
+    guests = [finding(*({"id": random.random()} for _ in range(3))) for _ in range(97)]
+    total = comparison_totals.add_up(
+        SOCKET, guests + 3 * [finding({"id": 1}, {"id": 2}, {"id": 1})]
+    )
+    assert (total.same, total.different) == (97, 3)
+
+
+@pytest.mark.parametrize("values", [2, 5, 100, 1000])
+@pytest.mark.parametrize("items", [1, 8])
+def test_values_that_repeat_by_chance_are_no_change(values: int, items: int) -> None:
+    random = Random(values)
+
+    def result() -> dict[str, Any]:
+        return {
+            "at": [{"host": f"a-long-host-name-{random.randrange(values)}"} for _ in range(items)]
+        }
+
+    findings = [finding(result(), result(), result()) for _ in range(200)]
+    assert comparison_totals.add_up(SOCKET, findings).different == 0
+
+
 def test_a_varying_field_must_not_disappear() -> None:
     assert comparison_totals.add_up(SOCKET, [finding({"id": 1}, {}, {"id": 2})]).different == 1
 

@@ -146,6 +146,38 @@ def test_files_edited_in_place_are_compared_with_records(
     assert "the new code cannot be loaded: ModuleNotFoundError" in done.out
 
 
+def test_another_error_of_a_failed_call_is_listed(
+    control: Control, flowctl: Command, tmp_path: Path
+) -> None:
+    record(control, write(tmp_path, {"code": CODE}))
+    done = flowctl(
+        "plan", write(tmp_path, {"code": CODE.replace("ValueError", "OSError")}), "--against", "1h"
+    )
+    assert done.code == 0, done
+    assert "1 still fail, but now with OSError" in done.out
+    assert "; only a hint, from 1 call" in done.out
+
+
+def test_a_tick_of_the_clock_between_the_versions_is_no_change(
+    control: Control, flowctl: Command, tmp_path: Path
+) -> None:
+    # For each input, a clock with whole seconds ticks directly after the first run.
+    code = f"""{CODE}
+def lines(n):
+    start = os.path.join({str(tmp_path)!r}, f"start{{n}}")
+    if not os.path.exists(start):
+        open(start, "w").close()
+        yield {{f"at{{n}}": -1}}
+    else:
+        yield {{f"at{{n}}": int(time.time() - os.stat(start).st_mtime)}}
+"""
+    record(control, write(tmp_path, {"code": code}))
+    for start in tmp_path.glob("start*"):
+        start.unlink()
+    done = flowctl("plan", write(tmp_path, {"code": code + "# edited"}), "--against", "1h")
+    assert done.code == 0, done
+
+
 def test_nothing_to_try_is_no_success(control: Control, flowctl: Command, tmp_path: Path) -> None:
     recipe = write(tmp_path, {"code": CODE})
     recipes.apply(control, recipes.plan(control, recipes.read(recipe)[0]))
