@@ -71,6 +71,8 @@ def test_the_sentence_has_both_shares() -> None:
         (orders("a", [{"k": 1}], [{"k": 1}, {"k": 1}], [{"k": 1}, {}]), lambda o: {} in o["a"], "have no a[].k"),
         (orders("\x1b", "\x1b[2J", "b"), lambda o: o["\x1b"] != "b", r'have input["\u001b"]="\u001b[2J"'),
         ([f"{'aaaü'[n % 4]}{n:03}" for n in range(200)], lambda o: "ü" in o, "non-ASCII characters"),
+        ([f"u{n}@{'abcd'[n % 4]}.org" for n in range(200)], lambda to: "@b" in to, "have domain(input)=b.org"),
+        ([f"https://{'abcdef'[n % 6]}.org:80/{n}" for n in range(200)], lambda url: url[8] in "bc", "have domain(input) in (b.org, c.org)"),
         (range(200), lambda number: number >= 150, "have input >= 150"),
         (["CH", "DE", "FR"] * 9, lambda name: name == "CH", "have input=CH"),
     ],
