@@ -42,7 +42,7 @@ class CallCondition(Struct, frozen=True):
     field: str
     """The path in the input, such as `items[].sku`; empty for other subjects."""
     test: str
-    """`=`, `in`, `<`, `<=`, `>`, `>=`, `is` (a type), `missing` or `present`; `length <` and so on."""
+    """`=`, `in`, `<`, `<=`, `>`, `>=`, `is` (a type), `missing` or `present`; `length <`, `domain =` and so on."""
     value: Any = None
 
 
@@ -58,7 +58,7 @@ class Cause(Struct, frozen=True, kw_only=True):
     sentence: str = ""
 
 
-class ComparedCalls(Struct, frozen=True):
+class SampleSize(Struct, frozen=True):
     """The size of one side of a comparison."""
 
     compared: int
@@ -80,8 +80,8 @@ class Explanation(Struct, frozen=True, kw_only=True):
     """The sentence of the first cause, or why there is none."""
     causes: tuple[Cause, ...]
     """Each explains failures that those before it do not."""
-    failed: ComparedCalls
-    successful: ComparedCalls
+    failed: SampleSize
+    successful: SampleSize
     notes: tuple[str, ...]
     """What was sampled, counted once, or not visible."""
     example: str

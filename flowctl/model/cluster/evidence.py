@@ -18,6 +18,9 @@ class SideTotals(Struct):
     failed: int = 0
     durations: dict[int, int] = {}
     """The successful ones, by `bucket_of` their duration."""
+    runs: int = 0
+    """Like `calls`, but each run counts once; so does `failed_runs`."""
+    failed_runs: int = 0
 
     def percentile(self, rank: int) -> float | None:
         """Return the seconds that this percentage of the successful calls did not exceed."""
@@ -35,7 +38,7 @@ def sum_of(sides: Iterable[SideTotals]) -> SideTotals:
     return total
 
 
-class Comparison(Struct):
+class SequentialTests(Struct):
     """The state of the two sequential tests of one measure."""
 
     worse: list[float]
@@ -54,10 +57,12 @@ class SocketEvidence(Struct):
 
     old: SideTotals
     new: SideTotals
-    comparisons: dict[str, Comparison] = {}
+    comparisons: dict[str, SequentialTests] = {}
     """By the name of the measure."""
     first_start: int = 0
     """Of a call of the new version, in microseconds since 1970."""
+    last_end: int = 0
+    """Of a first attempt on either side, in the same unit."""
     slow_above: float = 0.0
     """Seconds from which a call counts as unusually slow; 0 until the old version has shown what is usual."""
     runs: dict[int, int] = {}

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 from flowctl.model.calls.causes import CallSample, SampledCall
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import BYTES, Value
-from flowctl.planning.causes.explaining import CallComparison, compare
+from flowctl.planning.causes.explaining import CauseReport, compare
 from flowctl.planning.causes.search import CauseSearch
 from tests.planted_causes import PLANTED, compared, sampled, subjects, trial
 
 
-def explained(values: Iterable[object], fails: Callable[..., object]) -> CallComparison:
+def explained(values: Iterable[object], fails: Callable[..., object]) -> CauseReport:
     """Compare calls with these inputs, which arrive in random order."""
     values = list(values)
     Random(1).shuffle(values)
@@ -71,6 +71,8 @@ def test_the_sentence_has_both_shares() -> None:
         (orders("a", [{"k": 1}], [{"k": 1}, {"k": 1}], [{"k": 1}, {}]), lambda o: {} in o["a"], "have no a[].k"),
         (orders("\x1b", "\x1b[2J", "b"), lambda o: o["\x1b"] != "b", r'have input["\u001b"]="\u001b[2J"'),
         ([f"{'aaaü'[n % 4]}{n:03}" for n in range(200)], lambda o: "ü" in o, "non-ASCII characters"),
+        ([f"u{n}@{'abcd'[n % 4]}.org" for n in range(200)], lambda to: "@b" in to, "have domain(input)=b.org"),
+        ([f"https://{'abcdef'[n % 6]}.org:80/{n}" for n in range(200)], lambda url: url[8] in "bc", "have domain(input) in (b.org, c.org)"),
         (range(200), lambda number: number >= 150, "have input >= 150"),
         (["CH", "DE", "FR"] * 9, lambda name: name == "CH", "have input=CH"),
     ],
@@ -114,7 +116,7 @@ def test_a_field_that_runs_inherit_counts_once_for_each_run() -> None:
         value = {"row": n // runs, "shop": "ab"[n % runs in (0, 4)], "file": n % runs}
         return sampled(n, value, run_id=str(n % runs))
 
-    def split(calls: list[SampledCall], every: int) -> CallComparison:
+    def split(calls: list[SampledCall], every: int) -> CauseReport:
         return compared(calls[::every], [c for n, c in enumerate(calls) if n % every])
 
     assert split([call(n, 8) for n in range(400)], 8).causes == ()
