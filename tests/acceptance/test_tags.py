@@ -123,8 +123,22 @@ def test_tags_and_keys_over_http(cluster: Cluster) -> None:
             (sent.headers["flowctl-call"], "done")
         ]
         assert api("POST", f"{address}?tag=web", token, json={"id": 0}).status_code == 400
+        assert api("DELETE", "/v1/runs?tag=web=1&ran_by=ship@9", token).status_code == 400
     finally:
         api.stop()
+
+
+def test_the_input_of_a_repeated_key_gives_no_tags(cluster: Cluster, flow: Flow) -> None:
+    cluster.flowctl("pause", "p", "--wait")
+    for order in (81, 82):
+        flow.p.take.send({"id": order}, key="twice")
+    cluster.flowctl("resume", "p")
+    reaches(flow, 81, "done", "ship.take")
+    flow.p.take.send({"id": 83}, key="twice")
+    flow.p.take.send({"id": 84}, key="once")
+    reaches(flow, 84, "done", "ship.take")
+    (run,) = flow.find_runs("twice")
+    assert [tag.value for tag in run.tags] == ["81", "P81"]
 
 
 def test_refused_sends_leave_no_tags(cluster: Cluster, flow: Flow) -> None:

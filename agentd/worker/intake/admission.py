@@ -49,6 +49,7 @@ _SOON, _FETCHED_AHEAD = 1e-6, 8
 _rank = attrgetter("route.rank")
 # To look up a member takes as long as a call of a function.
 _RECEIVED, _WAITING, _READY = CallState.RECEIVED, CallState.WAITING, CallState.READY
+_ARRIVING = (_RECEIVED, CallState.LOOKING_UP)
 
 
 class Action(Enum):
@@ -328,7 +329,7 @@ class Admission:
 
     def admit(self, calls: Collection[ActiveCall], now: float) -> Decisions:
         """Add calls that are new or return from the database, and start as many waiting ones as possible."""
-        self.now, decisions = now, Decisions(tags=self._unrecorded_tags(calls))
+        self.now, decisions, tags = now, Decisions(), self._unrecorded_tags(calls)
         for call in calls:
             if call.state is not _RECEIVED:
                 self._resume(call, decisions)
@@ -340,6 +341,10 @@ class Admission:
             else:
                 call.move(_WAITING)
                 self.waiting.append(call)
+        for call, rows in tags:
+            # A repeated key may have another input, so its tags wait until it is known to run.
+            if call.state is not CallState.LOOKING_UP:
+                decisions.tags += rows
         if self.held or self.backlogs.is_used or self.canary:
             self._arrange(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
@@ -359,15 +364,17 @@ class Admission:
         if line and line.waiting and line.executors.has_loaded():
             self._start_waiting(line.waiting, line.executors, decisions)
 
-    def _unrecorded_tags(self, calls: Collection[ActiveCall]) -> list[TagRow]:
-        rows = []
+    def _unrecorded_tags(
+        self, calls: Collection[ActiveCall]
+    ) -> list[tuple[ActiveCall, list[TagRow]]]:
+        found = []
         for call in calls if self._tag_paths or any(map(_tags, calls)) else ():
             message, paths = call.message, self._tag_paths.get(call.route.socket.name, 0)
             # A message that is sent again may have an edited input.
             is_missing = message.tags or (paths and (message.tagged != paths or message.again))
-            if is_missing and call.state is _RECEIVED and call.place is None:
-                rows += arriving_tags(call, self.arguments(call))
-        return rows
+            if is_missing and call.state in _ARRIVING and call.place is None:
+                found.append((call, arriving_tags(call, self.arguments(call))))
+        return found
 
     def _resume(self, call: ActiveCall, decisions: Decisions) -> None:
         # In any other state it was cancelled or returned meanwhile.

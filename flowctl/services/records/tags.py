@@ -51,13 +51,13 @@ def recording(
         yield made
         if not (has_reply and has_reply()):
             with suppress(FlowError), within(_WRITE_TIMEOUT):
-                tags.add_ahead(_rows(socket, made, _may_add_inputs(control)), at)
+                tags.add_ahead(_rows(socket, made, _with_inputs(control, socket, made)), at)
         return
     with suppress(FlowError), within(_WRITE_TIMEOUT):
-        with_inputs = _may_add_inputs(control)
+        with_inputs = _with_inputs(control, socket, made)
         tags.add(_rows(socket, made, with_inputs), at)
-        checksum = paths_checksum(socket.spec.tags) if with_inputs else 0
-        made = [structs.replace(message, tags=(), tagged=checksum) for message in made]
+        checksum = paths_checksum(socket.spec.tags)
+        made = [structs.replace(m, tags=(), tagged=checksum * (m.id in with_inputs)) for m in made]
     try:
         yield made
     except (PublishFailed, BrokerDenied) as error:  # after other errors, they may have arrived
@@ -68,19 +68,26 @@ def recording(
         raise
 
 
-def _may_add_inputs(control: Control) -> bool:
+def _with_inputs(control: Control, socket: Socket, made: Sequence[Message]) -> set[str]:
+    """Return the messages whose sender records the tags of their inputs; a worker does it for the others."""
     account = control.store.accounts.cached
-    return not (account and (account.hides_payloads or account.role is Role.CALLER))
+    is_limited = account and (account.hides_payloads or account.role is Role.CALLER)
+    if is_limited or not socket.spec.tags:
+        return set()
+    # A repeated key may have another input, which does not run.
+    keyed = [message.run_id for message in made if message.keyed]
+    known = control.store.tags.known_runs(keyed) if keyed else ()
+    return {message.id for message in made if message.run_id not in known}
 
 
-def _rows(socket: Socket, made: Sequence[Message], with_inputs: bool) -> list[TagRow]:
+def _rows(socket: Socket, made: Sequence[Message], with_inputs: set[str]) -> list[TagRow]:
     rows: list[TagRow] = []
     arguments = socket.task.arguments if socket.task else ()
     argument = arguments[0].name if arguments else ""
     for message in made:
         if message.tags:
             rows += given_rows(message, socket.network, socket.name)
-        if with_inputs and socket.spec.tags:
+        if message.id in with_inputs:
             rows += input_rows(socket, message, message, argument)
     return rows
 

@@ -76,6 +76,10 @@ class _Planner:
         self._calls, self._ids = control.store.traffic.calls, {call.id for call in selected}
         processors = control.store.flows.processors()
         self._canvases = {f"{p.network}/{p.name}.{START}" for p in processors if p.spec.canvas}
+        self._without_keys = {
+            (p.network, p.name) for p in processors if p.spec.canvas or p.spec.source.application
+        }
+        """Processors whose calls have derived IDs that are no keys."""
         self._join_sockets = join_sockets(
             control.store.flows.sockets(), control.store.flows.plugs()
         )
@@ -88,6 +92,11 @@ class _Planner:
         self._reached_runs: set[tuple[str, str]] = set()
         self._joins: dict[tuple[str, str], Lack | list[JoinValue]] = {}
         """By selected call and socket."""
+        self._has_repeats = False
+        self._keyed: dict[str, str] = {}
+        """Calls that functions sent with a key, each with the selected call that it followed from."""
+        self._unfinished: dict[str, str] = {}
+        """The same for those that have not ended."""
 
     def plan(self) -> ReplayPlan:
         made, runs = self._plan, list(dict.fromkeys(call.run_id for call in self._selected))
@@ -102,15 +111,26 @@ class _Planner:
             else:
                 made.calls.append(call)
         self._add_joins()
-        if self._serving and made.calls:
-            made.warnings.append(
-                f"version @{self._filter.version} is still the present one of {first_of(self._serving)}, and would run the calls again"
-            )
-        if self._untracked:
-            made.warnings.append(
-                f"successful calls of {first_of(self._untracked)} are not recorded (track), and cannot be repeated"
-            )
+        made.warnings += self._warnings()
         return made
+
+    def _warnings(self) -> Iterator[str]:
+        present = (
+            f"version @{self._filter.version} is still the present one of {first_of(self._serving)}"
+        )
+        if self._serving and self._plan.calls:
+            yield f"{present}, and would run the calls again"
+        if self._serving and self._has_repeats:
+            yield f"{present}; the calls that it ran in a replay are repeated only after it is replaced"
+        if self._untracked:
+            yield f"successful calls of {first_of(self._untracked)} are not recorded (track), and cannot be repeated"
+        chosen = {call.id for call in self._plan.calls}
+        for calls, text in (
+            (self._keyed, "sent with a key, so not run again unless that changes; `flowctl replay ID` repeats one"),
+            (self._unfinished, "not ended yet, so run beside the new ones; `flowctl cancel ID` stops one"),
+        ):  # fmt: skip
+            if ids := [id_[:12] for id_, source in calls.items() if source in chosen]:
+                yield f"{plural(len(ids), 'call')} that followed ({first_of(ids)}): {text}"
 
     def _lineage(self, runs: Sequence[str]) -> Lineage:
         """Read runs, and those in which their values continue after a join by a field."""
@@ -128,7 +148,7 @@ class _Planner:
         origins = lineage.origins(selected)
         for call in (call for call in lineage.calls.values() if call.id in origins):
             if call.id not in self._followers and "." in call.socket:
-                self._count(call)
+                self._count(call, origins[call.id], lineage)
         if self._join_sockets:
             self._follow_into_joins(list(lineage.arrivals(selected, origins)))
         repeated = self._repeated(lineage)
@@ -163,8 +183,13 @@ class _Planner:
             else:
                 made.joins[socket] += 1
 
-    def _count(self, call: Call) -> None:
+    def _count(self, call: Call, source: str, lineage: Lineage) -> None:
         self._followers.add(call.id)
+        processor = call.network, call.socket.partition(".")[0]
+        if processor not in self._without_keys and lineage.has_key(call):
+            self._keyed[call.id] = source
+        elif call.status not in TERMINAL:
+            self._unfinished[call.id] = source
         reached = self._plan.reached[socket := f"{call.network}/{call.socket}"]
         reached.calls += 1
         reached.failed += call.status is CallStatus.FAILED
@@ -178,14 +203,16 @@ class _Planner:
         found = {call.replays for call in self._calls.replays(ids)}
         found |= {id_ for id_, note in notes if note.startswith("as ")}
         # What an earlier plan sent is selected too. It is faulty only if a replaced version ran it.
-        if self._serving or not self._filter.version:
-            retried = {id_ for id_, note in notes if note == _IN_RUN}
-            found |= {
-                call.id
-                for call in lineage.calls.values()
-                if call.status is not CallStatus.FAILED
-                and (call.id in retried or (call.replays and call.id == repeat_id(call.replays)))
-            }
+        retried = {id_ for id_, note in notes if note == _IN_RUN}
+        repeats = [
+            call
+            for call in lineage.calls.values()
+            if call.status is not CallStatus.FAILED
+            and (call.id in retried or (call.replays and call.id == repeat_id(call.replays)))
+        ]
+        if repeats and (self._serving or not self._filter.version):
+            found |= {call.id for call in repeats}
+            self._has_repeats = True
         return [call for call in lineage.calls.values() if call.id in found]
 
     def _obstacles(self) -> Iterator[tuple[Skip, Sequence[Call]]]:
@@ -254,10 +281,11 @@ def _send(
         if value := inputs.get(call.id):
             message = replays.new_message(control, call, value, due.get(call.id, ""), once=True)
             messages[call.id] = replays.in_single_scatters(message, around)
+    sent = [(call, CallId(messages[call.id].id)) for call in calls if call.id in messages]
+    # First, since no later plan sends a call again that has run.
+    control.store.tags.copy({new: call.run_id for call, new in sent}, socket.network, socket.name)
     _send_join_values(control, planned, messages.values())
     publishing.publish(control, socket, list(messages.values()))
-    sent = [(call, CallId(messages[call.id].id)) for call in calls if call.id in messages]
-    control.store.tags.copy({new: call.run_id for call, new in sent}, socket.network, socket.name)
     replays.note(control, "replayed", [(call, f"as {new}") for call, new in sent])
     return [Repeat(old=call, id=new, run_id=messages[call.id].run_id) for call, new in sent]
 

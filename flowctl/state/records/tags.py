@@ -84,6 +84,16 @@ class Tags(Repository):
         return sorted(Tag(name, value, from_input) for (name, value), from_input in found.items())
 
     @reading
+    def known_runs(self, runs: Sequence[str]) -> set[str]:
+        """Return those of these runs that have a tag or a recorded call."""
+        return {
+            run_id
+            for some in chunks(runs)
+            for column in (RunTagRow.run_id, CallRow.run_id)
+            for (run_id,) in select(self.database, [column], column.in_(some))
+        }
+
+    @reading
     def matches(self, selector: Selector, network: str, limit: int) -> list[Match]:
         """Return the newest runs that match a selector in a network, or in any."""
         return _Search(self.database, selector).newest(network, limit)
