@@ -26,7 +26,7 @@ app = command_app()
 
 @app.command(
     name="cancel",
-    epilog=("flowctl cancel 3f9a1c\nflowctl cancel 3f9a1c --run\nflowctl cancel --tag order=4711"),
+    epilog=("flowctl cancel 3f9a1c --run\nflowctl cancel --tag order=4711"),
 )
 def cancel(
     ctx: typer.Context,

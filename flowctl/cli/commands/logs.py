@@ -38,8 +38,8 @@ _KEYS = service.Line.__struct_fields__
 @app.command(
     name="logs",
     epilog=(
-        "flowctl logs price --since 10m --follow\nflowctl logs --grep Traceback --around 5\n"
-        "flowctl logs --tag order=4711"
+        "flowctl logs price --since 10m --follow\n"
+        "flowctl logs --tag order=4711 --grep Traceback --around 5"
     ),
 )
 def logs(

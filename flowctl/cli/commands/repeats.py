@@ -162,7 +162,7 @@ def show(ctx: typer.Context, names: Names = None) -> None:
 @app.command(
     name="explain",
     epilog=(
-        "flowctl errors explain\nflowctl errors explain price --since 1h\n"
+        "flowctl errors explain price --since 1h\n"
         "flowctl errors explain --type KeyError --test tests/test_price.py"
     ),
 )
@@ -219,8 +219,7 @@ def _show_explanations(
 @app.command(
     name="retry",
     epilog=(
-        "flowctl errors retry 3f9a1c --edit\nflowctl errors retry --processor price --since 1h\n"
-        "flowctl errors retry --ran-by shop/price@8"
+        "flowctl errors retry 3f9a1c --edit\nflowctl errors retry --ran-by shop/price@8 --since 1h"
     ),
 )
 def retry(
@@ -291,9 +290,7 @@ def rm(
 @replay_app.command(
     name="replay",
     epilog=(
-        "flowctl replay 3f9a1c --input @order.json\n"
-        "flowctl replay --ran-by shop/price@7 --dry-run\n"
-        "flowctl replay --tag order=4711 --socket mail.send"
+        "flowctl replay 3f9a1c --input @order.json\nflowctl replay --ran-by shop/price@7 --dry-run"
     ),
 )
 def replay(

@@ -95,10 +95,7 @@ _TAKEN_BY = {
 
 @ls_app.command(
     name="ls",
-    epilog=(
-        "flowctl ls processors\nflowctl ls calls --status failed --since 1h\n"
-        "flowctl ls calls --ran-by shop/price@7 --tag country=CH"
-    ),
+    epilog=("flowctl ls processors\nflowctl ls calls --status failed --since 1h --tag country=CH"),
 )
 def ls(
     ctx: typer.Context,

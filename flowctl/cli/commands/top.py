@@ -33,8 +33,7 @@ TABLES = ("hosts", "processors", "queues")
 
 @app.command(
     name="top",
-    epilog="flowctl top processors --watch\nflowctl top processor/price --since 1h\n"
-    "flowctl top --ran-by shop/price@7",
+    epilog="flowctl top processors --watch\nflowctl top processor/price --since 1h",
 )
 def top(
     ctx: typer.Context,
