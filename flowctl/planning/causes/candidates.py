@@ -36,6 +36,8 @@ _MOST_LISTED = 12
 _IDENTIFIER = lazy_compile(
     r"(?:^|[._-])(?i:id|uuid|guid|pk)s?(?:\[\])?$|[a-z](?:Id|ID)s?(?:\[\])?$"
 )
+_DOMAIN = lazy_compile(r"(?:\w{1,20}://(?:[^\s/@]{0,200}@)?|[^\s/@]{1,64}@)([\w.-]{1,253})")
+"""Of a URL or an email address."""
 _TYPES = {
     type(None): "null", bool: "a boolean", int: "an integer", float: "a decimal number",
     str: "text", list: "a list", dict: "an object", bytes: "bytes",
@@ -139,7 +141,8 @@ def _values(
         if 2 <= len(bad) <= _MOST_LISTED:
             values = sorted((_shown(value) for _, value in bad), key=str)
             calls = as_set(call for key in bad for call in groups[key])
-            yield Family(2 ** len(groups), [(replace(about, test="in", value=values), calls)])
+            listing = replace(about, test=about.test.replace("=", "in"), value=values)
+            yield Family(2 ** len(groups), [(listing, calls)])
 
 
 def _shown(value: Any) -> Any:
@@ -218,6 +221,9 @@ class InputFields:
         about = CallCondition("input", name, "=")
         scalars = [pair for pair in found if isinstance(pair[0], str | int | float)]
         yield from _values(about, scalars, failed)
+        addresses = [(_DOMAIN.match(value), call) for value, call in found if type(value) is str]
+        domains = [(match[1].lower(), call) for match, call in addresses if match]
+        yield from _values(replace(about, test="domain ="), domains, failed)
         yield from self._forms(about, path)
         if _IDENTIFIER.search(name):  # their order and their length only repeat the time
             return
