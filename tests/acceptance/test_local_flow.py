@@ -144,6 +144,18 @@ def test_clock_runs_retries_and_schedules(tasks: Any) -> None:
         assert flow.results(tasks.nightly) == [3, 3, 3]
 
 
+def test_an_error_may_name_a_file_that_is_not_utf8(tmp_path: Path) -> None:
+    code = "def f(x): raise OSError(chr(0xDC80))"
+    recipe = tmp_path / "files.yaml"
+    recipe.write_text(
+        f'network: files\nprocessors: {{p: {{source: {{code: "{code}"}}, sockets: {{f: f}}}}}}'
+    )
+    with LocalFlow() as flow:
+        flow.load(recipe)
+        with pytest.raises(CallFailed, match="OSError"):
+            flow.send("p.f", 1).result()
+
+
 def test_failures_have_their_own_exception(tasks: Any) -> None:
     with pytest.raises(ConnectionError, match="real bank"), LocalFlow():
         tasks.pay.send(Decimal(1))
