@@ -77,7 +77,8 @@ class RecordingWire(Wire):
 
     def send(self, kind: int, head: str, body: bytes = b"") -> None:
         """Store a frame."""
-        self.frames.append(Frame(Kind(kind), json.loads(head), body))
+        about = head.encode("utf-8", "replace")  # without half surrogates, as from an executor
+        self.frames.append(Frame(Kind(kind), json.loads(about), body))
 
 
 class PassthroughConsole(Console):
