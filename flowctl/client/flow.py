@@ -281,8 +281,8 @@ class Flow:
                 control, plans, wait=wait, timeout=timeout, on_applied=self._on_applied
             )
 
-    def rollout(self, name: str = "") -> RolloutHandle:
-        """Return the active or latest rollout of a canary, or one by its name: `flow.rollout("shop@8")`.
+    def find_rollout(self, name: str = "") -> RolloutHandle:
+        """Return the active or latest rollout of a canary, or one by its name: `flow.find_rollout("shop@8")`.
 
         Raises:
             NotFound: there is none.

@@ -1,4 +1,4 @@
-"""Every example of docs/guides/python.md does what the page says."""
+"""Every example of the pages about the Python client does what the page says."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from tests.pages import with_long_timeouts
 
 pytestmark = pytest.mark.process
 
-PAGE = Path(__file__).parents[2] / "docs" / "guides" / "python.md"
+GUIDES = Path(__file__).parents[2] / "docs" / "guides"
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-def blocks() -> list[tuple[str, str, int]]:
-    """Return kind, text and line of every block of the page."""
-    page = with_long_timeouts(PAGE.read_text())
+def blocks(path: Path) -> list[tuple[str, str, int]]:
+    """Return kind, text and line of every block of a page."""
+    page = with_long_timeouts(path.read_text())
     return [(m[1], m[2], page.count("\n", 0, m.start(2)) + 1) for m in BLOCK.finditer(page)]
 
 
@@ -54,20 +54,30 @@ def command(cluster: Cluster, text: str) -> None:
     assert result == expected.replace("HERE", str(Path.cwd()))
 
 
-def test_documented_examples_run(cluster: Cluster) -> None:
+@pytest.mark.parametrize(
+    ("page", "languages", "fewest"),
+    [
+        ("python.md", {"python", "pycon", "console"}, 25),
+        ("python-releases.md", {"yaml", "pycon"}, 15),
+    ],
+    ids=["client", "releases"],
+)
+def test_documented_examples_run(
+    cluster: Cluster, page: str, languages: set[str], fewest: int
+) -> None:
     names: dict[str, object] = {"__name__": "page"}
     parser, runner = doctest.DocTestParser(), doctest.DocTestRunner(verbose=False)
     kinds = []
-    for kind, text, line in blocks():
+    for kind, text, line in blocks(GUIDES / page):
         kinds.append(kind)
-        if kind == "python":
+        if kind in ("python", "yaml"):
             write(text)
         elif kind == "console":
             command(cluster, text)
         else:
-            test = parser.get_doctest(text, names, f"line {line}", str(PAGE), line)
+            test = parser.get_doctest(text, names, f"line {line}", page, line)
             runner.run(test, clear_globs=False)
             names.update(test.globs)
-    assert set(kinds) == {"python", "pycon", "console"}
+    assert set(kinds) == languages
     assert runner.summarize().failed == 0
-    assert runner.tries > 25
+    assert runner.tries > fewest

@@ -59,7 +59,7 @@ def test_a_bad_canary_is_withdrawn_and_one_without_traffic_waits_for_a_person(
     with Flow("shop", state=settings.state, broker=settings.broker) as flow:
         assert apply("1 / 0", more="canary: 50%") == 0
         sent = 0
-        while flow.rollout().status == "running":
+        while flow.find_rollout().status == "running":
             assert sent < 100_000, "no verdict"
             with suppress(CallFailed):
                 flow.price.total(sent := sent + 1)
@@ -89,7 +89,7 @@ def test_a_bad_canary_is_withdrawn_and_one_without_traffic_waits_for_a_person(
         assert decided.json()["status"] == "promoted"
         cluster.flowctl("rollout", "promote")
         with pytest.raises(Refused, match=r"was promoted: decided by .*: checked by hand"):
-            flow.rollout().abort()
+            flow.find_rollout().abort()
         assert apply("2 * x", "--wait") == 0
         assert flow.price.total(4) == 8
         until(lambda: "canary" not in alerts(), "the alerts end")

@@ -22,7 +22,9 @@ from tests.needs import WITH_DJANGO_TASKS
 
 FINDER = doctest.DocTestFinder()
 GUIDES = Path(__file__).parents[2] / "docs" / "guides"
-PAGE = (GUIDES / "python.md").read_text() + (GUIDES / "tasks.md").read_text()
+PAGE = "".join(
+    (GUIDES / f"{name}.md").read_text() for name in ("python", "python-releases", "tasks")
+)
 FOR_THE_CLIENT = {"keep"}
 """What `map` and `amap` tell a handle; nobody else does."""
 BLOCK = re.compile(r"^```pycon\n(.*?)^```$", re.MULTILINE | re.DOTALL)

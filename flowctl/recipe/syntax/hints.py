@@ -102,7 +102,7 @@ _WORDS = {
     "autoscaling": {
         "min": "min_replicas minimum",
         "max": "max_replicas maximum replicas",
-        "queue": "target threshold metric length",
+        "queue": "threshold metric length",
         "cooldown": "stabilization_window_seconds cool_down delay",
     },
     "a rate limit": {"calls": "limit count rate max", "per": "period interval window"},
