@@ -162,6 +162,6 @@ def test_the_canary_of_a_recipe_is_the_default(tmp_path: Path) -> None:
 
         assert [planned(), planned("20%"), planned(None, 60)] == [(5, 3600), (20, 3600), (5, 60)]
         assert planned("0") is None
-        for wrong in ("",), ("10",), ("100%",), ("0", 60):
+        for wrong in ("",), ("10",), ("100%",), ("0", 60), ("10%", -1), ("10%", float("inf")):
             with pytest.raises(InvalidInput):
                 planned(*wrong)

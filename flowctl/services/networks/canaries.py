@@ -9,12 +9,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import Refused, TimedOut
 from flowctl.model.cluster.access import Right
-from flowctl.model.cluster.rollouts import (
-    SCHEDULER,
-    PlannedRollout,
-    Rollout,
-    RolloutState,
-)
+from flowctl.model.cluster.rollouts import SCHEDULER, PlannedRollout, Rollout, RolloutState
 from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
 from flowctl.model.states import ProcessorStatus

@@ -9,6 +9,7 @@ from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.networks.limits import DECIDE_WITHIN
 from flowctl.planning import findings
 from flowctl.planning.rollout_reports import BY_HAND, remedy, sentence
+from flowctl.portable.durations import LONGEST_DELAY
 from flowctl.recipe.syntax import scalars
 from flowctl.recipe.syntax.units import parse_share
 from flowctl.services import waiting
@@ -32,10 +33,12 @@ def with_canaries(
     Processors with different defaults get the smallest share and the longest time.
 
     Raises:
-        InvalidInput: the share is invalid, or `within` is given for no canary.
+        InvalidInput: the share or the time is invalid, or `within` is given for no canary.
         Refused: two versions cannot run side by side.
     """
     percent = None if share is None else _percent(share)
+    if not 0 <= within <= LONGEST_DELAY:
+        raise InvalidInput(f"invalid time to decide: {within:g} s", remedy="write 15m or 2h")
     has_default = any(spec.canary for plan in plans for spec in plan.recipe.spec.processors)
     if within and not (has_default if percent is None else percent):
         raise InvalidInput("a time to decide requires a canary", remedy="add --canary 10%")
