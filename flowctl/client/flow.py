@@ -152,7 +152,7 @@ class Flow:
 
         Tags are as for `find_calls`; a value alone also matches an idempotency key.
         """
-        from flowctl.services.search import found_runs  # its imports take time
+        from flowctl.services.runs import found_runs  # its imports take time
 
         if not (chosen := selector(tags)) or limit < 1:
             raise InvalidInput("find_runs needs a tag or a value, and a positive limit")
@@ -188,7 +188,7 @@ class Flow:
         Raises:
             NotFound: no call matches.
         """
-        from flowctl.services.releases import replay_plans  # its imports take time
+        from flowctl.services.runs import replay_plans  # its imports take time
 
         control = self._session.control
         planned = replay_plans.plan(control, selecting(control, CallFilter(), tags, ran_by))

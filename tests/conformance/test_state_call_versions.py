@@ -22,7 +22,7 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.networks import networks, recipes, renaming, undo, versions
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.releases import replay_plans
+from flowctl.services.runs import replay_plans
 from flowctl.state.store import Store, open_store
 from tests.accounts import Team
 from tests.conformance.test_state_embedded_networks import billing, user

@@ -345,7 +345,7 @@ def _replay_selected(
     session: Session, control: Control, which: CallFilter, *, dry_run: bool, yes: bool
 ) -> None:
     from flowctl.render.calls.replay_plans import plan_document, plan_text
-    from flowctl.services.releases import replay_plans  # other commands here do not need them
+    from flowctl.services.runs import replay_plans  # other commands here do not need them
 
     flags = session.flags
     if not dry_run:

@@ -28,7 +28,7 @@ from flowctl.services.calls import calls, queued, replays
 from flowctl.services.control import Control
 from flowctl.services.operations import Danger
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.releases import replay_plans
+from flowctl.services.runs import replay_plans
 from flowctl.text.formatting import plural
 from flowctl.tui.core.actions import Action, Effect, Group, change, command, on
 from flowctl.tui.core.background_reads import Read

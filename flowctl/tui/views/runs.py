@@ -23,7 +23,7 @@ from flowctl.services.calls import calls, queued
 from flowctl.services.control import Control
 from flowctl.services.monitoring import waits
 from flowctl.services.records import tags
-from flowctl.services.search import found_runs as search
+from flowctl.services.runs import found_runs as search
 from flowctl.text.formatting import duration, plural
 from flowctl.tui.core.actions import Action, Group
 from flowctl.tui.core.background_reads import Read

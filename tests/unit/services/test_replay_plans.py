@@ -25,7 +25,7 @@ from flowctl.services.control import Control
 from flowctl.services.networks import renaming
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.releases import replay_plans
+from flowctl.services.runs import replay_plans
 from tests.stores import NOON, apply, call, message, shop
 
 FAILED = {"status": CallStatus.FAILED, "failure": Failure(type="KeyError", message="pot")}

@@ -1,0 +1,1 @@
+"""Operations on whole runs: where they are now, and replays with all that followed."""

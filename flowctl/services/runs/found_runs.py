@@ -1,0 +1,203 @@
+"""The runs that match a selector, and where each of them is now."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+
+from flowctl.clock import within
+from flowctl.errors import Denied, NotFound, Unavailable
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.held_calls import HeldQuery, HoldReason
+from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.calls.tags import FoundRun, Match, RunPlace, RunStatus, Selector
+from flowctl.model.ids import CallId
+from flowctl.model.networks.naming import dead_queue, is_trash
+from flowctl.model.states import CallStatus
+from flowctl.services.calls import calls, queued, run_progress
+from flowctl.services.cluster import health
+from flowctl.services.control import Control
+from flowctl.services.monitoring import waits
+from flowctl.services.networks import renamed_queues
+from flowctl.services.records import tags
+from flowctl.text.formatting import clock_time
+
+ROWS = 20
+_BROKER_TIMEOUT = 2.0
+_SHORT_QUEUE = 200
+"""Dead letters up to which a queue is searched for a call; RabbitMQ has to deliver them all."""
+_HELD = {HoldReason.APPROVAL: RunStatus.APPROVAL, HoldReason.RETRY: RunStatus.RETRYING}
+_OPEN = {
+    CallStatus.RUNNING: RunStatus.RUNNING,
+    CallStatus.RECEIVED: RunStatus.RUNNING,
+    CallStatus.RETRYING: RunStatus.RETRYING,
+    CallStatus.WAITING: RunStatus.JOIN,
+    CallStatus.QUEUED: RunStatus.QUEUED,
+}
+
+
+def find(control: Control, selector: Selector, limit: int = ROWS) -> list[FoundRun]:
+    """Return the newest runs that match a selector."""
+    return [describe(control, match) for match in tags.matches(control, selector, limit)]
+
+
+def describe(control: Control, match: Match) -> FoundRun:
+    """Return a run with its tags and the places of its calls that have not finished."""
+    found = _calls_of(control, match.run_id)
+    places = [*_places(control, found)] if found else [_unrecorded(control, match)]
+    if not places:
+        last = max(found, key=lambda call: call.finished_at or match.at)
+        is_superseded = last.status is CallStatus.SUPERSEDED
+        places = [_place(RunStatus.DONE, last, "a later call ran instead" * is_superseded)]
+    places.sort(key=lambda place: [*RunStatus].index(place.status))
+    own = [call for call in found if call.run_id == match.run_id]
+    first = next((call for call in own if not call.parent), None)
+    return FoundRun(
+        id=match.run_id,
+        network=first.network if first else match.network,
+        socket=first.socket if first else match.socket,
+        began_at=(first and first.sent_at)
+        or (match.at if match.at <= control.clock.now() else None),
+        calls=len(own),
+        status=places[0].status,
+        places=tuple(places),
+        tags=tuple(tags.of_run(control, match.run_id)),
+        key=match.key,
+    )
+
+
+def _calls_of(control: Control, run_id: str) -> list[Call]:
+    """Return the calls of a run, and of the runs in which joins by a field continue its values."""
+    with suppress(NotFound):
+        return waits.with_held(control, calls.trace(control, run_id, with_senders=False))
+    return list(map(waits.call_of_held, waits.held_calls(control, HeldQuery(run_id=run_id))))
+
+
+def _place(status: RunStatus, call: Call, detail: str = "") -> RunPlace:
+    return RunPlace(status, call.network, call.socket, call.id, detail)
+
+
+def _places(control: Control, found: Sequence[Call]) -> Iterator[RunPlace]:
+    waiting = [call for call in found if call.status in _OPEN and not _is_canvas(call)]
+    yield from _open_places(control, waiting)
+    retried = {call.replays for call in found}
+    ended = [call for call in found if call.id not in retried and call.failure != SKIPPED]
+    failed = [call for call in ended if call.status is CallStatus.FAILED]
+    dead = _dead_letters(control, failed) if failed else set()
+    for call in failed:
+        yield _place(RunStatus.DEAD if call.id in dead else RunStatus.FAILED, call, _reason(call))
+    for call in ended:
+        if call.status is CallStatus.CANCELLED:
+            yield _place(RunStatus.CANCELLED, call, _reason(call))
+    yield from _next_places(control, found, has_open_calls=bool(waiting))
+
+
+def _is_canvas(call: Call) -> bool:
+    return call.status is CallStatus.WAITING and call.started_at is not None
+
+
+def _reason(call: Call) -> str:
+    if call.failure is None:
+        return ""
+    return f"{call.failure.type}: {call.failure.message}".removeprefix("cancelled: ")
+
+
+def _open_places(control: Control, waiting: Sequence[Call]) -> Iterator[RunPlace]:
+    if not waiting:
+        return
+    sentences = waits.explain(control, waiting)
+    held = {
+        call.message.id: _HELD.get(call.reason, RunStatus.HELD)
+        for run_id in {call.run_id for call in waiting}
+        for call in waits.held_calls(control, HeldQuery(run_id=run_id))
+    }
+    for call in waiting:
+        status, detail = held.get(call.id, _OPEN[call.status]), sentences.get(call.id, "")
+        if status is RunStatus.RUNNING:
+            detail = f"on {call.agent}" if call.agent else ""
+        elif status is RunStatus.RETRYING:
+            detail = "; ".join(filter(None, (detail, f"attempt {call.attempt}: {_reason(call)}")))
+        elif status is RunStatus.QUEUED and detail:
+            status = RunStatus.DELAYED
+        elif status is RunStatus.JOIN and not detail and _has_decision(control, call):
+            status, detail = RunStatus.QUEUED, "it has a decision"
+        yield _place(status, call, detail)
+
+
+def _has_decision(control: Control, call: Call) -> bool:
+    return bool(control.store.traffic.approvals.decisions([call.id]))
+
+
+def _dead_letters(control: Control, failed: Sequence[Call]) -> set[str]:
+    """Return the calls whose messages are dead letters; in long queues, all that sent nothing over an error plug."""
+    present, found = renamed_queues.present_sockets(control, failed), set[str]()
+    queues = {call.id: dead_queue(".".join(present[call.id])) for call in failed}
+    with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
+        for queue, depth in control.broker.depth(set(queues.values())).items():
+            own = [call for call in failed if queues[call.id] == queue and depth.ready]
+            letters = {call.id for call in own if not call.outputs}
+            if own and depth.ready <= _SHORT_QUEUE:
+                with suppress(Denied):
+                    control.may_read_messages(queue.partition(".")[0])
+                    letters = {
+                        letter.id for letter in control.broker.peek(queue, limit=_SHORT_QUEUE)
+                    }
+            found |= letters
+    return found
+
+
+def _next_places(
+    control: Control, found: Sequence[Call], *, has_open_calls: bool
+) -> Iterator[RunPlace]:
+    """Yield where outputs wait, which have no record yet."""
+    canvases = [] if has_open_calls else [call for call in found if _is_canvas(call)]
+    if canvases:
+        yield _place(RunStatus.QUEUED, canvases[-1], "its next step has not started")
+    elif run_progress.missing_calls(found) <= 0:
+        return
+    elif control.store.traffic.cancels.are_dropped([found[0].run_id]):
+        yield _place(RunStatus.CANCELLED, found[-1], "a user cancelled the run")
+    else:
+        with within(_BROKER_TIMEOUT):
+            targets = run_progress.queued_outputs(control, found)
+        for network, socket in targets:
+            yield _queued(control, network, socket)
+
+
+def _queued(control: Control, network: str, socket: str, call: str = "") -> RunPlace:
+    why = "its processor was removed"
+    with suppress(NotFound):
+        why = health.unserved_reason(control, network, socket.partition(".")[0])
+    return RunPlace(RunStatus.QUEUED, network, socket, call, why)
+
+
+def _unrecorded(control: Control, match: Match) -> RunPlace:
+    """Return the place of a run whose first message no worker has recorded; queues are counted, not read."""
+    queue, run = f"{match.network}.{match.socket}", CallId(match.run_id)
+    queue = renamed_queues.present_names(control, [queue]).get(queue, queue)
+    network, _, socket = queue.partition(".")
+    timer = control.store.timers.find(run, with_payload=False)
+    if calls.is_dropped(control, [run]) or (timer and is_trash(timer.queue)):
+        return RunPlace(RunStatus.CANCELLED, network, socket, run, "before it started")
+    if timer or match.at > control.clock.now():  # the calls of a broadcast have other IDs
+        until = f"until {clock_time(timer.due_at if timer else match.at, 'seconds')}"
+        return RunPlace(RunStatus.DELAYED, network, socket, run, until)
+    if why := _why_unknown(control, match, queue):
+        return RunPlace(RunStatus.UNKNOWN, network, socket, "", why)
+    return _queued(control, network, socket, run)
+
+
+def _why_unknown(control: Control, match: Match, queue: str) -> str:
+    """Return why a message without a record may not be queued; empty if it is."""
+    network, _, name = queue.partition(".")
+    try:
+        if not calls.is_recorded(control, control.store.flows.socket(name, network)):
+            return "its processor does not record all calls (`track`)"
+    except NotFound:
+        return "its socket was removed"
+    if (control.clock.now() - match.at).total_seconds() > queued.RECORDED_WITHIN:
+        with suppress(Unavailable, Denied), within(_BROKER_TIMEOUT):
+            depth = control.broker.depth([queue]).get(queue)
+            if not (depth and depth.total):
+                return "not on record, and its queue is empty: a worker has just taken it, or its send failed"
+    return ""
