@@ -30,7 +30,7 @@ from flowctl.services.control import Control
 from flowctl.services.logs import logs, remote_logs
 from flowctl.services.queues import queues
 from flowctl.services.records.call_selectors import selecting
-from flowctl.services.search import found_runs as search
+from flowctl.services.runs import found_runs as search
 
 MAX_ROWS = 1000
 ROWS = 100

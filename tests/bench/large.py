@@ -29,7 +29,7 @@ from flowctl.presenters.selection import Selection
 from flowctl.recipe.changes.diff import diff
 from flowctl.services.calls import calls
 from flowctl.services.control import Control, open_control
-from flowctl.services.search import found_runs
+from flowctl.services.runs import found_runs
 from schedulerd.fleet.planner import Planner
 from schedulerd.policy import Policy
 from tests.bench.figures import Notes

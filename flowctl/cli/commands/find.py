@@ -13,7 +13,7 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.tags import selector
 from flowctl.render.calls.found_runs import found_runs
 from flowctl.services.records.call_selectors import no_match
-from flowctl.services.search import found_runs as search
+from flowctl.services.runs import found_runs as search
 
 app = command_app()
 

@@ -1,1 +1,0 @@
-"""Searches for runs by their business keys."""
