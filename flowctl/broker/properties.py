@@ -46,7 +46,11 @@ _FIELDS = {
 """The field of a message for each header; W3C defines the name `traceparent`."""
 _field_values = attrgetter(*(field.name for field in _FIELDS.values()))
 _DEFAULTS = tuple(field.default for field in _FIELDS.values())
-_last_headers: list[tuple[tuple[Any, ...], dict[str, Any]]] = [(_DEFAULTS, {})]
+_Headers = dict[str, Any]
+_last_headers: list[tuple[tuple[Any, ...], datetime | None, _Headers, _Headers]] = [
+    (_DEFAULTS, None, {}, {})
+]
+"""The values and the time of the last message, the headers for these values, and all its headers."""
 _NUMBERS = tuple(header for header, field in _FIELDS.items() if field.type is int)
 _AS_JSON = tuple(header for header, field in _FIELDS.items() if field.type not in (str, bool, int))
 _STORED = {
@@ -84,14 +88,10 @@ def to_properties(message: Message) -> dict[str, Any]:
     if message.reply_to:
         properties["reply_to"] = message.reply_to
     if message.sent_at:
-        # The AMQP timestamp holds whole seconds only.
-        headers[_SENT] = exact = (message.sent_at - _EPOCH) // _MICROSECOND
-        properties["timestamp"] = exact // 1_000_000
+        properties["timestamp"] = headers[_SENT] // 1_000_000  # it holds whole seconds only
     if not _is_plain(f"{message.id}{message.run_id}{message.content_type}{message.reply_to}"):
         for name in _SHORT:
             _check_name(name, properties.get(name, ""))
-    if not _is_plain("".join([*headers, *map(str, headers.values())])):
-        _check_headers(headers)
     return properties
 
 
@@ -166,15 +166,21 @@ def republish_headers(headers: Mapping[Any, Any]) -> dict[Any, Any]:
 
 
 def _headers(message: Message) -> dict[str, Any]:
-    values = _field_values(message)
-    headers: dict[str, Any] = {}
-    if values != _DEFAULTS:
-        # The messages of one send have the same values; to compare them is faster than a hash.
-        if (last := _last_headers[0])[0] != values:
-            _last_headers[0] = last = values, _field_headers(values)
-        headers.update(last[1])
+    # The messages of one send have the same values; to compare them is faster than a hash.
+    values, sent_at, last = _field_values(message), message.sent_at, _last_headers[0]
+    is_same = values == last[0]
+    if is_same and sent_at is last[1] and not message.extra:
+        return last[3].copy()
+    fields = last[2] if is_same else {} if values == _DEFAULTS else _field_headers(values)
+    headers = fields.copy()
     if message.extra:
         headers |= {name: text for name, text in message.extra.items() if _is_foreign(name)}
+    if sent_at:
+        headers[_SENT] = (sent_at - _EPOCH) // _MICROSECOND
+    if not _is_plain("".join([*headers, *map(str, headers.values())])):
+        _check_headers(headers)
+    if not message.extra:
+        _last_headers[0] = values, sent_at, fields, headers.copy()
     return headers
 
 

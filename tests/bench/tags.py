@@ -6,6 +6,7 @@ The variants take turns in many short rounds, so that load affects them alike.
 from __future__ import annotations
 
 import json
+import math
 import os
 import statistics
 import subprocess
@@ -14,9 +15,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import partial
+from itertools import cycle, islice, permutations
 from pathlib import Path
+from shutil import which
 
-from tests.bench.figures import Notes
+from tests.bench.figures import Notes, log
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
 from tests.environments import BUILD, environment
@@ -25,7 +28,8 @@ from tests.servers.rabbitmq import RabbitServer
 
 RELEASE = "ed093bfa"
 """The commit of 0.4.0."""
-ROUNDS, CALLS, SINGLE_CALLS = 9, 6000, 100
+EARLIER, PLAIN, TAGGED = "0.4.0", "without tags", "with tags"
+ROUNDS, CALLS, SINGLE_CALLS = 12, 5000, 40
 RECIPE = """
 network: {network}
 processors:
@@ -59,14 +63,26 @@ Round = Callable[[str], list[float]]
 
 def measure(home: Path, notes: Notes, _options: Options) -> None:
     """Measure on both pairs of broker and database."""
-    source = f"flowctl-cluster[postgres] @ git+file://{BUILD.parent}@{RELEASE}"
-    earlier = environment(f"releases/{RELEASE}", source) / "python"
+    earlier = _earlier_python()
     for number, name in enumerate((EMBEDDED, OURS)):
         with ExitStack() as stack:
             urls = _servers(stack) if name == OURS else dict
             now = stack.enter_context(_serve(Path(sys.executable), home / f"now{number}", urls()))
-            before = stack.enter_context(_serve(earlier, home / f"before{number}", urls()))
-            notes.take(name, partial(_compare, now, before))
+            variants = {PLAIN: partial(now, "plain"), TAGGED: partial(now, "tagged")}
+            if earlier:
+                before = stack.enter_context(_serve(earlier, home / f"before{number}", urls()))
+                variants[EARLIER] = partial(before, "plain")
+            notes.take(name, partial(_compare, variants))
+
+
+def _earlier_python() -> Path | None:
+    """Return the Python of an installation of 0.4.0; None in a checkout without its commit."""
+    command = ["git", "-C", BUILD.parent, "cat-file", "-e", f"{RELEASE}^{{commit}}"]
+    if not which("git") or subprocess.run(command, capture_output=True, check=False).returncode:
+        log(f"no comparison with {EARLIER}: this checkout lacks the commit {RELEASE}")
+        return None
+    source = f"flowctl-cluster[postgres] @ git+file://{BUILD.parent}@{RELEASE}"
+    return environment(f"releases/{RELEASE}", source) / "python"
 
 
 def _servers(stack: ExitStack) -> Callable[[], dict[str, str]]:
@@ -104,27 +120,27 @@ def _serve(python: Path, home: Path, urls: dict[str, str]) -> Iterator[Round]:
         run([python, "-m", "flowctl", "down"])
 
 
-def _compare(now: Round, before: Round) -> dict[str, float]:
-    variants = [
-        ("0.4.0", partial(before, "plain")),
-        ("without tags", partial(now, "plain")),
-        ("with tags", partial(now, "tagged")),
-    ]
-    rates, trips = defaultdict(list), defaultdict(list)
-    for number in range(-1, ROUNDS):  # the first one warms up
-        for name, act in variants[number % 3 :] + variants[: number % 3]:
-            rate, trip = act()
-            rates[name] += [rate] * (number >= 0)
-            trips[name] += [trip] * (number >= 0)
-    found = {f"calls a second, {name}": statistics.median(rates[name]) for name, _ in variants}
-    found |= {f"round trip, {name}, ms": statistics.median(trips[name]) for name, _ in variants}
-    return found | {
-        "tags, added time per call, %": _added(rates["without tags"], rates["with tags"]),
-        "versions and tags, added time per call, %": _added(rates["0.4.0"], rates["with tags"]),
-        "versions and tags, added to a round trip, %": _added(trips["with tags"], trips["0.4.0"]),
-    }
+def _compare(variants: dict[str, Callable[[], list[float]]]) -> dict[str, float]:
+    times, trips = defaultdict(list), defaultdict(list)
+    for act in variants.values():  # to warm up
+        act()
+    # Every order equally often: a variant pays for what its predecessor has left to the servers.
+    for order in islice(cycle(permutations(variants)), ROUNDS):
+        for name in order:
+            rate, trip = variants[name]()
+            times[name].append(1 / rate)
+            trips[name].append(trip)
+    found = {f"calls a second, {name}": 1 / statistics.median(times[name]) for name in variants}
+    found |= {f"round trip, {name}, ms": statistics.median(trips[name]) for name in variants}
+    for what, base in ("tags", PLAIN), ("versions and tags", EARLIER):
+        if base in variants:
+            found |= _added(f"{what}, added time per call", times[TAGGED], times[base])
+            found |= _added(f"{what}, added to a round trip", trips[TAGGED], trips[base])
+    return found
 
 
-def _added(larger: list[float], smaller: list[float]) -> float:
-    """Return the median of the ratios within each round, in percent above one."""
-    return 100 * (statistics.median(a / b for a, b in zip(larger, smaller, strict=True)) - 1)
+def _added(name: str, times: list[float], base: list[float]) -> dict[str, float]:
+    """Return the median of the differences within each round in percent, and its standard error."""
+    added = [100 * (a / b - 1) for a, b in zip(times, base, strict=True)]
+    error = math.sqrt(math.pi / 2 / len(added)) * statistics.stdev(added)
+    return {f"{name}, %": statistics.median(added), f"{name}, standard error, %": error}

@@ -24,7 +24,7 @@ def arriving_tags(call: ActiveCall, arguments: Sequence[Argument]) -> list[TagRo
         call = copy(call)  # its own input waits for the parameters of the loaded task
         bind(call, arguments)
     argument = arguments[0].name if arguments else ""
-    return rows + input_rows(socket, message, call.input, argument, named=call.named)
+    return rows + input_rows(socket, [(message, call.input)], argument, named=call.named)
 
 
 def sent_tags(finished: Finished) -> list[TagRow]:

@@ -12,6 +12,7 @@ import json
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import cache, lru_cache
+from operator import attrgetter
 from typing import Any
 
 import msgspec
@@ -162,6 +163,13 @@ def path_text(place: FieldPlace, *, any_index: bool = False) -> str:
 
 def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:
     """Follow the steps; only the levels on the way are decoded."""
+    if body is not None and (read := _field_reader(steps)):
+        try:
+            return read(body)
+        except AttributeError:  # an object on the way is missing
+            return None
+        except msgspec.ValidationError:  # the value has another shape
+            pass
     decode = _level_decoder()
     for step in steps:
         if body is None:
@@ -174,6 +182,23 @@ def _scalar(body: msgspec.Raw | None, steps: Steps) -> Scalar | None:
             body = level.get(step) if isinstance(level, dict) and KEY not in level else None
     found = None if body is None else decode(body)
     return None if isinstance(found, (list, dict)) else found  # a union would be made at each call
+
+
+class _Absent:
+    """The type of a field that no JSON value fits."""
+
+
+@lru_cache(maxsize=1024)
+def _field_reader(steps: Steps) -> Callable[[msgspec.Raw], Scalar | None] | None:
+    """Return a function that skips all other fields of nested objects; None if a step may be an index."""
+    if not steps or not all(_NAME.fullmatch(step) and not _INDEX.fullmatch(step) for step in steps):
+        return None
+    kind: Any = Scalar | None
+    for step in reversed(steps):
+        fields = [("field", kind, None), ("reference", _Absent, None)]
+        kind = msgspec.defstruct("Level", fields, rename={"field": step, "reference": KEY})
+    decode, pick = decoding.json_decoder(kind).decode, attrgetter(".".join(["field"] * len(steps)))
+    return lambda body: pick(decode(body))
 
 
 @cache

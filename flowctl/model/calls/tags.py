@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from enum import StrEnum
 from typing import NamedTuple
@@ -155,15 +155,17 @@ def given_rows(message: Message, network: str, socket: str) -> list[TagRow]:
 
 
 def input_rows(
-    socket: Socket, message: Message, value: Value, argument: str, *, named: bool = False
+    socket: Socket, inputs: Sequence[tuple[Message, Value]], argument: str, *, named: bool = False
 ) -> list[TagRow]:
     """Return the rows for the paths of a socket; `argument` receives a value that names none."""
-    rows: list[TagRow] = []
-    for name, path in socket.spec.tags.items():
-        field = find(path, value, message.argument or argument, named=named)
-        if field is not None and field != "":
-            rows.append((message.run_id, name, "", canonical(field), socket.network, socket.name))
-    return rows
+    network, place = socket.network, socket.name
+    return [
+        (message.run_id, name, "", canonical(field), network, place)
+        for name, path in socket.spec.tags.items()
+        for message, value in inputs
+        if (field := find(path, value, message.argument or argument, named=named)) is not None
+        and field != ""
+    ]
 
 
 def paths_checksum(paths: Mapping[str, str]) -> int:

@@ -55,7 +55,8 @@ def recording(
         return
     with suppress(FlowError), within(_WRITE_TIMEOUT):
         with_inputs = _may_add_inputs(control)
-        tags.add(_rows(socket, made, with_inputs), at)
+        add = tags.add if made[0].keyed or made[0].run_id != made[0].id else tags.add_new
+        add(_rows(socket, made, with_inputs), at)
         checksum = paths_checksum(socket.spec.tags) if with_inputs else 0
         made = [structs.replace(message, tags=(), tagged=checksum) for message in made]
     try:
@@ -74,14 +75,12 @@ def _may_add_inputs(control: Control) -> bool:
 
 
 def _rows(socket: Socket, made: Sequence[Message], with_inputs: bool) -> list[TagRow]:
-    rows: list[TagRow] = []
-    arguments = socket.task.arguments if socket.task else ()
-    argument = arguments[0].name if arguments else ""
-    for message in made:
-        if message.tags:
-            rows += given_rows(message, socket.network, socket.name)
-        if with_inputs and socket.spec.tags:
-            rows += input_rows(socket, message, message, argument)
+    place = socket.network, socket.name
+    rows = [row for message in made if message.tags for row in given_rows(message, *place)]
+    if with_inputs and socket.spec.tags:
+        arguments = socket.task.arguments if socket.task else ()
+        inputs = list(zip(made, made, strict=True))
+        rows += input_rows(socket, inputs, arguments[0].name if arguments else "")
     return rows
 
 

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import lru_cache
+from itertools import accumulate
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
@@ -23,6 +24,8 @@ from flowctl.process import wakeup
 from flowctl.process.write_lock import Gate, check_sqlite
 from flowctl.state.db.drivers import DATABASE_TIMEOUT, Channel, Driver, DriverError, Kind, Mode
 
+_BLOCK = 100
+"""Rows of one INSERT: to bind and start a statement for each row costs as much as to write it."""
 _SYNCHRONOUS = {"off", "normal", "full", "extra"}
 
 
@@ -271,8 +274,19 @@ class SqliteDriver(Driver):
     def insert(
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
     ) -> None:
-        """Insert rows under a conflict rule."""
-        cursor.executemany(_insert(table, tuple(columns), rule), rows)
+        """Insert rows under a conflict rule; many in blocks, which bind a value that all share only once."""
+        names, rest = tuple(columns), len(rows) % _BLOCK
+        if whole := len(rows) - rest:
+            values = list(zip(*rows[:whole], strict=True))
+            sizes = tuple(1 if _is_shared(column) else _BLOCK for column in values)
+            sql = _insert(table, names, rule, sizes)
+            for start in range(0, whole, _BLOCK):
+                block = list[Any]()
+                for column, size in zip(values, sizes, strict=True):
+                    block += column[start : start + size]
+                cursor.execute(sql, block)
+        if rest:
+            cursor.executemany(_insert(table, names, rule), rows[whole:])
 
     def upsert(
         self, cursor: Any, table: str, columns: Sequence[str], rows: Sequence[Any], rule: str
@@ -311,9 +325,18 @@ class SqliteDriver(Driver):
 
 
 @lru_cache
-def _insert(table: str, columns: tuple[str, ...], rule: str) -> str:
-    names, marks = ", ".join(f'"{name}"' for name in columns), ",".join("?" * len(columns))
-    return f"INSERT INTO {table} ({names}) VALUES ({marks}) {rule}"
+def _insert(table: str, columns: tuple[str, ...], rule: str, sizes: tuple[int, ...] = ()) -> str:
+    """Return the statement for one row, or for a block with so many parameters for each column in turn."""
+    count, sizes = (_BLOCK, sizes) if sizes else (1, (1,) * len(columns))
+    places = list(zip(accumulate(sizes, initial=1), sizes, strict=False))
+    rows = (",".join(f"?{first + row % size}" for first, size in places) for row in range(count))
+    names = ", ".join(f'"{name}"' for name in columns)
+    return f"INSERT INTO {table} ({names}) VALUES ({'),('.join(rows)}) {rule}"
+
+
+def _is_shared(column: Sequence[Any]) -> bool:
+    first = column[0]
+    return type(first) in (str, int) and first == column[-1] and column.count(first) == len(column)
 
 
 def _final(code: int, error: Exception, text: str) -> FlowError:

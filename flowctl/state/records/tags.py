@@ -14,9 +14,10 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
+from flowctl.errors import Conflict
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
 from flowctl.model.ids import keyed_call_id
-from flowctl.state.db.bulk_sql import chunks, insert_new
+from flowctl.state.db.bulk_sql import Row, chunks, insert_new, insert_rows
 from flowctl.state.db.database import (
     Database,
     Repository,
@@ -47,6 +48,17 @@ class Tags(Repository):
     def add(self, rows: Sequence[TagRow], at: datetime) -> None:
         """Record tags; those that a run has already are unchanged."""
         _insert(self.database, rows, at)
+
+    def add_new(self, rows: Sequence[TagRow], at: datetime) -> None:
+        """Do the same as `add` for runs that hardly exist yet: to expect conflicts costs Postgres half as much again."""
+        try:
+            self._add_new(rows, at)
+        except Conflict:
+            self.add(rows, at)
+
+    @idempotent_writing
+    def _add_new(self, rows: Sequence[TagRow], at: datetime) -> None:
+        insert_rows(self.database, "run_tag", _COLUMNS, _stored(rows, at))
 
     @telemetry_writing
     def add_ahead(self, rows: Sequence[TagRow], at: datetime) -> None:
@@ -136,9 +148,13 @@ def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) 
 
 
 def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:
-    time = micros(at)
+    insert_new(database, "run_tag", _COLUMNS, _stored(rows, at))
+
+
+def _stored(rows: Sequence[TagRow], at: datetime) -> list[Row]:
+    time = (micros(at),)
     # Sorted, so that transactions lock the rows in the same order.
-    insert_new(database, "run_tag", _COLUMNS, [(*row, time) for row in sorted(rows)])
+    return [row + time for row in sorted(rows)]
 
 
 def _reads_inputs(database: Database) -> bool:

@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from itertools import starmap
 from typing import Any
 
 from msgspec import Struct
@@ -162,9 +164,15 @@ def _short(text: str) -> bytes:
 
 
 def _table(headers: Mapping[str, Any]) -> bytes:
-    body = b"".join([_short(name) + _value(value) for name, value in headers.items()])
+    body = b"".join(starmap(_entry, headers.items()))
     size: bytes = _SIZE.pack(len(body))
     return size + body
+
+
+@lru_cache(maxsize=64, typed=True)
+def _entry(name: str, value: Any) -> bytes:
+    """Encode a header; most are the same as in the message before."""
+    return _short(name) + _value(value)
 
 
 def _value(value: Any) -> bytes:

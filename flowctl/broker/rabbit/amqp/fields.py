@@ -28,6 +28,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _SIZE = struct.Struct(">L")
 _LONG = struct.Struct(">Q")
 _DECIMAL = struct.Struct(">Bi")
+_last_headers: list[tuple[bytes, dict[str | bytes, Any]]] = [(bytes(4), {})]
 _Read = Callable[[bytes, int], tuple[Any, int]]
 
 
@@ -72,6 +73,18 @@ def _read_octet(data: bytes, at: int) -> tuple[int, int]:
 
 def _read_stamp(data: bytes, at: int) -> tuple[int, int]:
     return _LONG.unpack_from(data, at)[0], at + 8
+
+
+def _read_headers(data: bytes, at: int) -> tuple[dict[str | bytes, Any], int]:
+    """Decode a table, unless it is the last one again: the messages of one send have the same headers."""
+    encoded, table = _last_headers[0]
+    if not data.startswith(encoded, at):
+        table, end = _read_table(data, at)
+        encoded = data[at:end]
+        if end > len(data):  # cut off
+            return table, end
+        _last_headers[0] = encoded, table
+    return table.copy(), at + len(encoded)
 
 
 def _read_table(data: bytes, at: int) -> tuple[dict[str | bytes, Any], int]:
@@ -168,7 +181,7 @@ _READERS: dict[int, _Read] = {
 _PROPERTIES: tuple[tuple[int, str, _Read], ...] = (
     (CONTENT_TYPE, "content_type", read_short),
     (1 << 14, "content_encoding", read_short),
-    (HEADERS, "headers", _read_table),
+    (HEADERS, "headers", _read_headers),
     (MODE, "delivery_mode", _read_octet),
     (1 << 11, "priority", _read_octet),
     (CORRELATION, "correlation_id", read_short),
