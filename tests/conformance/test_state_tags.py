@@ -132,3 +132,10 @@ def test_tags_are_deleted_with_the_last_call_of_their_run(store: Store) -> None:
     assert found(store, "1") == ["c", "b"]
     store.tags.expire(later, "", [f"shop.{SAVE}"])
     assert found(store, "1") == ["b"]
+
+
+def test_runs_that_were_expected_to_be_new_may_have_their_tags_already(store: Store) -> None:
+    rows = [from_input(f"r{number:03}", "order", "1") for number in range(230)]
+    store.tags.add_new(rows[150:151], stores.NOON)
+    store.tags.add_new(rows, stores.NOON)
+    assert sorted(found(store, "1", limit=300)) == [row[0] for row in rows]

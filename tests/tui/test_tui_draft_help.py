@@ -149,7 +149,7 @@ def test_a_message_is_sent_from_the_graph(home: Home) -> None:
         await shown.type('{"id": 7')
         await shown.press("enter")
         await shown.until_shows('send to parse.do: {"id": 7')
-        await shown.type("}")
+        await shown.type("} --tag a=b")
         await shown.press("enter")
         await shown.until_shows("sent to parse.do: call ")
         await shown.press("E", "J")
@@ -158,6 +158,9 @@ def test_a_message_is_sent_from_the_graph(home: Home) -> None:
     home.play(play, size=(120, 30))
     (message,) = queues.peek(home.control, "shop.parse.do")
     assert message.body == b'{"id": 7}'
+    assert [run.run_id for run in home.control.store.tags.matches(("a=b",), "", 9)] == [
+        message.run_id
+    ]
 
 
 def test_a_message_for_a_join_names_its_arguments(home: Home) -> None:

@@ -94,3 +94,10 @@ def test_the_path_of_each_walked_field_finds_it() -> None:
 def test_a_walk_enters_no_reference_and_its_paths_are_printable() -> None:
     value = {"\x1b[2J": {"$flowctl": "", "size": 3}}
     assert [path_text(place) for place, _ in walk(value)] == [".", '["\\u001b[2J"]']
+
+
+@pytest.mark.parametrize("reference", ["null", "1", '"x"', "{}"])
+def test_a_path_does_not_enter_a_reference(reference: str) -> None:
+    inner = f'{{"id": 7, "$flowctl": {reference}}}'
+    assert find("id", Value(inner.encode())) is None
+    assert find("order.id", Value(f'{{"order": {inner}}}'.encode())) is None

@@ -29,3 +29,13 @@ def test_few_statements_serve_batches_of_all_lengths() -> None:
         assert written == [id_ for id_, _ in rows]
     assert len(cursor.statements) < 10
     connection.close()
+
+
+def test_many_rows_are_inserted_whole_and_in_order() -> None:
+    driver, connection = SqliteDriver("sqlite:////nowhere/state.db"), sqlite3.connect(":memory:")
+    connection.execute("CREATE TABLE word (shared, id UNIQUE, once, last, data)")
+    rows = [("a", n, "b" if n == 57 else "c", int(n > 220), b"x") for n in range(250)]
+    columns = ("shared", "id", "once", "last", "data")
+    for some in rows[:3], rows:
+        driver.insert(connection.cursor(), "word", columns, some, "ON CONFLICT DO NOTHING")
+    assert connection.execute("SELECT * FROM word ORDER BY rowid").fetchall() == rows
