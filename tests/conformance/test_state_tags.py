@@ -118,6 +118,8 @@ def test_tags_of_a_queued_run_follow_a_renamed_network(store: Store) -> None:
     store.tags.add([given("a", "order", "1"), given("b", "order", "1")], in_future)
     store.renaming.network("shop", "mall", [])
     assert [found(store, "1", network=name) for name in ("shop", "mall")] == [["a"], ["b"]]
+    store.traffic.recorder.commit([Finished(call=stores.call("a2", run_id="a", network="mall"))])
+    assert found(store, "1", network="mall") == ["b", "a"]
 
 
 def test_tags_are_deleted_with_the_last_call_of_their_run(store: Store) -> None:

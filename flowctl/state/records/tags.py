@@ -96,6 +96,16 @@ class Tags(Repository):
         return sorted(Tag(name, value, from_input) for (name, value), from_input in found.items())
 
     @reading
+    def known_runs(self, runs: Sequence[str]) -> set[str]:
+        """Return those of these runs that have a tag or a recorded call."""
+        return {
+            run_id
+            for some in chunks(runs)
+            for column in (RunTagRow.run_id, CallRow.run_id)
+            for (run_id,) in select(self.database, [column], column.in_(some))
+        }
+
+    @reading
     def matches(self, selector: Selector, network: str, limit: int) -> list[Match]:
         """Return the newest runs that match a selector in a network, or in any."""
         return _Search(self.database, selector).newest(network, limit)
@@ -176,14 +186,25 @@ class _Search:
     def newest(self, network: str, limit: int) -> list[Match]:
         """Return the newest matches, one for each run."""
         first, *others = self._selector
-        found = self.few() if others else None
+        found = self.few() if others or network else None
         if found is None:
             where = [self.includes(term, RunTagRow.run_id) for term in others]
             found = self._of_runs(first, limit, *where, *within(RunTagRow, network=network))
             found += [] if others else self._keyed[first]
-        found = [match for match in found if network in ("", match.network)]
+        if network:
+            found = [m for m in found if m.network == network] + self._continued(found, network)
         by_run = {match.run_id: match for match in found}  # the match of a key comes later
         return sorted(by_run.values(), key=attrgetter("at", "run_id"), reverse=True)[:limit]
+
+    def _continued(self, found: Sequence[Match], network: str) -> list[Match]:
+        """Return the matches from before a renaming whose runs have calls under the present name."""
+        if not (others := [match for match in found if match.network != network]):
+            return []
+        names = {name for (name,) in select(self._database, [NetworkRow.name])}
+        former = [match for match in others if match.network not in names]
+        of_runs = CallRow.run_id.in_([match.run_id for match in former])
+        calls = set(select(self._database, [CallRow.run_id, CallRow.network], of_runs))
+        return [match for match in former if (match.run_id, network) in calls]
 
     def few(self) -> list[Match] | None:
         """Return all matches; None if each part of the selector has more than `FEW`."""
