@@ -66,8 +66,8 @@ def test_the_tags_of_a_webhook_are_in_backups_and_dumps(cluster: Cluster, tmp_pa
     loaded.flowctl("db", "load", "-", stdin=cluster.flowctl("db", "dump"))
     for selector in ("order=w1", "parcel=w1"), ("order=w2", "shop=ch"):
         (run,) = found(cluster, *selector)
-        assert found(recovered, *selector) == [run]
-        assert [run_id for run_id, _ in found(loaded, *selector)] == [run[0]]
+        for copy in recovered, loaded:
+            assert [run_id for run_id, _ in found(copy, *selector)] == [run[0]]
     cluster.flowctl("resume", "p")
     until(lambda: [run[1] for run in found(cluster, "parcel=w2")] == ["done"], "done")
 

@@ -22,7 +22,7 @@ from shutil import which
 from tests.bench.figures import Notes, log
 from tests.bench.names import EMBEDDED, OURS
 from tests.bench.options import Options
-from tests.environments import BUILD, environment
+from tests.environments import environment
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
@@ -77,11 +77,13 @@ def measure(home: Path, notes: Notes, _options: Options) -> None:
 
 def _earlier_python() -> Path | None:
     """Return the Python of an installation of 0.4.0; None in a checkout without its commit."""
-    command = ["git", "-C", BUILD.parent, "cat-file", "-e", f"{RELEASE}^{{commit}}"]
-    if not which("git") or subprocess.run(command, capture_output=True, check=False).returncode:
+    git = partial(subprocess.run, cwd=Path(__file__).parent, capture_output=True, text=True)
+    if not which("git") or git(["git", "cat-file", "-e", f"{RELEASE}^{{commit}}"]).returncode:
         log(f"no comparison with {EARLIER}: this checkout lacks the commit {RELEASE}")
         return None
-    source = f"flowctl-cluster[postgres] @ git+file://{BUILD.parent}@{RELEASE}"
+    # `make bench` runs a copy of this file in a folder inside the repository.
+    root = git(["git", "rev-parse", "--show-toplevel"]).stdout.strip()
+    source = f"flowctl-cluster[postgres] @ git+file://{root}@{RELEASE}"
     return environment(f"releases/{RELEASE}", source) / "python"
 
 
