@@ -29,7 +29,7 @@ from tests.servers.rabbitmq import RabbitServer
 RELEASE = "ed093bfa"
 """The commit of 0.4.0."""
 EARLIER, PLAIN, TAGGED = "0.4.0", "without tags", "with tags"
-ROUNDS, CALLS, SINGLE_CALLS = 12, 5000, 40
+ROUNDS, CALLS, SINGLE_CALLS = 12, 3000, 30
 RECIPE = """
 network: {network}
 processors:
@@ -81,7 +81,7 @@ def _earlier_python() -> Path | None:
     if not which("git") or git(["git", "cat-file", "-e", f"{RELEASE}^{{commit}}"]).returncode:
         log(f"no comparison with {EARLIER}: this checkout lacks the commit {RELEASE}")
         return None
-    # `make bench` runs a copy of this file in a folder inside the repository.
+    # `make bench` runs in a folder below the root.
     root = git(["git", "rev-parse", "--show-toplevel"]).stdout.strip()
     source = f"flowctl-cluster[postgres] @ git+file://{root}@{RELEASE}"
     return environment(f"releases/{RELEASE}", source) / "python"
