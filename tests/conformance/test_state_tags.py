@@ -42,6 +42,8 @@ def test_a_selector_finds_the_runs_that_match_all_its_parts(
     store: Store, few: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(stored_tags, "FEW", few)
+    stores.apply(store, stores.shop())
+    store.renaming.network("shop", "mail", [])  # tags of a network that exists stay in it
     runs = {
         "a": [given("a", "order", "1"), given("a", "shop", "ch")],
         "b": [from_input("b", "order", "1"), given("b", "shop", "de")],

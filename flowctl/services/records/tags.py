@@ -55,7 +55,7 @@ def recording(
         return
     with suppress(FlowError), within(_WRITE_TIMEOUT):
         with_inputs = _with_inputs(control, socket, made)
-        add = tags.add if made[0].keyed or made[0].run_id != made[0].id else tags.add_new
+        add = tags.add if made[0].keyed or str(made[0].run_id) != made[0].id else tags.add_new
         add(_rows(socket, made, with_inputs), at)
         checksum = paths_checksum(socket.spec.tags)
         made = [structs.replace(m, tags=(), tagged=checksum * (m.id in with_inputs)) for m in made]
