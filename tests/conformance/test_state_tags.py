@@ -42,6 +42,8 @@ def test_a_selector_finds_the_runs_that_match_all_its_parts(
     store: Store, few: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(stored_tags, "FEW", few)
+    stores.apply(store, stores.shop())
+    store.renaming.network("shop", "mail", [])  # tags of a network that exists stay in it
     runs = {
         "a": [given("a", "order", "1"), given("a", "shop", "ch")],
         "b": [from_input("b", "order", "1"), given("b", "shop", "de")],
@@ -118,6 +120,8 @@ def test_tags_of_a_queued_run_follow_a_renamed_network(store: Store) -> None:
     store.tags.add([given("a", "order", "1"), given("b", "order", "1")], in_future)
     store.renaming.network("shop", "mall", [])
     assert [found(store, "1", network=name) for name in ("shop", "mall")] == [["a"], ["b"]]
+    store.traffic.recorder.commit([Finished(call=stores.call("a2", run_id="a", network="mall"))])
+    assert found(store, "1", network="mall") == ["b", "a"]
 
 
 def test_tags_are_deleted_with_the_last_call_of_their_run(store: Store) -> None:
@@ -132,3 +136,10 @@ def test_tags_are_deleted_with_the_last_call_of_their_run(store: Store) -> None:
     assert found(store, "1") == ["c", "b"]
     store.tags.expire(later, "", [f"shop.{SAVE}"])
     assert found(store, "1") == ["b"]
+
+
+def test_runs_that_were_expected_to_be_new_may_have_their_tags_already(store: Store) -> None:
+    rows = [from_input(f"r{number:03}", "order", "1") for number in range(230)]
+    store.tags.add_new(rows[150:151], stores.NOON)
+    store.tags.add_new(rows, stores.NOON)
+    assert sorted(found(store, "1", limit=300)) == [row[0] for row in rows]

@@ -55,7 +55,8 @@ def recording(
         return
     with suppress(FlowError), within(_WRITE_TIMEOUT):
         with_inputs = _with_inputs(control, socket, made)
-        tags.add(_rows(socket, made, with_inputs), at)
+        add = tags.add if made[0].keyed or str(made[0].run_id) != made[0].id else tags.add_new
+        add(_rows(socket, made, with_inputs), at)
         checksum = paths_checksum(socket.spec.tags)
         made = [structs.replace(m, tags=(), tagged=checksum * (m.id in with_inputs)) for m in made]
     try:
@@ -81,15 +82,11 @@ def _with_inputs(control: Control, socket: Socket, made: Sequence[Message]) -> s
 
 
 def _rows(socket: Socket, made: Sequence[Message], with_inputs: set[str]) -> list[TagRow]:
-    rows: list[TagRow] = []
+    place = socket.network, socket.name
+    rows = [row for message in made if message.tags for row in given_rows(message, *place)]
     arguments = socket.task.arguments if socket.task else ()
-    argument = arguments[0].name if arguments else ""
-    for message in made:
-        if message.tags:
-            rows += given_rows(message, socket.network, socket.name)
-        if message.id in with_inputs:
-            rows += input_rows(socket, message, message, argument)
-    return rows
+    inputs = [(message, message) for message in made if message.id in with_inputs]
+    return rows + input_rows(socket, inputs, arguments[0].name if arguments else "")
 
 
 def of_run(control: Control, run_id: str) -> list[Tag]:

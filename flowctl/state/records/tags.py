@@ -14,9 +14,10 @@ from typing import Any
 
 from peewee import SQL, Case, fn
 
+from flowctl.errors import Conflict
 from flowctl.model.calls.tags import KeyedCall, Match, Selector, Tag, TagRow, split_term
 from flowctl.model.ids import keyed_call_id
-from flowctl.state.db.bulk_sql import chunks, insert_new
+from flowctl.state.db.bulk_sql import Row, chunks, insert_new, insert_rows
 from flowctl.state.db.database import (
     Database,
     Repository,
@@ -47,6 +48,17 @@ class Tags(Repository):
     def add(self, rows: Sequence[TagRow], at: datetime) -> None:
         """Record tags; those that a run has already are unchanged."""
         _insert(self.database, rows, at)
+
+    def add_new(self, rows: Sequence[TagRow], at: datetime) -> None:
+        """Do the same as `add` for runs that hardly exist yet: to expect conflicts costs Postgres half as much again."""
+        try:
+            self._add_new(rows, at)
+        except Conflict:
+            self.add(rows, at)
+
+    @idempotent_writing
+    def _add_new(self, rows: Sequence[TagRow], at: datetime) -> None:
+        insert_rows(self.database, "run_tag", _COLUMNS, _stored(rows, at))
 
     @telemetry_writing
     def add_ahead(self, rows: Sequence[TagRow], at: datetime) -> None:
@@ -146,9 +158,13 @@ def calls_tagged(database: Database, selector: Selector, others: Sequence[Any]) 
 
 
 def _insert(database: Database, rows: Sequence[TagRow], at: datetime) -> None:
-    time = micros(at)
+    insert_new(database, "run_tag", _COLUMNS, _stored(rows, at))
+
+
+def _stored(rows: Sequence[TagRow], at: datetime) -> list[Row]:
+    time = (micros(at),)
     # Sorted, so that transactions lock the rows in the same order.
-    insert_new(database, "run_tag", _COLUMNS, [(*row, time) for row in sorted(rows)])
+    return [row + time for row in sorted(rows)]
 
 
 def _reads_inputs(database: Database) -> bool:
@@ -170,14 +186,25 @@ class _Search:
     def newest(self, network: str, limit: int) -> list[Match]:
         """Return the newest matches, one for each run."""
         first, *others = self._selector
-        found = self.few() if others else None
+        found = self.few() if others or network else None
         if found is None:
             where = [self.includes(term, RunTagRow.run_id) for term in others]
             found = self._of_runs(first, limit, *where, *within(RunTagRow, network=network))
             found += [] if others else self._keyed[first]
-        found = [match for match in found if network in ("", match.network)]
+        if network:
+            found = [m for m in found if m.network == network] + self._continued(found, network)
         by_run = {match.run_id: match for match in found}  # the match of a key comes later
         return sorted(by_run.values(), key=attrgetter("at", "run_id"), reverse=True)[:limit]
+
+    def _continued(self, found: Sequence[Match], network: str) -> list[Match]:
+        """Return the matches from before a renaming whose runs have calls under the present name."""
+        if not (others := [match for match in found if match.network != network]):
+            return []
+        names = {name for (name,) in select(self._database, [NetworkRow.name])}
+        former = [match for match in others if match.network not in names]
+        of_runs = CallRow.run_id.in_([match.run_id for match in former])
+        calls = set(select(self._database, [CallRow.run_id, CallRow.network], of_runs))
+        return [match for match in former if (match.run_id, network) in calls]
 
     def few(self) -> list[Match] | None:
         """Return all matches; None if each part of the selector has more than `FEW`."""
