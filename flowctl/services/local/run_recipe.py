@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import fcntl
 import io
 import json
 import os
 import shutil
 import tempfile
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from msgspec import Struct, structs
@@ -56,6 +57,9 @@ _MOVED = frozenset(
     )
 ) | {"CREDENTIALS_DIRECTORY"}
 """Environment variables that are about the shared instance, not about a private one."""
+_PREFIX = "flowctl-run-"
+_OWNER = "owner.lock"
+"""A file in each temporary home, locked by the process that will delete the home."""
 _empty_state: list[bytes] = []
 """The first database that this process made: tests need many, and a copy is faster than migrations."""
 
@@ -92,12 +96,26 @@ def private_home(
     environ: Mapping[str, str] | None = None, *, keep: bool = False
 ) -> Iterator[Settings]:
     """Create a temporary home for a `with` block; `keep` does not delete it."""
-    folder = tempfile.mkdtemp(prefix="flowctl-run-")
-    try:
-        yield private_settings(Path(folder), os.environ if environ is None else environ)
-    finally:
+    folder = Path(tempfile.mkdtemp(prefix=_PREFIX))
+    with ExitStack() as stack:
         if not keep:
-            shutil.rmtree(folder, ignore_errors=True)
+            stack.callback(shutil.rmtree, folder, ignore_errors=True)
+            with suppress(OSError):  # a file system without locks
+                lock = stack.enter_context((folder / "unlocked").open("w"))
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                Path(lock.name).rename(folder / _OWNER)  # others see it only when it is locked
+        _remove_leftovers(folder.parent)
+        yield private_settings(folder, os.environ if environ is None else environ)
+
+
+def _remove_leftovers(parent: Path) -> None:
+    """Delete this user's temporary homes whose process was killed: they may hold recorded inputs."""
+    for home in parent.glob(f"{_PREFIX}*"):
+        with suppress(OSError):  # in use, kept, or gone
+            if home.lstat().st_uid == os.geteuid():
+                with (home / _OWNER).open("r+") as lock:
+                    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                    shutil.rmtree(home, ignore_errors=True)
 
 
 def private_settings(home: Path, environ: Mapping[str, str]) -> Settings:
