@@ -38,6 +38,9 @@ _IDENTIFIER = lazy_compile(
 )
 _DOMAIN = lazy_compile(r"(?:\w{1,20}://(?:[^\s/@]{0,200}@)?|[^\s/@]{1,64}@)([\w.-]{1,253})")
 """Of a URL or an email address."""
+_NUMBER = lazy_compile(r"-?(?:0|[1-9][0-9]{0,14})(?:\.[0-9]{1,40})?")
+"""A number as text, which is how a `Decimal` travels."""
+_DATE = lazy_compile(r"[0-9]{4}-[01][0-9]-[0-3][0-9](?=[T ][0-9]|\Z)")
 _TYPES = {
     type(None): "null", bool: "a boolean", int: "an integer", float: "a decimal number",
     str: "text", list: "a list", dict: "an object", bytes: "bytes",
@@ -68,7 +71,7 @@ class Family:
 
 @dataclass(eq=False, kw_only=True)
 class Thresholds(Family):
-    """Lower and upper bounds of a number, a length or the time; of a list, any item may meet one."""
+    """Lower and upper bounds of a number, a date, a length or the time; of a list, any item may meet one."""
 
     about: CallCondition
     """Its `test` is the beginning of theirs."""
@@ -91,6 +94,8 @@ class Thresholds(Family):
 
     def rounded(self, bound: CallCondition, among: int) -> CallCondition:
         """Return the bound with the shortest number that selects the same of these calls."""
+        if isinstance(bound.value, str):  # a date
+            return bound
         sign = 1 if bound.test.endswith(">=") else -1
         values = sorted(sign * value for value, call in self.ordered if among >> call & 1)
         inside = sign * bound.value
@@ -221,14 +226,17 @@ class InputFields:
         about = CallCondition("input", name, "=")
         scalars = [pair for pair in found if isinstance(pair[0], str | int | float)]
         yield from _values(about, scalars, failed)
-        addresses = [(_DOMAIN.match(value), call) for value, call in found if type(value) is str]
-        domains = [(match[1].lower(), call) for match, call in addresses if match]
+        texts = [pair for pair in found if type(pair[0]) is str]
+        domains = [(match[1].lower(), n) for text, n in texts if (match := _DOMAIN.match(text))]
         yield from _values(replace(about, test="domain ="), domains, failed)
         yield from self._forms(about, path)
         if _IDENTIFIER.search(name):  # their order and their length only repeat the time
             return
         numbers = [pair for pair in found if type(pair[0]) in (int, float)]
+        numbers += [(float(text), call) for text, call in texts if _NUMBER.fullmatch(text)]
         yield from _thresholds(replace(about, test=""), numbers)
+        dates = [(match[0], call) for text, call in texts if (match := _DATE.match(text))]
+        yield from _thresholds(replace(about, test="date "), dates)
         lengths = [(size, call) for value, call in found if (size := _length(value)) is not None]
         yield from _thresholds(replace(about, test="length "), lengths)
 
