@@ -162,6 +162,8 @@ def _recipe(place: str, network: str, test: Path) -> str | Path:
 
 def _create(file: Path, text: str) -> None:
     try:
+        if not file.parent.exists():
+            file.parent.mkdir(parents=True)
         with file.open("x", encoding="utf-8") as stream:
             stream.write(text)
     except FileExistsError as error:

@@ -140,3 +140,9 @@ def test_recorded_texts_remain_data(command: Command, value: object) -> None:
     assert names["INPUT"] == value
     assert [type(node) for node in ast.parse(text).body][-2:] == [ast.Assign, ast.FunctionDef]
     assert "os" not in names
+
+
+def test_the_folder_of_a_written_test_is_created(command: Command, tmp_path: Path) -> None:
+    file = tmp_path / "tests" / "failures" / "test_recorded.py"
+    command.ok("errors", "explain", "--test", str(file))
+    assert "INPUT = " in file.read_text()
