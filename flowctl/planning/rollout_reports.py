@@ -48,7 +48,7 @@ def remedy(rollout: Rollout) -> str:
     """Return what a person can do next; empty if there is nothing."""
     if rollout.state is RolloutState.UNDECIDED:
         return f"flowctl rollout promote {rollout.name}, or flowctl rollout abort {rollout.name}"
-    if rollout.state is RolloutState.WITHDRAWN and rollout.serving_at:
+    if rollout.state is RolloutState.WITHDRAWN and any(own.new.failed for own in sides(rollout)):
         return (
             f"flowctl errors retry --ran-by {rollout.name} runs its failed calls on the old version"
         )

@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
-from flowctl.errors import Conflict, InvalidInput
+from flowctl.errors import Conflict, InvalidInput, Refused
 from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.rollouts import Rollout
+from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
 from flowctl.planning import rollout_reports, verdict
 from flowctl.services.control import Control
@@ -98,6 +98,30 @@ def test_each_call_counts_once_until_the_canary_is_withdrawn(
     assert release.owner.store.flows.processor("p", "n").spec.source.code == OLD
     attention = rollout_reports.needing_attention([ended], release.owner.clock.now())
     assert [rollout.state for rollout, _ in attention] == ["withdrawn"]
+    assert "errors retry --ran-by n@2" in rollout_reports.remedy(ended)
+    (entry,) = release.owner.store.journal.entries(network="n", limit=1)
+    assert (entry.who, entry.action, entry.command) == ("scheduler", "withdraw", "")
+
+
+def test_no_retry_is_suggested_if_no_call_of_the_canary_failed(release: Release) -> None:
+    release.record(5)
+    release.look(5)
+    ended = rollouts.end(release.owner, "n", RolloutState.WITHDRAWN)
+    assert rollout_reports.remedy(ended) == ""
+    (entry,) = release.owner.store.journal.entries(network="n", limit=1)
+    assert entry.command.startswith("flowctl ")
+
+
+def test_applying_the_code_of_a_canary_again_reports_its_share(release: Release) -> None:
+    text = f"network: n\nprocessors:\n  p: {{source: {{code: '{NEW}'}}, sockets: {{f: {{}}}}}}"
+    plans = applying.plan(release.owner, [recipes.parse_recipe(text, "n.yaml", Path("/"))])
+    applied: list[applying.Applied] = []
+    assert not applying.carry_out(release.owner, plans, on_applied=applied.append)
+    assert "nothing to change; canary n@2 of p gets 10% of the runs" in applied[0].summary
+    with pytest.raises(Refused, match="canary n@2 of p gets 10% of the runs"):
+        rollouts.with_canaries(release.owner, plans, "0")
+    rollouts.end(release.owner, "n", RolloutState.PROMOTED)
+    assert rollouts.with_canaries(release.owner, plans, "0") == plans
 
 
 def test_a_canary_that_refuses_calls_before_their_start_is_withdrawn(release: Release) -> None:

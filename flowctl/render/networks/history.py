@@ -47,7 +47,7 @@ _FIELDS = (
     Field("network", wide=True),
     Field("result", show=lambda value, _now: one_line(value, 70)),
     Field("standing", undo_status, _undo, title="UNDO"),
-    Field("command", show=lambda value, _now: one_line(value, 80)),
+    Field("command", show=lambda value, _now: one_line(value, 80) or "-"),
     Field("comment", show=lambda value, _now: one_line(value, 60) or "-", wide=True),
     Field("network_version", lambda entry: entry.version, right=True, wide=True, title="VERSION"),
     Field(
@@ -67,7 +67,7 @@ def entry_sheet(entry: Entry, now: datetime) -> Sheet:
         ("id", str(entry.id)),
         ("at", f"{clock_time(entry.at)} ({age(entry.at, now)} ago)"),
         ("who", f"{entry.who} by {entry.interface}"),
-        ("command", entry.command),
+        ("command", entry.command or "-"),
         ("network", entry.network or "-"),
         ("objects", ", ".join(entry.objects) or "-"),
         *([("version", f"{entry.network}@{entry.version}")] if entry.version else []),

@@ -29,7 +29,7 @@ def version_sheet(
         ("version", name),
         ("at", f"{clock_time(entry.at)} ({age(entry.at, now)} ago)"),
         ("who", entry.who),
-        ("command", entry.command),
+        ("command", entry.command or "-"),
         ("comment", entry.comment or "-"),
         ("change", f"{entry.id} of flowctl history"),
     )

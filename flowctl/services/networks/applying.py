@@ -213,6 +213,10 @@ def _notes(control: Control, planned: Plan) -> Iterator[str]:
             yield f"secret {secret} has no value: flowctl secret set {secret}"
     if not planned.canary and (names := sorted(canaries.defaults(planned))):
         yield f"the new code of {first_of(names)} gets all runs at once, without its canary"
+    if not planned.canary:
+        yield from map(
+            rollout_reports.sentence, control.store.rollouts.active(planned.changes.network)
+        )
     yield from _webhook_addresses(control, planned.recipe.spec)
     for change in planned.changes.changes:
         files = [file for file in change.edited if file != SHELL]

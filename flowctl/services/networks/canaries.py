@@ -159,7 +159,7 @@ def _end(
         control.may_write(Right.DEVELOP, network)
     action = "promote" if is_promotion else "withdraw"
     command = f"flowctl rollout {'promote' if is_promotion else 'abort'} {network}"
-    entry = change_log.entry_of(control, action, command, network)
+    entry = change_log.entry_of(control, action, command if control.author else "", network)
     entry = replace(
         entry,
         who=entry.who or SCHEDULER,

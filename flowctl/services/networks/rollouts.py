@@ -34,7 +34,7 @@ def with_canaries(
 
     Raises:
         InvalidInput: the share or the time is invalid, or `within` is given for no canary.
-        Refused: two versions cannot run side by side.
+        Refused: two versions cannot run side by side, or `0` is given for the code of an active canary.
     """
     percent = None if share is None else _percent(share)
     if not 0 <= within <= LONGEST_DELAY:
@@ -42,12 +42,22 @@ def with_canaries(
     has_default = any(spec.canary for plan in plans for spec in plan.recipe.spec.processors)
     if within and not (has_default if percent is None else percent):
         raise InvalidInput("a time to decide requires a canary", remedy="add --canary 10%")
+    for planned in plans if percent == 0 else ():
+        _refuse_active(control, planned)
     if percent is None:
         return [_with_default(control, planned, within) for planned in plans]
     return [
         canaries.with_canary(control, planned, percent, within or _longest(planned))
         for planned in plans
     ]
+
+
+def _refuse_active(control: Control, planned: Plan) -> None:
+    """Raise `Refused` if a plan changes nothing only because its code is a canary already."""
+    if planned.changes.is_empty:
+        for rollout in control.store.rollouts.active(planned.changes.network):
+            promote = f"flowctl rollout promote {rollout.name} gives it all runs"
+            raise Refused(sentence(rollout), remedy=promote)
 
 
 def _percent(share: str) -> float:
