@@ -1,13 +1,18 @@
-"""Tags survive backups and dumps."""
+"""Tags survive killed processes, backups and dumps."""
 
 from __future__ import annotations
 
+import os
+import signal
+import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from flowctl import Flow
+from flowctl.model.calls.call_queries import CallFilter
 from tests.api import Api
 from tests.cluster import Cluster, until
 
@@ -22,6 +27,11 @@ processors:
     source: *code
     sockets: {ship: {tags: {parcel: parcel}}}
 plugs: [p.take -> post.ship]
+"""
+SENDER = """
+from flowctl import Flow
+with Flow("shop") as flow:
+    flow.p.take.options(tags={"load": "x"}).send_many([{"id": n} for n in range(50_000)])
 """
 
 
@@ -61,3 +71,28 @@ def test_the_tags_of_a_webhook_are_in_backups_and_dumps(cluster: Cluster, tmp_pa
             assert [run_id for run_id, _ in found(copy, *selector)] == [run[0]]
     cluster.flowctl("resume", "p")
     until(lambda: [run[1] for run in found(cluster, "parcel=w2")] == ["done"], "done")
+
+
+def test_every_run_has_its_tags_after_sender_and_workers_were_killed(cluster: Cluster) -> None:
+    with cluster.control() as control:
+        store, queues = control.store, ["shop.p.take", "shop.post.ship"]
+        began = control.clock.now()
+
+        def shipped() -> set[str]:
+            which = CallFilter(tags=("load=x",), processor="post", limit=1)
+            return {call.run_id for call in store.traffic.calls.page(which)[0]}
+
+        with subprocess.Popen([sys.executable, "-c", SENDER], env=cluster.env) as sender:
+            until(lambda: control.broker.depth(queues)[queues[0]].total > 100, "messages arrive")
+            sender.kill()
+        until(shipped, "calls run")
+        for worker in cluster.workers(control):
+            os.kill(worker.pid, signal.SIGKILL)
+        until(
+            lambda: not any(depth.total for depth in control.broker.depth(queues).values()),
+            "the queues are empty",
+        )
+        calls = store.traffic.calls.page(CallFilter(processor="post", since=began, limit=10**5))[0]
+        names = [tuple(tag.name for tag in store.tags.of_run(call.run_id, 9)) for call in calls]
+        assert len(names) > 100
+        assert set(names) == {("load", "order", "parcel")}
