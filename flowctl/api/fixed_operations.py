@@ -330,7 +330,7 @@ _TAG = _query(
 )
 _RAN_BY = _query(
     "ran_by",
-    _TEXT | {"pattern": "^([A-Za-z][A-Za-z0-9_-]*/)?[A-Za-z][A-Za-z0-9_-]*@[1-9][0-9]{0,8}$"},
+    _TEXT | {"pattern": "^(([A-Za-z][A-Za-z0-9_-]*/)?[A-Za-z][A-Za-z0-9_-]*@[1-9][0-9]{0,8})?$"},
     "Only what this version ran, such as shop/price@7",
 )
 _LISTING: Schema = {
