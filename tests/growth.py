@@ -84,14 +84,22 @@ def hire(screen: Screen, number: int) -> None:
 
 def count_objects() -> Counter[str]:
     """Count what is alive, by type, without what has a bound of its own and is filled little by little."""
-    for get_object in gc.get_objects():
-        _empty(get_object)
+    for item in _objects():
+        _empty(item)
     gc.collect()
-    return Counter(
-        type(get_object).__qualname__
-        for get_object in gc.get_objects()
-        if not _is_bounded(get_object)
-    )
+    return Counter(type(item).__qualname__ for item in _objects() if not _is_bounded(item))
+
+
+def _objects() -> list[object]:
+    """Return what is alive, except the lazy objects that other tests have imported: `isinstance` evaluates them."""
+    objects = gc.get_objects()
+    kinds = {id(type(item)): type(item) for item in objects}
+    lazy = {
+        key
+        for key, kind in kinds.items()
+        if any("__class__" in vars(base) for base in kind.__mro__[:-1])
+    }
+    return [item for item in objects if id(type(item)) not in lazy]
 
 
 def _empty(item: object) -> None:
