@@ -102,7 +102,7 @@ def resolve_version(control: Control, text: str) -> tuple[int, tuple[tuple[str, 
     }.difference(names):
         names |= copies
     names |= renamed_queues.former_processors(control, names, every)
-    return number, tuple(sorted(names))
+    return number, tuple(sorted(names or {(network, processor)}))
 
 
 def _address(control: Control, text: str, every: list[Processor]) -> VersionAddress:
