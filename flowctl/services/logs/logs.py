@@ -34,6 +34,7 @@ MOST_BYTES = 4_000_000
 """The number of bytes read from the end of each file."""
 _MOST_CALLS = 500
 _MOST_RUNS = 10_000
+_MOST_UNTAGGED = 2000
 _ID = lazy_compile("[0-9a-f]{32}")
 _LONG = timedelta(days=1)
 """The maximum duration of calls whose output is found by their end time."""
@@ -118,6 +119,23 @@ def of_tagged_runs(
     ]
 
 
+class TaggedLines:
+    """Filters new lines by tags. A run may get its tags after it has printed, so the newest other lines are kept."""
+
+    def __init__(self, log_filter: Filter) -> None:
+        self._filter, self._kept = log_filter, list[Line]()
+
+    def take(self, control: Control, new: Iterable[Line]) -> list[Line]:
+        """Return those of the new and the kept lines whose runs match now."""
+        lines = [*self._kept, *new]
+        (found,) = of_tagged_runs(control, self._filter, [lines])
+        if self._filter.tags:
+            taken = set(map(id, found))
+            others = [line for line in lines if line.run_id and id(line) not in taken]
+            self._kept = others[-_MOST_UNTAGGED:]
+        return found
+
+
 def restrict_filter(control: Control, log_filter: Filter) -> Filter:
     """Return a filter for the logs of one network if the user is limited to some.
 
@@ -154,13 +172,14 @@ def follow(
     folder = control.settings.paths.logs
     offsets = {file: file.stat().st_size for file in files(folder, log_filter)}
     seen: dict[str, None] = {}
-    since = control.clock.now()
+    since, tagged = control.clock.now(), TaggedLines(log_filter)
     for _ in poll(_PAUSE):
+        # Read before the files, which then have the lines of these calls, if they were logged.
+        printed = list(_printed_lines(control, replace(log_filter, since=since)))
         found = files(folder, log_filter)
         fresh = [line for file in found for line in _read_new_lines(file, offsets, log_filter)]
-        (fresh,) = of_tagged_runs(control, log_filter, [[*fresh, *others()]])
+        fresh = tagged.take(control, [*fresh, *others()])
         seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
-        printed = _printed_lines(control, replace(log_filter, since=since))
         fresh += [line for line in printed if line.call_id not in seen]
         seen.update(dict.fromkeys(line.call_id for line in fresh if line.call_id))
         if batch := in_order(line for line in fresh if matches(line)):

@@ -196,6 +196,7 @@ class MergedLogs:
     def __init__(self, log_filter: Filter) -> None:
         self._filter, self._tail = log_filter, Tail(log_filter)
         self._hosts: HostLogs | None = None
+        self._tagged = logs.TaggedLines(log_filter)
 
     def poll(self, control: Control) -> Piece:
         """Return new lines; the first call returns the existing lines of this host."""
@@ -203,7 +204,7 @@ class MergedLogs:
             log_filter = logs.restrict_filter(control, self._filter)
             self._tail, self._hosts = Tail(log_filter), request_logs(control, log_filter)
         here, there = self._tail.poll(control), self._hosts.take(control)
-        (lines,) = logs.of_tagged_runs(control, self._filter, [[*here.lines, *there.lines]])
+        lines = self._tagged.take(control, [*here.lines, *there.lines])
         return msgspec.structs.replace(
             here,
             lines=tuple(logs.visible(control, in_order(lines))),

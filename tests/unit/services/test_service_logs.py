@@ -1,5 +1,6 @@
 """Lines of logs keep their moments and their tracebacks."""
 
+from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -131,3 +132,18 @@ def test_a_record_that_is_being_written_is_followed_when_it_is_whole(control: Co
 
     (line,) = next(logs.follow(control, logs.Filter(), write_meanwhile))
     assert line.text == "ready"
+
+
+def test_lines_are_followed_if_their_run_gets_its_tag_later(control: Control) -> None:
+    def line(text: str, run: str) -> logs.Line:
+        return logs.Line(at=NOW, source="p.take", level="print", text=text, run_id=run)
+
+    def arrivals() -> Iterator[list[logs.Line]]:
+        yield [line("before", "r1"), line("of another run", "r2")]
+        control.store.tags.add([("r1", "order", "7", "", "shop", "p.take")], NOW)
+        yield [line("after", "r1")]
+        yield [line("last", "r1")]
+
+    batches = logs.follow(control, logs.Filter(tags=("order=7",)), arrivals().__next__)
+    assert [found.text for found in next(batches)] == ["before", "after"]
+    assert [found.text for found in next(batches)] == ["last"]
