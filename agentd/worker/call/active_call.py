@@ -20,6 +20,7 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.calls.held_calls import Place
 from flowctl.model.calls.inputs import ARGUMENTS, StoredInput, keep
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
+from flowctl.model.calls.tags import TagRow
 from flowctl.model.calls.values import NULL, Value
 from flowctl.model.networks.nodes import CANVASES, ProcessorType
 from flowctl.portable.references import ids_in
@@ -122,6 +123,8 @@ class ActiveCall(Struct):
     """It expired while it was held."""
     stream: Stream | None = None
     """Its values, if they leave when they are yielded."""
+    keyed_tags: Sequence[TagRow] = ()
+    """If it has a key and is to be held: the tags that its run gets unless it is a repeat."""
 
     def move(self, state: CallState) -> None:
         """Change its state.

@@ -51,7 +51,7 @@ from flowctl.state.calls.places import (
 from flowctl.state.db.bulk_sql import Row, chunks, look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import server_time
+from flowctl.state.db.rows import select, server_time
 from flowctl.state.db.traffic_tables import HeldCallRow
 
 Sockets = Mapping[str, SocketSpec]
@@ -142,18 +142,24 @@ class Partitions(Repository):
         """Store calls in this order; return those `repeats` that have run, which are not stored."""
         database = self.database
         lock_held(database, {call.socket for call in calls})
-        known: dict[CallId, Known] = {}
-        for some in chunks(repeats):
-            known |= known_calls(database, some)
-        ended = {
-            message.id
-            for message in (call.message for call in calls)
-            if message.id in known and known[message.id].covers(message.attempt)
-        }
+        ended = _have_run(database, [call.message for call in calls], repeats)
         now = now or server_time(database)
         calls = [_arrived(call, now) for call in calls if call.message.id not in ended]
         _insert(database, sockets, calls, micros(now))
         return ended
+
+    @reading
+    def repeats(self, messages: Sequence[Message]) -> set[CallId]:
+        """Return the IDs of those messages whose calls are held, run, or have run."""
+        column, ids = HeldCallRow.call_id, [message.id for message in messages]
+        held = {
+            id_
+            for some in chunks(ids)
+            for (id_,) in select(
+                self.database, [column], column.in_(some), SQL("reason <> 'ended'")
+            )
+        }
+        return held | _have_run(self.database, messages, ids)
 
     @reading
     def outlook(self, sockets: Sockets, now: datetime | None = None) -> Outlook:
@@ -269,6 +275,16 @@ def _arrived(call: HeldCall, now: datetime) -> HeldCall:
     if call.reason is HoldReason.DEBOUNCE and due_at:
         due_at = now + (due_at - call.since)
     return structs.replace(call, since=now, due_at=due_at)
+
+
+def _have_run(
+    database: Database, messages: Sequence[Message], repeats: Sequence[CallId]
+) -> set[CallId]:
+    """Return those `repeats` among the messages whose attempts have ended."""
+    known: dict[CallId, Known] = {}
+    for some in chunks(repeats):
+        known |= known_calls(database, some)
+    return {m.id for m in messages if m.id in known and known[m.id].covers(m.attempt)}
 
 
 def _insert(database: Database, sockets: Sockets, calls: list[HeldCall], now: int) -> None:
