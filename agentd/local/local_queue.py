@@ -21,7 +21,7 @@ from agentd.worker.call.joins import complete
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.approvals import store_approvals
 from agentd.worker.commit.batches import Commit, commit_of, unrun_commits
-from agentd.worker.commit.recording import record_tags
+from agentd.worker.commit.recording import record_keyed_tags, record_tags
 from agentd.worker.commit.streams import commit_values, end_stream
 from agentd.worker.executors.batch_outcomes import divide
 from agentd.worker.intake.admission import Admission, Decisions
@@ -202,6 +202,7 @@ class LocalQueue:
         """Do what the committer of a worker does; return the calls that continue their admission."""
         now = self._control.clock.now()
         record_tags(self._control, decisions.tags)
+        record_keyed_tags(self._control, (call for call, _ in decisions.holds))
         self._ended += unrun_commits(decisions.skipped, decisions.refused, now)
         self._ended += starmap(self._commit_of, decisions.ended)
         self._calls += len(decisions.ended)

@@ -32,6 +32,7 @@ processors:
       again: {task: fail, retry: {max: 1, backoff: 1m}}
       pair: pair
       slow: {task: run_while, limit: {concurrency: 1}}
+      turn: {task: run_while, limit: {concurrency: 1}, tags: {path: path}}
       small: {task: take, queue: {max_length: 1001}}
   ship:
     source: *code
@@ -139,6 +140,29 @@ def test_the_input_of_a_repeated_key_gives_no_tags(cluster: Cluster, flow: Flow)
     reaches(flow, 84, "done", "ship.take")
     (run,) = flow.find_runs("twice")
     assert [tag.value for tag in run.tags] == ["81", "P81"]
+
+
+def test_a_repeated_key_gives_no_tags_to_a_held_call(flow: Flow, tmp_path: Path) -> None:
+    (busy := tmp_path / "busy").touch()
+    flow.p.turn.send(str(busy))
+    flow.p.turn.send("first", key="held")
+    flow.review.claim.send({"id": "first claim"}, key="open")
+    try:
+        reaches(flow, "first", "held", "p.turn")
+        reaches(flow, "first claim", "approval", "review.claim")
+        flow.p.turn.send("while held", key="held")
+        flow.review.claim.send({"id": "other claim"}, key="open")
+        flow.p.turn.send("behind")
+        reaches(flow, "behind", "held", "p.turn")
+    finally:
+        busy.unlink()
+    reaches(flow, "behind", "done", "p.turn")
+    flow.p.turn.send("after its end", key="held")
+    flow.p.turn("last")
+    flow.review.claim.send({"id": "last claim"}, key="another")
+    reaches(flow, "last claim", "approval", "review.claim")
+    runs = flow.find_runs("held") + flow.find_runs("open")
+    assert [tag.value for run in runs for tag in run.tags] == ["first", "first claim"]
 
 
 def test_refused_sends_leave_no_tags(cluster: Cluster, flow: Flow) -> None:

@@ -25,7 +25,7 @@ from agentd.worker.commit.batches import Commit, CommitterCallbacks, unrun_commi
 from agentd.worker.commit.duplicates import Duplicates
 from agentd.worker.commit.held_calls import HeldCallFeed
 from agentd.worker.commit.outputs import OutputBatch, Outputs
-from agentd.worker.commit.recording import record, record_tags
+from agentd.worker.commit.recording import record, record_keyed_tags, record_tags
 from agentd.worker.commit.replies import replies_from_record, replies_of, superseded_replies
 from agentd.worker.commit.requests import CallRequest, Serving, serve
 from agentd.worker.commit.start_counts import crash_loop_failure, start_event
@@ -363,6 +363,7 @@ class Committer:
         self._look_up([item for item, _ in ready if _is_doubted(item)])
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
+        record_keyed_tags(self._control, (item for item, _ in holds))
         if limited := [hold for hold in holds if hold[1].reason is not HoldReason.APPROVAL]:
             self._reply(replies_from_record(self._held.hold(limited)))
         approvals = [hold for hold in holds if hold[1].reason is HoldReason.APPROVAL]

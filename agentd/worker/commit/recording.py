@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Iterable
 
 import msgspec
 
+from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.tags import sent_tags
 from agentd.worker.commit.batches import Commit
 from flowctl.errors import FlowError, Unavailable
@@ -51,6 +53,14 @@ def record_tags(control: Control, rows: list[TagRow]) -> None:
         raise
     except FlowError as error:
         log.error("tags cannot be recorded: %s", error)
+
+
+def record_keyed_tags(control: Control, calls: Iterable[ActiveCall]) -> None:
+    """Write the tags of calls with keys before they are held, except for repeats."""
+    if keyed := [call for call in calls if call.keyed_tags]:
+        repeats = control.store.traffic.partitions.repeats([call.message for call in keyed])
+        new = [call for call in keyed if call.message.id not in repeats]
+        record_tags(control, [row for call in new for row in call.keyed_tags])
 
 
 def _unrecordable(finished: Finished, error: FlowError) -> Finished:

@@ -260,6 +260,13 @@ class Decisions(Struct):
             case Action():
                 self._add_action(call, decision)
 
+    def add_tags(self, call: ActiveCall, rows: list[TagRow]) -> None:
+        """Add the tags of a call. A repeated key may have another input, so these wait until it is known to run."""
+        if call.state is CallState.STORING and call.message.keyed and not call.message.again:
+            call.keyed_tags = rows
+        elif call.state is not CallState.LOOKING_UP:
+            self.tags += rows
+
     def _add_action(self, call: ActiveCall, action: Action) -> None:
         match action:
             case Action.SKIP:
@@ -341,13 +348,11 @@ class Admission:
             else:
                 call.move(_WAITING)
                 self.waiting.append(call)
-        for call, rows in tags:
-            # A repeated key may have another input, so its tags wait until it is known to run.
-            if call.state is not CallState.LOOKING_UP:
-                decisions.tags += rows
         if self.held or self.backlogs.is_used or self.canary:
             self._arrange(calls, decisions)
         self._start_waiting(self.waiting, self.executors, decisions)
+        for call, rows in tags:
+            decisions.add_tags(call, rows)
         return decisions
 
     def _arrange(self, calls: Collection[ActiveCall], decisions: Decisions) -> None:
