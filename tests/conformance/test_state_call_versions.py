@@ -106,6 +106,9 @@ def test_a_version_selects_the_calls_of_its_copies(control: Control) -> None:
     assert selected("billing/till@2") == selected("billing@2") == {"own", "copy"}
     assert selected("billing/till@2", "4711") == selected("shop/pay@2") == {"copy"}
     assert selected("shop@2") == {"other"}
+    for spec in (replace(billing(), name="empty"), NetworkSpec(name="empty")):
+        apply(control, spec)
+    assert selected("empty@2") == set()
     assert selecting(control, CallFilter(), 0).tags == ("0",)
 
 
