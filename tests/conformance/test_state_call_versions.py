@@ -108,7 +108,7 @@ def test_a_version_selects_the_calls_of_its_copies(control: Control) -> None:
     assert selected("shop@2") == {"other"}
     for spec in (replace(billing(), name="empty"), NetworkSpec(name="empty")):
         apply(control, spec)
-    assert selected("empty@2") == set()
+    assert selected("network/empty@2") == set()
     assert selecting(control, CallFilter(), 0).tags == ("0",)
 
 
