@@ -1,6 +1,7 @@
 """Columns, keys and acts of one's own: from files, checked with their lines, read again without a restart."""
 
 import re
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from flowctl.tui.commands import user_config
 from flowctl.tui.core.actions import Group
 from flowctl.tui.registry import registry
 from flowctl.tui.views import VIEWS
+from schedulerd.monitoring.alert_channels import open_channel
 from tests.screen import Home, Screen
 
 
@@ -200,10 +202,10 @@ def test_dangerous_plugin_is_rejected_in_read_only_mode(home: Home) -> None:
     home.play(play, wishes=CockpitOptions(readonly=True))
 
 
-def test_documented_configuration_examples_load(tmp_path: Path) -> None:
+def test_documented_configuration_examples_load(home: Home, tmp_path: Path) -> None:
     guides = Path(__file__).parents[2] / "docs" / "guides"
     page = (guides / "customization.md").read_text() + (guides / "alerts.md").read_text()
-    columns, keymap, keys, rules = re.findall(
+    columns, keymap, keys, channels, rules = re.findall(
         r"^```toml\n(.*?)^```$", page, re.MULTILINE | re.DOTALL
     )
     (tmp_path / "views.toml").write_text(columns)
@@ -213,6 +215,9 @@ def test_documented_configuration_examples_load(tmp_path: Path) -> None:
     plugins = {action.id for action in found.registry if action.group is Group.PLUGINS}
     assert plugins == {"plugin.ssh", "plugin.dead", "plugin.page"}
     assert found.layouts.of("ls.queues").columns
+    urls = tomllib.loads(channels)["adaptors"]
+    opened = [open_channel(home.control, re.split("[:+]", url)[0], url) for url in urls]
+    assert [channel.options.severity for channel in opened] == ["warning", "warning", "critical"]
     named = {rule.name for rule in rules_of(rules)}
     assert "orders-wait" in named
     assert all(f"`{rule.name}`" in page for rule in DEFAULTS)
