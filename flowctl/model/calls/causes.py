@@ -42,7 +42,10 @@ class CallCondition(Struct, frozen=True):
     field: str
     """The path in the input, such as `items[].sku`; empty for other subjects."""
     test: str
-    """`=`, `in`, `<`, `<=`, `>`, `>=`, `is` (a type), `missing` or `present`; `length <`, `domain =`, `date >=` and so on."""
+    """`=`, `in`, `<`, `<=`, `>`, `>=`, `is` (a type), `missing` or `present`; `length <`, `domain =`, `date >=` and so on.
+
+    With `same`, the whole input is identical, and `value` is the beginning of its text.
+    """
     value: Any = None
 
 

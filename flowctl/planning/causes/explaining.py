@@ -38,13 +38,15 @@ def compare(
 ) -> CauseReport:
     """Return what failed calls have in common; without `has_inputs`, only by version, host and time."""
     good = _without_replays(successful.calls)
-    bad = _without_replays(failed.calls)
-    bad, resent = _without_resent(bad, good)
+    all_bad = _without_replays(failed.calls)
+    bad, resent = _without_resent(all_bad, good)
     calls, bad_set = [*bad, *good], (1 << len(bad)) - 1
-    sides = _side(failed, bad), _side(successful, good)
     fields = InputFields(candidates.decoded_inputs([c.input for c in calls]) if has_inputs else [])
     families = [*fields.families(bad_set), *candidates.circumstances(calls, bad_set)]
     found = [*CauseSearch(families, bad_set, [call.run_id for call in calls]).causes(error)]
+    if not found and has_inputs and resent and (same := _same_input(all_bad, resent)):
+        found, bad, bad_set, resent = [same], all_bad, (1 << len(all_bad)) - 1, None
+    sides = _side(failed, bad), _side(successful, good)
     causes = tuple(_cause(item, bad_set, *sides) for item in found)
     typical = [call for n, call in enumerate(bad) if found and found[0].calls >> n & 1]
     notes = [
@@ -83,6 +85,21 @@ def _without_resent(
     counts = Counter(call.input for call in bad if call.input and call.input not in successful)
     kept = {call.input if call.input in counts else call.id: call for call in bad}
     return [*kept.values()], next((value for value, n in counts.most_common(1) if n > 1), None)
+
+
+def _same_input(bad: Sequence[SampledCall], resent: Value) -> FoundCause | None:
+    """Return an input that never succeeded as the cause, if most failed calls have it.
+
+    It may be one call that was sent again and again, so none of its fields is singled out.
+    """
+    same = candidates.as_set(n for n, call in enumerate(bad) if call.input == resent)
+    if same.bit_count() < max(LEAST_CALLS, len(bad) // 2 + 1):
+        return None
+    return FoundCause((CallCondition("input", ".", "same", _input_text(resent)),), same, ())
+
+
+def _input_text(value: Value) -> str:
+    return one_line(printable(" ".join(value.body[:400].decode(errors="replace").split())))
 
 
 def _side(sample: CallSample, compared: Sequence[SampledCall]) -> SampleSize:
@@ -130,7 +147,7 @@ def _sample_notes(failed: SampleSize, successful: SampleSize) -> Iterator[str]:
 
 def _repeat_notes(repeats: int, resent: Value | None, bad: Sequence[SampledCall]) -> Iterator[str]:
     if repeats:
-        text = one_line(printable(resent.body[:400].decode(errors="replace"))) if resent else ""
+        text = _input_text(resent) if resent else ""
         most = f", most often {text}" if text else ""
         yield f"not counted: {plural(repeats, 'repeat')} of a failed call or its input{most}"
     if 2 * (runs := len({call.run_id for call in bad})) < len(bad):

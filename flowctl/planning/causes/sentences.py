@@ -45,7 +45,8 @@ def conditions_text(conditions: Sequence[CallCondition]) -> str:
 def _period(bounds: Sequence[CallCondition]) -> str:
     first, last = (clock_time(one.value, "seconds") for one in (bounds[0], bounds[-1]))
     if bounds[0].test != bounds[-1].test:
-        return f"between {first} and {last.removeprefix(first[:11])}"
+        between = f"between {first} and {last.removeprefix(first[:11])}"
+        return f"at {first}" if first == last else between
     return f"{'since' if bounds[0].test == '>=' else 'until'} {first}"
 
 
@@ -54,6 +55,8 @@ def _phrase(condition: CallCondition) -> tuple[str, str]:
     if condition.subject != "input":
         names = " or ".join(map(_literal, value if test == "in" else [value]))
         return "ran", f"{'on host' if condition.subject == 'host' else 'with version'} {names}"
+    if test == "same":
+        return "have", f"the same input {value}".rstrip()
     name = "input" if condition.field == "." else one_line(condition.field, 100)
     name = f"input{name}" if name.startswith("[") else name
     if " " in test:

@@ -9,11 +9,12 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from flowctl.model.calls.causes import CallSample, SampledCall
+from flowctl.model.calls.causes import CallCondition, CallSample, SampledCall
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.values import BYTES, Value
 from flowctl.planning.causes.explaining import CauseReport, compare
 from flowctl.planning.causes.search import CauseSearch
+from flowctl.planning.causes.sentences import conditions_text
 from tests.planted_causes import PLANTED, compared, sampled, subjects, trial
 
 
@@ -109,10 +110,33 @@ def test_repeats_of_one_call_count_once() -> None:
         sampled(100 + n, {"id": -n, "country": "CH"}, replays=f"{99 + n:032x}") for n in range(30)
     ]
     resent = [sampled(100 + n, {"id": 4711, "country": "CH"}) for n in range(30)]
-    for bad in (edited, resent):
-        found = compared(bad, good)
-        assert found.summary == "too few to compare: 1 different failed call"
-        assert found.notes[0].startswith("not counted: 29 repeats")
+    found = compared(edited, good)
+    assert found.summary == "too few to compare: 1 different failed call"
+    assert found.notes[0].startswith("not counted: 29 repeats")
+    (cause,) = compared(resent, good).causes  # neither its country nor its time
+    assert [one.test for one in cause.conditions] == ["same"]
+
+
+@pytest.mark.parametrize(
+    ("zeros", "others", "summary"),
+    [
+        (20, 0, "all 20 have the same input 0; none of the others do"),
+        (20, 5, "20 of 25 have the same input 0; none of the others do"),
+        (5, 5, "nothing stands out in input, version, host or time"),
+        (2, 0, "too few to compare: 1 different failed call"),
+    ],
+)
+def test_one_input_of_most_failures_is_the_cause(zeros: int, others: int, summary: str) -> None:
+    failing = {0, *range(10, 200, 40)[:others]}
+    found = explained([0] * zeros + [*range(1, 200)], failing.__contains__)
+    assert found.summary == summary
+    assert any("not counted" in note for note in found.notes) == (not found.causes)
+
+
+def test_a_period_within_one_second_is_one_time() -> None:
+    at = sampled(0, None).at
+    text = conditions_text([CallCondition("time", "", test, at) for test in (">=", "<=")])
+    assert text.startswith("arrived at ")
 
 
 def test_a_field_that_runs_inherit_counts_once_for_each_run() -> None:
