@@ -9,7 +9,7 @@ from msgspec import structs
 
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
 from flowctl.state.store import Store
-from tests.stores import NOON
+from tests.stores import NOON, add_request
 
 LATER = NOON + timedelta(seconds=30)
 LOGS = Request(
@@ -69,3 +69,11 @@ def test_a_request_replaces_only_those_of_its_kind(store: Store) -> None:
     store.requests.respond("h1", ["late"])
     assert store.requests.replace(second, NOON) == ["late"]
     assert store.requests.open(RequestKind, NOON) == [second, LOGS]
+
+
+def test_a_channel_test_is_accepted_without_accounts(store: Store) -> None:
+    kind = RequestKind.CHANNEL_TEST
+    made = add_request(store, kind)
+    assert [request.id for request in store.requests.accept(NOON, kind=kind)] == [made]
+    assert store.requests.is_accepted(made)
+    assert store.requests.accept(NOON, kind=kind) == []

@@ -115,7 +115,8 @@ class Requests(Repository):
         Raises:
             Conflict: another leader follows that of `term`.
         """
-        is_due = self._list_unaccepted(now, kind) and self.are_checked()
+        needs_check = kind is RequestKind.QUEUE
+        is_due = self._list_unaccepted(now, kind) and (not needs_check or self.are_checked())
         return self._accept(now, term, kind) if is_due else []
 
     @reading
