@@ -85,13 +85,13 @@ def keep_startable(shell: Shell, python: str, folder: str, present: int) -> str:
 
 
 def clear_worker_versions(control: Control, agent: str) -> None:
-    """Mark as unknown which versions of their processors the workers of an agent run.
+    """Mark as unknown which versions of their processors, and which canaries, the workers of an agent run.
 
     An agent of the first release does not update them, so `--wait` would never see a change. Later agents
     report them again with their next heartbeat.
     """
     for worker in control.store.fleet.workers(agent=agent):
-        beat = WorkerBeat(**{name: getattr(worker, name) for name in WorkerBeat.__struct_fields__})
+        beat = msgspec.convert(worker, WorkerBeat, from_attributes=True)
         control.store.fleet.beat_worker(structs.replace(beat, generation=-1, requested_restarts=-1))
 
 
