@@ -126,7 +126,7 @@ def _of_rollouts() -> dict[str, Schema]:
     responses = {"200": _json("The rollout"), "409": problem("It has ended the other way")}
     return {
         f"/v1/rollouts/{{name}}/{verb}": {
-            "parameters": [_path("name", "A network, or its rollout such as shop@8", name)],
+            "parameters": [_path("name", "A network, or its rollout, as NETWORK@VERSION", name)],
             "post": _read_operation(f"{verb}_rollout", summary, responses) | _comment_body(),
         }
         for verb, summary in (("promote", "Promote a canary"), ("abort", "Withdraw a canary"))
@@ -331,7 +331,7 @@ _TAG = _query(
 _RAN_BY = _query(
     "ran_by",
     _TEXT | {"pattern": "^(([A-Za-z][A-Za-z0-9_-]*/)?[A-Za-z][A-Za-z0-9_-]*@[1-9][0-9]{0,8})?$"},
-    "Only what this version ran, such as shop/price@7",
+    "Only what this version ran, as NETWORK/PROCESSOR@VERSION",
 )
 _LISTING: Schema = {
     "description": "The objects, as `flowctl ls -o json` prints them",
