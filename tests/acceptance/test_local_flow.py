@@ -144,7 +144,10 @@ def test_clock_runs_retries_and_schedules(tasks: Any) -> None:
         assert flow.results(tasks.nightly) == [3, 3, 3]
 
 
-def test_an_error_may_name_a_file_that_is_not_utf8(tmp_path: Path) -> None:
+def test_an_error_may_name_a_file_that_is_not_utf8(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    caplog.set_level("ERROR", "flowctl")  # xdist cannot report a captured log with half a surrogate
     code = "def f(x): raise OSError(chr(0xDC80))"
     recipe = tmp_path / "files.yaml"
     recipe.write_text(
