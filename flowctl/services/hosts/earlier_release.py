@@ -12,6 +12,7 @@ from importlib.resources import files
 import msgspec
 from msgspec import Struct, structs
 
+from flowctl.decoding import convert
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.planning.host_install import answer
 from flowctl.services.control import Control
@@ -91,7 +92,7 @@ def clear_worker_versions(control: Control, agent: str) -> None:
     report them again with their next heartbeat.
     """
     for worker in control.store.fleet.workers(agent=agent):
-        beat = msgspec.convert(worker, WorkerBeat, from_attributes=True)
+        beat = convert(structs.asdict(worker), WorkerBeat)
         control.store.fleet.beat_worker(structs.replace(beat, generation=-1, requested_restarts=-1))
 
 

@@ -36,6 +36,7 @@ from flowctl.services.hosts import local_daemons
 from flowctl.services.hosts.host_limits import usable_cores
 from flowctl.services.networks import recipes, sockets
 from flowctl.services.queues import queues
+from flowctl.system.files import open_atomically
 from flowctl.system.processes import kill_tree
 from flowctl.text import texts
 
@@ -100,10 +101,10 @@ def private_home(
     with ExitStack() as stack:
         if not keep:
             stack.callback(shutil.rmtree, folder, ignore_errors=True)
-            with suppress(OSError):  # a file system without locks
-                lock = stack.enter_context((folder / "unlocked").open("w"))
+            # Others see the file only when it is locked. Some file systems have no locks.
+            with suppress(OSError), open_atomically(folder / _OWNER, is_durable=False) as lock:
                 fcntl.flock(lock, fcntl.LOCK_EX)
-                Path(lock.name).rename(folder / _OWNER)  # others see it only when it is locked
+                stack.callback(os.close, os.dup(lock.fileno()))
         _remove_leftovers(folder.parent)
         yield private_settings(folder, os.environ if environ is None else environ)
 
