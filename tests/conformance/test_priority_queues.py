@@ -69,8 +69,14 @@ def test_the_parts_of_a_queue_are_read_moved_and_deleted_as_one(
     received: list[object] = []
     old = broker.consume([queue], prefetch=10, on_delivery=received.extend)
     monkeypatch.setattr(unconsumed_priorities, "AFTER", 0.0)
-    unconsumed_priorities.UnconsumedPriorities(control).run(store.queue_traits.priorities())
-    until(lambda: len(received) == 4, "it has all messages")
+    mover = unconsumed_priorities.UnconsumedPriorities(control)
+
+    def has_all() -> bool:
+        """Look again, as the scheduler does: RabbitMQ may not count the new consumer yet."""
+        mover.run(store.queue_traits.priorities())
+        return len(received) == 4
+
+    until(has_all, "it has all messages")
     old.close()
 
     assert whole.delete_all([queue, dead]) == 2
