@@ -286,7 +286,7 @@ def _doubt(processor: str, sockets: Mapping[str, SocketEvidence], now: float) ->
         return f"no call has ended on the new version of {processor}"
     if progress(sockets.values()) < 1:
         if all(2 * own.new.failed > own.new.calls for own in sockets.values() if own.new.calls):
-            return f"most calls of {processor} fail"
+            return f"most calls of the new version of {processor} fail"
         return f"too few runs of {processor} to compare the versions"
     for name, own in sockets.items():
         if _is_suspicious(own) and progress([own]) < 1:

@@ -36,7 +36,7 @@ def with_canaries(
         InvalidInput: the share or the time is invalid, or `within` is given for no canary.
         Refused: two versions cannot run side by side, or `0` is given for the code of an active canary.
     """
-    percent = None if share is None else _percent(share)
+    percent = None if share is None else _parse_percent(share)
     if not 0 <= within <= LONGEST_DELAY:
         raise InvalidInput(f"invalid time to decide: {within:g} s", remedy="write 15m or 2h")
     has_default = any(spec.canary for plan in plans for spec in plan.recipe.spec.processors)
@@ -47,7 +47,7 @@ def with_canaries(
     if percent is None:
         return [_with_default(control, planned, within) for planned in plans]
     return [
-        canaries.with_canary(control, planned, percent, within or _longest(planned))
+        canaries.with_canary(control, planned, percent, within or _default_time_limit(planned))
         for planned in plans
     ]
 
@@ -60,7 +60,7 @@ def _refuse_active(control: Control, planned: Plan) -> None:
             raise Refused(sentence(rollout), remedy=promote)
 
 
-def _percent(share: str) -> float:
+def _parse_percent(share: str) -> float:
     try:
         return 0.0 if share in ("0", "0%") else parse_share(share)
     except ValueError:
@@ -72,10 +72,12 @@ def _with_default(control: Control, planned: Plan, within: float) -> Plan:
     if not (defaults := canaries.defaults(planned)):
         return planned
     share = min(canary.share for canary in defaults.values())
-    return canaries.with_canary(control, planned, share, within or _longest(planned), defaults)
+    return canaries.with_canary(
+        control, planned, share, within or _default_time_limit(planned), defaults
+    )
 
 
-def _longest(planned: Plan) -> float:
+def _default_time_limit(planned: Plan) -> float:
     return max((own.within for own in canaries.defaults(planned).values()), default=DECIDE_WITHIN)
 
 
@@ -121,9 +123,9 @@ def end(control: Control, name: str, state: RolloutState) -> Rollout:
     act(control, rollout, f"{BY_HAND}{control.who}" + (comment and f": {comment}"))
     rollout = _read(control, rollout)
     if rollout.state is not state:
-        name, previous = min(rollout.previous.items())
+        processor, previous = min(rollout.previous.items())
         version = rollout.version if state is RolloutState.PROMOTED else previous
-        restore = f"flowctl restore {rollout.network}/{name}@{version}"
+        restore = f"flowctl restore {rollout.network}/{processor}@{version}"
         raise Refused(sentence(rollout), remedy=f"{restore} gives that code all runs")
     return rollout
 

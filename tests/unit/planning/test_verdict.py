@@ -134,7 +134,10 @@ def with_outage(code: Code, until: float) -> Version:
 
 def test_an_outage_of_both_sides_decides_nothing() -> None:
     down = with_outage(Code(), 1e9)
-    assert release(traffic(1, down, down), 120)[0] == (Action.WAIT, "most calls of price fail")
+    assert release(traffic(1, down, down), 120)[0] == (
+        Action.WAIT,
+        "most calls of the new version of price fail",
+    )
     good, bad = with_outage(Code(), 40), with_outage(Code(0.05), 40)
     assert actions(good, good, 600) == {Action.PROMOTE: 2}
     assert actions(good, bad, 600) == {Action.WITHDRAW: 2}
