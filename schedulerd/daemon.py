@@ -17,6 +17,7 @@ from queue import Empty, SimpleQueue
 
 from flowctl.errors import Conflict, FlowError, SchemaMismatch, StateUnavailable
 from flowctl.process.systemd import READY, STOPPING, WATCHDOG, notify, status
+from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.maintenance import database
 from flowctl.services.queues.timers import CancelledTimers, Dispatcher
@@ -269,9 +270,9 @@ class Daemon:
         self._timer.every(policy.retire_every, cautious.clock.now, thread=OLD)
         values = ValueCollector(cautious)
         tasks: tuple[tuple[str, float, str, Callable[[LeaderTasks], int]], ...] = (
-            (PROMPT, 2.0, "outbox", self._publish_unsent),
-            (PROMPT, 5.0, "claims", lambda leader: leader.claims.reissue(now())),
-            (SLOW, 5.0, "unattended", lambda _: control.store.traffic.owners.reset_unattended()),
+            (PROMPT, scaled(2.0), "outbox", self._publish_unsent),
+            (PROMPT, scaled(5.0), "claims", lambda leader: leader.claims.reissue(now())),
+            (SLOW, scaled(5.0), "unattended", self._reset_unattended),
             (UNRUN, unrun_calls.INTERVAL, "unrun calls", lambda leader: leader.unrun_calls.run()),
             (SLOW, policy.autoscale_every, "autoscale", self._rescale),
             (SLOW, policy.sample_every, "stats", lambda leader: leader.sampler.run(now())),
@@ -288,6 +289,9 @@ class Daemon:
     def _publish_unsent(self, tasks: LeaderTasks) -> int:
         age = self._policy.sweep_after
         return outbox.sweep(self._control, tasks.flow_cache, self.leadership.now(), age)
+
+    def _reset_unattended(self, _tasks: LeaderTasks) -> int:
+        return self._control.store.traffic.owners.reset_unattended()
 
     def _rescale(self, tasks: LeaderTasks) -> int:
         return 0 if self._observe else tasks.autoscaler.run()

@@ -148,6 +148,7 @@ class Cluster:
             **({"FLOWCTL_STATE": state} if state else {}),
             **({"FLOWCTL_BROKER": broker} if broker else {}),
             "FLOWCTL_DRAIN_TIMEOUT": "30",  # a test may end while a call is held
+            "FLOWCTL_TIME_SCALE": "0.5",
             **(env or {}),
         }
         self.settings: Settings = load(self.env)

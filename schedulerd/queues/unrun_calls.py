@@ -18,6 +18,7 @@ from flowctl.model.calls.messages import Message
 from flowctl.model.networks.flow import Socket
 from flowctl.model.networks.naming import DEAD
 from flowctl.model.states import ProcessorStatus
+from flowctl.process.time_scale import scaled
 from flowctl.services.control import Control
 from flowctl.services.networks import renamed_queues
 from flowctl.services.queues import orphaned_queues, queue_contents, queues, unrun_calls
@@ -136,7 +137,7 @@ class UnrunCalls:
                 continue
             while not left and monotonic() < end:
                 left = unrun_calls.end_overdue_values(self._control, socket)
-            self._joins[index] = monotonic() + min(left, JOINS_INTERVAL), socket
+            self._joins[index] = monotonic() + min(left, scaled(JOINS_INTERVAL)), socket
 
     def _unserved(self, model: CachedFlows, names: Collection[str]) -> list[str]:
         """Return those of these queues whose processor receives no messages now."""
@@ -172,7 +173,7 @@ class UnrunCalls:
             names = [row.name for row in orphaned_queues.rows(control, "", model.owners)]
             self._orphans = set(names) - renamed_queues.present_names(control, names).keys()
             # Workers return the messages of a removed socket a moment later.
-            self._search_at = now + (COMMAND_PAUSE if is_changed else ORPHANS_INTERVAL)
+            self._search_at = now + (COMMAND_PAUSE if is_changed else scaled(ORPHANS_INTERVAL))
             self._revision = model.revision
         return self._orphans
 

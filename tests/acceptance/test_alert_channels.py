@@ -26,7 +26,7 @@ def fail(message):
     raise LookupError("pager is away")
 """
 QUICK = {
-    "FLOWCTL_ALERTS_EVERY": "0.2", "FLOWCTL_LEASE_TTL": "5", "FLOWCTL_LEASE_RENEW": "1",
+    "FLOWCTL_TIME_SCALE": "0.1", "FLOWCTL_LEASE_TTL": "5", "FLOWCTL_LEASE_RENEW": "1",
 }  # fmt: skip
 OFF = ("host-cpu", "host-memory", "host-disk", "host-silent", "no-worker", "adaptor-failing")
 RULES = "".join(f"[{rule}]\nenabled = false\n" for rule in OFF) + "[dead-letters]\n"

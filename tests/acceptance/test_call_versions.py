@@ -45,7 +45,7 @@ def total(amount):
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     made = Cluster(tmp_path / "home", slots=4)
-    made.env["FLOWCTL_SAMPLE_EVERY"] = "1"
+    made.env["FLOWCTL_TIME_SCALE"] = "0.2"
     try:
         yield made.start()
     finally:

@@ -35,7 +35,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     home = tmp_path_factory.mktemp("extensions")
     install_example(home / "site")
     (home / "price.py").write_text(CODE)
-    env = {"PYTHONPATH": str(home / "site"), "FLOWCTL_AUTOSCALE_EVERY": "0.5"}
+    env = {"PYTHONPATH": str(home / "site"), "FLOWCTL_TIME_SCALE": "0.2"}
     found = Cluster(home, agents=0, env=env).start()
     try:
         (home / "a3.notice").touch()

@@ -68,7 +68,7 @@ def collector() -> Iterator[Collector]:
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory, collector: Collector) -> Iterator[Cluster]:
     address = f"http://127.0.0.1:{collector.server_port}"
-    env = {"OTEL_EXPORTER_OTLP_ENDPOINT": address, "FLOWCTL_SAMPLE_EVERY": "0.5"}
+    env = {"OTEL_EXPORTER_OTLP_ENDPOINT": address, "FLOWCTL_TIME_SCALE": "0.1"}
     made = Cluster(tmp_path_factory.mktemp("metrics"), env=env)
     try:
         yield made.start()

@@ -28,7 +28,7 @@ processors:
 
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
-    started = Cluster(tmp_path, env={"FLOWCTL_ALERTS_EVERY": "0.5"}).start()
+    started = Cluster(tmp_path, env={"FLOWCTL_TIME_SCALE": "0.2"}).start()
     yield started
     started.stop()
 

@@ -86,3 +86,19 @@ def test_a_hangup_reads_the_log_level_again(
         program.main([])
     assert levels == [logging.DEBUG, logging.DEBUG]
     assert 'invalid log_level \\"loud\\"' in capsys.readouterr().err
+
+
+def test_the_time_scale_shortens_intervals_but_no_timeouts_or_given_values(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("FLOWCTL_TIME_SCALE", "0.1")
+    policy = read_timeouts(Policy, {"FLOWCTL_SAMPLE_EVERY": "4"})
+    assert (policy.alerts_every, policy.retire_every) == (0.5, 6.0)
+    assert (policy.lease_ttl, policy.lost_after, policy.sample_every) == (10.0, 30.0, 4.0)
+
+
+@pytest.mark.parametrize("text", ["0", "-1", "fast", "inf", "nan"])
+def test_an_invalid_time_scale_is_refused(monkeypatch: pytest.MonkeyPatch, text: str) -> None:
+    monkeypatch.setenv("FLOWCTL_TIME_SCALE", text)
+    with pytest.raises(Misconfigured, match=f'FLOWCTL_TIME_SCALE: invalid factor "{text}"'):
+        read_timeouts(Policy, {})
