@@ -3,51 +3,73 @@ VENV := .venv
 BIN := $(VENV)/bin
 PY := $(BIN)/python
 SECONDS_ := $(or $(SECONDS),60)
-# CI has two cores; tests of the cockpit and of daemons wait half of the time.
+# More than the two cores of CI: tests of the cockpit and of daemons wait half of the time.
 PROCESSES := 4
-# Where PYTHONDONTWRITEBYTECODE is set, each process would compile edited files again.
-COMPILE = @$(PY) -m compileall -q flowctl agentd schedulerd
+PYTEST := -m pytest -q -n $(PROCESSES) --dist loadgroup --no-loadscope-reorder
+SUBMAKE = $(MAKE) --no-print-directory
+# Many containers set it. Each of the thousands of processes of the tests would then compile its modules again.
+unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help demo test test-fast test-lowest test-newest test-servers check format bench figures reference chaos faults install screens servers versions clean
+.PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference chaos faults screens versions clean
+.PHONY: .quick-tests .quick-servers .oldest-tests .slow-tests
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed 's/:[^#]*## /\t/' | expand -t 14
 
+# With bytecode: the programs are then run outside of make, where Python may be unable to write it.
 $(VENV)/.installed: pyproject.toml .ci/venv .ci/versions.txt flowctl/__init__.py
-	@sh .ci/venv $(VENV) '.[postgres,uv]'
+	@bash .ci/venv $(VENV) '.[postgres,uv]' --compile-bytecode
+	@$(PY) -m compileall -q flowctl agentd schedulerd
 	@touch $@
 
 $(VENV)/.installed-dev: pyproject.toml .ci/venv .ci/versions.txt flowctl/__init__.py
-	@sh .ci/venv $(VENV) '.[dev]'
+	@bash .ci/venv $(VENV) '.[dev]'
 	@touch $@ $(VENV)/.installed
 
-install: $(VENV)/.installed  ## Create .venv with flowctl, agentd and schedulerd
+$(VENV)-lowest/.installed: pyproject.toml .ci/venv
+	@VERSIONS=lowest bash .ci/venv $(VENV)-lowest '.[dev]'
+	@touch $@
 
-servers:
-	@sh .ci/servers
+install: $(VENV)/.installed  ## Create .venv with flowctl, agentd and schedulerd
 
 demo: $(VENV)/.installed  ## Run an example flow, recipes/codestats
 	@$(BIN)/flowctl run recipes/codestats
 
-check: $(VENV)/.installed-dev  ## Check format, lint, types and import rules; run the tests without servers
+servers:  ## Install what `make test` needs: RabbitMQ, Postgres, git and openssl
+	@sh .ci/servers quick
+
+programs:  ## Install what `make test-slow` needs: also podman, sshd, Chromium and more
+	@sh .ci/servers slow
+
+# Tests that lack a program are left out, and listed at the end; in CI they fail.
+test:  ## Run the checks and the quick tests
+	@$(SUBMAKE) --jobs=2 $(VENV)/.installed-dev .quick-servers
+	@$(SUBMAKE) --jobs=2 check .quick-tests
+
+.quick-servers:
+	@sh .ci/servers quick || true
+
+.quick-tests:
+	$(PY) $(PYTEST) --part quick
+
+check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	$(BIN)/lint-imports --no-logo 2>/dev/null || $(BIN)/lint-imports
+	@report=$$($(BIN)/lint-imports --no-logo 2>&1) || { echo "$$report"; exit 1; }; echo "$$report" | grep '^Contracts:'
 	$(BIN)/mypy
 	$(BIN)/mypy tests/unit/authoring/typed_usage.py
-	$(COMPILE)
-	$(PY) -m pytest -q -n $(PROCESSES) tests/unit tests/properties tests/golden tests/house tests/tui
 
-test-fast: $(VENV)/.installed-dev  ## Run only the tests without servers
-	$(PY) -m pytest -q -n 2 tests/unit tests/properties tests/golden tests/house
+PART := slow oldest
+test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see CONTRIBUTING.md)
+	@$(SUBMAKE) --keep-going $(if $(filter oldest,$(PART)),.oldest-tests) $(if $(filter-out oldest,$(PART)),.slow-tests)
 
-$(VENV)-lowest/.installed: pyproject.toml .ci/venv
-	@VERSIONS=lowest sh .ci/venv $(VENV)-lowest '.[dev]'
-	@touch $@
+.oldest-tests: $(VENV)-lowest/.installed
+	$(VENV)-lowest/bin/python $(PYTEST) --part quick tests/unit
 
-test-lowest: $(VENV)-lowest/.installed  ## Run the unit tests with the oldest supported packages
-	$(VENV)-lowest/bin/python -m pytest -q -n $(PROCESSES) tests/unit
+.slow-tests:
+	@sh .ci/servers slow || true
+	$(PY) $(PYTEST) $(addprefix --part ,$(filter-out oldest,$(PART)))
 
 NEWEST := $(VENV)-newest
 # Under Python 3.15, hypothesis warns of its own random generator.
@@ -57,7 +79,7 @@ NEWEST_ACCEPTANCE := $(patsubst %,tests/acceptance/test_%.py,accounts administra
 NEWEST_TESTS := $(NEWEST_ACCEPTANCE) tests/conformance
 
 # The second run omits the tests that do not use Postgres.
-test-newest: servers  ## Test with the newest Python, RabbitMQ and Postgres of conda-forge; needs micromamba
+test-newest: programs  ## Test with the newest Python, RabbitMQ and Postgres of conda-forge; needs micromamba
 	@sh .ci/newest $(NEWEST)
 	@status=0; \
 	POSTGRES_ACCESS=owner $(NEWEST_PYTEST) $(NEWEST_TESTS) tests/acceptance/test_user_code.py \
@@ -65,22 +87,7 @@ test-newest: servers  ## Test with the newest Python, RabbitMQ and Postgres of c
 	POSTGRES_ACCESS=pooled $(NEWEST_PYTEST) $(NEWEST_TESTS) -k 'not test_broker_ and not sqlite and not [embedded' || status=1; \
 	exit $$status
 
-test-servers: $(VENV)/.installed-dev servers  ## The tests with daemons, servers and containers
-	$(COMPILE)
-	$(PY) -m pytest -q -n $(PROCESSES) --dist loadfile --no-loadscope-reorder tests/chaos tests/acceptance tests/integration tests/conformance
-
-# Two runs at a time, as each waits now and then. The tests with servers wait most and take longest, so they
-# go first; `nice` gives the others the time that is left. The output of the others comes at their end.
-# Without --assume-old, make 4.3 can miss the end of `servers` and then starts its tests after the others.
-test: $(VENV)/.installed-dev servers  ## Run everything that CI runs
-	@$(MAKE) --no-print-directory --keep-going --jobs=2 --assume-old=servers test-servers test-without-servers
-
-test-without-servers:
-	@log=$$(mktemp); status=0; \
-	for part in $(VENV)-lowest/.installed check test-lowest; do nice -n 5 $(MAKE) --no-print-directory PROCESSES=3 $$part || status=1; done >$$log 2>&1; \
-	cat $$log; rm $$log; exit $$status
-
-bench: $(VENV)/.installed-dev servers  ## Measure flowctl and other systems (BENCH=race ROUNDS=3 JSON=FILE)
+bench: $(VENV)/.installed-dev  ## Measure flowctl and other systems (BENCH=race ROUNDS=3 JSON=FILE)
 	@sh .ci/servers bench
 	@sh .ci/bench-folder $(VENV) build/bench
 	cd build/bench && venv/bin/python -m tests.bench $(BENCH) $(if $(SECONDS),--seconds $(SECONDS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(CALLS),--calls $(CALLS)) $(if $(BACKLOG),--backlog $(BACKLOG)) $(if $(ROWS),--rows $(ROWS)) $(if $(UNUSED),--unused $(UNUSED)) $(if $(ENDURANCE),--endurance $(ENDURANCE)) $(if $(JSON),--json $(abspath $(JSON)))
@@ -104,7 +111,7 @@ screens: $(VENV)/.installed-dev  ## Update the pictures of the cockpit
 	$(PY) -m tests.screens
 
 versions:  ## Update the package versions in .ci; run the tests before you commit them
-	@VERSIONS=new sh .ci/venv $(VENV) '.[dev]'
+	@VERSIONS=new bash .ci/venv $(VENV) '.[dev]'
 	@$(BIN)/uv pip freeze -q --python $(PY) --exclude-editable | grep -vE '^(pip|setuptools|uv)==' > .ci/versions.txt
 	@printf 'openapi-python-client\nschemathesis\n' | $(BIN)/uv pip compile -q --upgrade --no-header --no-annotate - -o .ci/api-tools.txt
 	@git --no-pager diff --stat -- .ci
@@ -114,4 +121,4 @@ format: $(VENV)/.installed-dev  ## Format the code
 	$(BIN)/ruff check --fix .
 
 clean:  ## Remove generated files
-	rm -rf $(VENV) $(VENV)-lowest $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache
+	rm -rf $(VENV) $(VENV)-lowest $(VENV)-servers $(NEWEST) $(NEWEST)-programs build dist *.egg-info .mypy_cache .ruff_cache .pytest_cache .import_linter_cache

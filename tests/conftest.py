@@ -14,7 +14,7 @@ import pytest
 
 from flowctl.state.store import Store, open_store
 from tests import stores
-from tests.needs import need
+from tests.needs import SERVERS, need, need_root
 from tests.servers import podman, postgres, rabbitmq
 
 _WRITES_NO_BYTECODE = sys.dont_write_bytecode
@@ -33,16 +33,16 @@ def pytest_configure() -> None:
     sys.dont_write_bytecode = False
     from hypothesis import HealthCheck, settings
 
-    # No test may depend on how busy the machine is.
-    unhurried = [HealthCheck.too_slow]
-    settings.register_profile("unhurried", deadline=None, suppress_health_check=unhurried)
-    settings.load_profile("unhurried")
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Begin with the files that contain slow tests, so that parallel runs end at the same time."""
-    slow = {item.path for item in items if item.get_closest_marker("slow")}
-    items.sort(key=lambda item: item.path not in slow)
+    # No test may depend on chance, on earlier runs, or on how busy the machine is.
+    settings.register_profile(
+        "seeded",
+        derandomize=True,
+        database=None,
+        print_blob=True,
+        deadline=None,
+        suppress_health_check=[HealthCheck.too_slow],
+    )
+    settings.load_profile("seeded")
 
 
 def pytest_collection_finish() -> None:
@@ -66,7 +66,7 @@ def _restore_logging() -> Iterator[None]:
 @pytest.fixture(scope="session")
 def shared_rabbit() -> Iterator[rabbitmq.RabbitServer]:
     """A RabbitMQ that all tests of this process share; those that stop it use `rabbit_server`."""
-    need(rabbitmq.is_installed(), "RabbitMQ")
+    need(rabbitmq.is_installed(), "RabbitMQ", SERVERS)
     server = rabbitmq.RabbitServer()
     try:
         server.start()
@@ -106,7 +106,7 @@ def quick_ears(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(scope="session")
 def shared_postgres() -> Iterator[postgres.PostgresServer]:
     """A Postgres that all tests of this process share; those that stop it use `postgres_server`."""
-    need(postgres.is_installed(), "Postgres")
+    need(postgres.is_installed(), "Postgres", SERVERS)
     server = postgres.PostgresServer()
     try:
         server.start()
@@ -149,7 +149,8 @@ def postgres_server(shared_postgres: postgres.PostgresServer) -> Iterator[postgr
 @pytest.fixture(scope="session")
 def engine() -> Iterator[podman.Podman]:
     """A podman that all tests of this process share, for root only."""
-    need(podman.is_installed(), "podman for root")
+    need_root()
+    need(podman.is_installed(), "podman")
     private = podman.Podman()
     try:
         yield private

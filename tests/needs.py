@@ -1,8 +1,9 @@
-"""What tests need of the machine: skipped where it is missing; in CI that is a failure."""
+"""What tests need of the machine; `tests/suite/left_out.py` reports the tests that lack it."""
 
 from __future__ import annotations
 
 import os
+import shutil
 
 import pytest
 
@@ -14,11 +15,28 @@ WITH_DJANGO_TASKS = (
     "django_tasks.project",
 )
 """The ends of the modules that cannot be imported here: they need Django 6, or the backport of its tasks."""
+SEPARATOR = "; run "
+"""Between what is missing and the command that supplies it, in the reason of a skipped test."""
+SERVERS = "make servers" if os.getuid() == 0 else "sudo make servers"
+"""Installs what the quick tests need."""
+PROGRAMS = "make programs" if os.getuid() == 0 else "sudo make programs"
+"""Installs what all tests need."""
 
 
-def need(present: bool, what: str) -> None:
-    """Skip where a program is missing; in CI that is a failure."""
-    if not present and os.environ.get("CI"):
-        pytest.fail(f"{what} is not installed, and CI must run these tests")
+def need(present: bool, what: str, command: str = PROGRAMS) -> None:
+    """Skip a test if `what` is missing; `command` supplies it, or is empty if no command does."""
     if not present:
-        pytest.skip(f"{what} is not installed")
+        remedy = f"{SEPARATOR}{command}" if command else ""
+        pytest.skip(f"missing {what}{remedy}")
+
+
+def need_program(name: str, command: str = PROGRAMS) -> str:
+    """Return the path of a program, or skip the test."""
+    path = shutil.which(name)
+    need(path is not None, name, command)
+    return str(path)
+
+
+def need_root() -> None:
+    """Skip a test unless it runs as root."""
+    need(os.geteuid() == 0, "the rights of root", "")

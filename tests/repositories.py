@@ -5,11 +5,14 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
+from tests.needs import SERVERS, need_program
+
 
 class Repository:
     """A repository with the branch `main`, whose first commit contains the files of its folder."""
 
     def __init__(self, folder: Path) -> None:
+        need_program("git", SERVERS)
         folder.mkdir(parents=True, exist_ok=True)
         self.folder, self.url = folder, f"file://{folder}"
         self.git("init", "-q", "-b", "main")

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from tests.cluster import until
+from tests.needs import need_program
 
 ROOT = Path(__file__).parents[1]
 
@@ -20,6 +21,7 @@ class Tmux:
         self, folder: Path, command: str, env: Mapping[str, str], *, editor: str,
         size: tuple[int, int] = (100, 30),
     ) -> None:  # fmt: skip
+        need_program("tmux")
         self._socket = folder / "tmux"
         self.keys = 0
         """The number of keys pressed so far."""

@@ -12,12 +12,14 @@ from typing import Any
 import pytest
 
 from tests.cluster import TIMEOUT, Cluster, until
+from tests.needs import SERVERS, need_program
 
 CODE = "def total(n): return n + 1\n"
 
 
 def repository(folder: Path, code: str) -> Path:
     """Commit one module."""
+    need_program("git", SERVERS)
     folder.mkdir(parents=True)
     (folder / "work.py").write_text(code)
     env = dict(os.environ, GIT_CONFIG_GLOBAL="/dev/null", GIT_CONFIG_NOSYSTEM="1")

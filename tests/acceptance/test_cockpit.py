@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import shlex
-import shutil
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,9 +15,6 @@ from tests.terminal import Tmux
 
 pytestmark = [
     pytest.mark.process,
-    pytest.mark.skipif(
-        shutil.which("tmux") is None and not os.environ.get("CI"), reason="tmux is not installed"
-    ),
 ]
 EDITOR = "sed -i 's/concurrency: 3/concurrency: 2/'"
 CODE = "def take(n): return n\n\ndef keep(n): return n"

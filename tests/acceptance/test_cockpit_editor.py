@@ -5,9 +5,7 @@ For comparison, its recipe is typed and applied in a shell.
 
 from __future__ import annotations
 
-import os
 import shlex
-import shutil
 import sys
 import time
 from collections.abc import Iterator
@@ -23,9 +21,6 @@ from tests.terminal import Tmux
 
 pytestmark = [
     pytest.mark.process,
-    pytest.mark.skipif(
-        shutil.which("tmux") is None and not os.environ.get("CI"), reason="tmux is not installed"
-    ),
 ]
 EDITOR = "sh -c 'echo editing; cat > \"$0\"'"
 """The smallest editor: it writes the lines that are typed, until Ctrl-D."""

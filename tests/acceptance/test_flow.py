@@ -13,6 +13,7 @@ import pytest
 
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
+from tests.needs import SERVERS, need_program
 from tests.network_driver import STEPS, stage
 from tests.wheels import wheel
 
@@ -227,6 +228,7 @@ def test_each_attempt_to_repair_code_reports_its_own_outcome(cluster: Cluster) -
 
 
 def git(folder: Path, *words: str) -> str:
+    need_program("git", SERVERS)
     identity = ("-c", "user.name=Ada", "-c", "user.email=ada@example.org")
     done = subprocess.run(
         ["git", "-C", str(folder), *identity, *words], check=True, capture_output=True, text=True

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.cluster import Cluster
+from tests.needs import SERVERS, need_program
 from tests.network_driver import Stage
 
 pytestmark = pytest.mark.process
@@ -135,6 +136,7 @@ executions:
 @pytest.fixture(scope="module")
 def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return a git repository with the processors."""
+    need_program("git", SERVERS)
     folder = tmp_path_factory.mktemp("git") / "post.git"
     (folder / "post").mkdir(parents=True)
     (folder / "post" / "__init__.py").touch()

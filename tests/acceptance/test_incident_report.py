@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import sys
 from pathlib import Path
 
@@ -10,7 +9,7 @@ import pytest
 
 from tests.cluster import until
 from tests.command import Command
-from tests.needs import need
+from tests.needs import need_program
 from tests.terminal import Tmux
 
 pytestmark = pytest.mark.process
@@ -26,7 +25,7 @@ processors:
 def test_a_report_is_written_once_and_shown_elsewhere(
     shop: Command, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    need(shutil.which("tmux") is not None, "tmux")
+    need_program("tmux")
     file = tmp_path / "incident.zip"
     assert shop.ok("report", "--out", str(file)).out == f"{file}\n"
     again = shop("report", "--out", str(file), "-o", "json")

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 from tests.cluster import Cluster, until
-from tests.needs import need
+from tests.needs import need, need_root
 from tests.servers import podman
 from tests.servers.podman_service import PodmanService
 
@@ -22,7 +22,8 @@ def crash(value):
 
 
 def test_containers_outlive_the_service_and_others_follow(tmp_path: Path) -> None:
-    need(podman.is_installed(), "podman for root")
+    need_root()
+    need(podman.is_installed(), "podman")
     service = PodmanService()
     cluster = Cluster(tmp_path, env=service.environ)
 

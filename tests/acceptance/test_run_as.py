@@ -19,6 +19,7 @@ import pytest
 from agentd.execution.os_user import OsUser, check_access
 from flowctl.errors import Denied
 from tests.cluster import TIMEOUT, Cluster, Daemon, until
+from tests.needs import SERVERS, need_program
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user")
 ROOT = Path(__file__).parents[2]
@@ -147,6 +148,7 @@ def test_messages_wait_until_the_host_can_run_the_code(
 
 
 def test_packages_and_repositories_can_be_read_by_the_user(cluster: Cluster) -> None:
+    need_program("git", SERVERS)
     repository = cluster.home / "closed" / "work"
     repository.mkdir(parents=True)
     repository.parent.chmod(0o700)

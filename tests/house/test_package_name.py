@@ -1,10 +1,10 @@
 """On the package index "flowctl" is another program: no text may lead there."""
 
 import re
-import subprocess
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
+FOLDERS = (".ci", "agentd", "docs", "flowctl", "recipes", "schedulerd", "systemd", "tests")
 FETCHES = re.compile(
     r"(?:pip3?|pipx|uv tool|uv pip|uvx)(?: install| run|)(?: -\S+)* ['\"]?flowctl(?![\w-])"
 )
@@ -18,10 +18,10 @@ def test_the_pattern_finds_commands_that_fetch_the_other_program() -> None:
 
 
 def test_no_text_installs_the_other_program() -> None:
-    files = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True).split("\0")
+    files = [*ROOT.iterdir(), *(file for name in FOLDERS for file in (ROOT / name).rglob("*"))]
     texts = [
         path
-        for path in (ROOT / name for name in files if name)
+        for path in files
         if path.suffix in {".md", ".py", ".service", ".toml", ".yaml", ""} and path.is_file()
     ]
     found = [

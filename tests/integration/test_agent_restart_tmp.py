@@ -84,7 +84,7 @@ class Agent:
 def cluster() -> Iterator[Cluster]:
     """A scheduler whose files are not in /tmp."""
     can = subprocess.run([*NAMESPACE, "true"], capture_output=True, check=False).returncode == 0
-    need(can, "unshare --mount")
+    need(can, "the right to run unshare --mount", "")
     home = tempfile.mkdtemp(prefix="flowctl-", dir="/var/tmp")
     cluster = Cluster(Path(home), agents=0, env={"TMPDIR": "/tmp"})
     try:

@@ -15,7 +15,7 @@ import pytest
 from flowctl.config.settings import Settings, load
 from flowctl.services.maintenance import certificates
 from tests.cluster import until
-from tests.needs import need
+from tests.needs import SERVERS, need_program
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.process, pytest.mark.postgres]
 
 def make(folder: Path, name: str, days: int) -> tuple[Path, Path]:
     """Make a certificate for this many days; return it and its key."""
-    need(shutil.which("openssl") is not None, "openssl")
+    need_program("openssl", SERVERS)
     certificate, key = folder / f"{name}.pem", folder / f"{name}.key"
     words = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=localhost"
     files = ["-keyout", str(key), "-out", str(certificate), "-days", str(days)]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import platform
 import subprocess
 from datetime import datetime, timedelta
@@ -19,7 +18,7 @@ from flowctl.config.settings import load
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
 from tests.agent_transcript import make_assignment
-from tests.needs import need
+from tests.needs import need_root
 from tests.servers.podman import Podman
 
 SCRIPT = """
@@ -42,7 +41,7 @@ class Later(SystemClock):
 
 
 def test_interpreter_runs_in_an_empty_image(tmp_path: Path) -> None:
-    need(os.getuid() == 0, "chroot for root")
+    need_root()
     log = BuildLog(tmp_path / "build.log")
     folder = Path(interpreter.prepare(tmp_path / "cache", log, SystemClock()))
     python = interpreter.command(f"/{folder.name}")

@@ -22,7 +22,7 @@ from flowctl.broker.embedded.broker import EmbeddedBroker
 from flowctl.errors import BrokerUnavailable, PublishFailed
 from tests.earlier_delays import delay_in_broker
 from tests.inbox import TIMEOUT, consume_into_inbox, depth, outgoing, publish, until, until_ready
-from tests.needs import need
+from tests.needs import need, need_root
 from tests.programs import Program
 
 Connect = Callable[..., EmbeddedBroker]
@@ -268,10 +268,9 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     folder = tmp_path / "small"
     folder.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", str(folder)]
-    made = (
-        os.getuid() == 0 and not subprocess.run(mount, check=False, capture_output=True).returncode
-    )
-    need(made, "a small disk (that needs root)")
+    need_root()
+    done = subprocess.run(mount, check=False, capture_output=True)
+    need(done.returncode == 0, "the right to mount a file system", "")
     yield folder
     subprocess.run(["umount", "-l", str(folder)], check=True)
 

@@ -27,7 +27,7 @@ def run(words: list[str], **variables: str) -> subprocess.CompletedProcess[str]:
         can = subprocess.run([*nameless, "true"], capture_output=True, check=False).returncode == 0
     except FileNotFoundError:
         can = False
-    need(can, "unshare --user")
+    need(can, "the right to run unshare --user", "")
     hidden = ("HOME", "USER", "LOGNAME", "XDG_", "FLOWCTL_")
     kept = {name: value for name, value in os.environ.items() if not name.startswith(hidden)}
     return subprocess.run(

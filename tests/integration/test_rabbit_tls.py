@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
 import ssl
 import subprocess
 import threading
@@ -18,7 +17,7 @@ from flowctl.broker.base import QueueSpec
 from flowctl.broker.rabbit.broker import RabbitBroker
 from flowctl.model.ids import new_id
 from tests.inbox import consume_into_inbox, depth, outgoing, until
-from tests.needs import need
+from tests.needs import SERVERS, need_program
 
 pytestmark = pytest.mark.rabbit
 LARGE = 3_000_000
@@ -37,7 +36,7 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 @pytest.fixture
 def tls_url(rabbit_url: str, tmp_path: Path) -> Iterator[str]:
     """Return the URL of an end of TLS connections that passes their data to the server."""
-    need(shutil.which("openssl") is not None, "openssl")
+    need_program("openssl", SERVERS)
     certificate, key = tmp_path / "cert.pem", tmp_path / "key.pem"
     command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"
     names = ["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"]

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from pathlib import Path
 
-from tests.needs import need
+from tests.needs import SERVERS, need_program
 
 _NEW = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 100"
 
@@ -15,7 +14,7 @@ class Authority:
     """An authority with its files in a new folder; a plain one lacks the extension for key usage."""
 
     def __init__(self, folder: Path, *, is_plain: bool = False) -> None:
-        need(shutil.which("openssl") is not None, "openssl")
+        need_program("openssl", SERVERS)
         folder.mkdir()
         self._folder = folder
         extensions = () if is_plain else ("keyUsage=keyCertSign",)

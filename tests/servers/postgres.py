@@ -18,6 +18,7 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
+from tests.servers.locations import conda_prefix
 from tests.servers.pgbouncer import PgBouncer
 from tests.servers.ports import free_port
 
@@ -35,8 +36,8 @@ rm -rf "$1" &
 
 def programs() -> Path | None:
     """Return the folder of the newest server programs on this machine."""
-    if prefix := os.environ.get("SERVER_PROGRAMS"):
-        return Path(prefix, "bin")
+    if prefix := conda_prefix():
+        return prefix / "bin"
     found = sorted(Path("/usr/lib/postgresql").glob("*/bin/postgres"), key=_version)
     if found:
         return found[-1].parent

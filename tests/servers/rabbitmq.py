@@ -21,10 +21,10 @@ from itertools import count
 from pathlib import Path
 from threading import Event
 
+from tests.servers.locations import conda_prefix
 from tests.servers.ports import free_port
 
-_PREFIX = os.environ.get("SERVER_PROGRAMS")
-"""A conda environment with the server, instead of the packages of the system."""
+_PREFIX = conda_prefix()
 SCRIPTS = Path(f"{_PREFIX}/lib/rabbitmq/sbin" if _PREFIX else "/usr/lib/rabbitmq/bin")
 _PATH = (f"{_PREFIX}/lib/erlang/bin:" if _PREFIX else "") + "/usr/sbin:/usr/bin:/sbin:/bin"
 PASSWORD = "s3cret-canary"

@@ -12,6 +12,7 @@ from flowctl.model.networks.flow import Source, SourceKind
 from flowctl.services.cluster import processors
 from flowctl.services.sources.git_code import Repository
 from tests.editors import confirm_draft
+from tests.needs import SERVERS, need_program
 from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
@@ -35,6 +36,7 @@ def repository(tmp_path: Path) -> str:
     (folder / "setup.py").write_text("")
 
     def git(*words: str) -> None:
+        need_program("git", SERVERS)
         identity = ("-c", "user.name=ana", "-c", "user.email=ana@test")
         subprocess.run(["git", *identity, *words], cwd=folder, check=True, capture_output=True)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import shutil
 import ssl
 import subprocess
 import sys
@@ -15,7 +14,7 @@ import pytest
 import requests
 
 from flowctl.model.cluster.access import Role
-from tests.needs import need
+from tests.needs import SERVERS, need_program
 from tests.screen import TIMEOUT, Home
 from tests.tui.test_tui_shared_web import serve_cockpits, token
 from tests.tui.test_tui_web import read_until
@@ -24,7 +23,7 @@ from tests.tui.test_tui_web import read_until
 @pytest.fixture
 def files(tmp_path: Path) -> tuple[str, str]:
     """A certificate for 127.0.0.1 and its key."""
-    need(shutil.which("openssl") is not None, "openssl")
+    need_program("openssl", SERVERS)
     certificate, key = str(tmp_path / "cert.pem"), str(tmp_path / "key.pem")
     command = (
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"

@@ -17,6 +17,7 @@ from agentd.provisioning.mirrors import NO_REDIRECTS, git_settings
 from agentd.provisioning.sources import fetch_code
 from flowctl.clock import SystemClock
 from flowctl.model.networks.flow import Source, SourceKind
+from tests.needs import SERVERS, need_program
 from tests.unit.agentd.test_submodules import Repositories
 
 pytestmark = pytest.mark.process
@@ -71,6 +72,7 @@ def server() -> Iterator[HTTPServer]:
 
 @pytest.mark.parametrize("follows", [True, False])
 def test_git_follows_no_redirect_to_another_repository(server: HTTPServer, follows: bool) -> None:
+    need_program("git", SERVERS)
     settings = git_settings({} if follows else NO_REDIRECTS)
     env = {"PATH": os.environ["PATH"], "GIT_TERMINAL_PROMPT": "0", "no_proxy": "*", **settings}
     url = f"http://127.0.0.1:{server.server_port}/shop"

@@ -25,6 +25,7 @@ from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Processor, ProcessorSpec, Source, SourceKind
 from flowctl.model.states import DeploymentStatus, Desired, ProcessorStatus
 from tests.inbox import TIMEOUT
+from tests.needs import SERVERS, need_program
 from tests.repositories import Repository
 from tests.wheels import local_package, wheel
 
@@ -286,6 +287,7 @@ def test_pruning_keeps_used_and_recent_entries(settings: Settings, package: str)
 @pytest.fixture
 def repository(tmp_path: Path) -> Source:
     """A git repository with a module."""
+    need_program("git", SERVERS)
     repository = tmp_path / "repository"
     env = dict(os.environ, GIT_CONFIG_GLOBAL="/dev/null")
     who = ["git", "-c", "user.name=a", "-c", "user.email=a@example.org", "-C", str(repository)]

@@ -14,6 +14,7 @@ from agentd.provisioning.sources import Code, fetch_code
 from flowctl.clock import SystemClock
 from flowctl.errors import BuildFailed
 from flowctl.model.networks.flow import Source, SourceKind
+from tests.needs import SERVERS, need_program
 
 
 class Repositories:
@@ -23,6 +24,7 @@ class Repositories:
         self.folder = folder
 
     def git(self, name: str, *words: str) -> str:
+        need_program("git", SERVERS)
         env = dict(os.environ, GIT_CONFIG_GLOBAL="/dev/null", GIT_CONFIG_NOSYSTEM="1")
         who = ("-c", "user.name=a", "-c", "user.email=a@example.org")
         command = ["git", *who, "-c", "protocol.file.allow=always", *words]

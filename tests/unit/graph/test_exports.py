@@ -1,6 +1,5 @@
 """Graphs for other programs."""
 
-import shutil
 import subprocess
 from collections import Counter
 from xml.etree import ElementTree
@@ -13,7 +12,7 @@ from flowctl.graph.layout import Orient
 from flowctl.graph.picture import PictureOptions, draw
 from flowctl.graph.svg import svg
 from tests.drawings import R1, graph, overlay
-from tests.needs import need
+from tests.needs import need_program
 
 ODD = Graph(
     name='a "shop"',
@@ -38,7 +37,7 @@ def test_dot_escapes_special_characters() -> None:
 
 
 def test_graphviz_parses_the_dot_output() -> None:
-    need(shutil.which("dot") is not None, "Graphviz")
+    need_program("dot")
     for item in (ODD, graph(*R1)):
         plain = subprocess.run(
             ["dot", "-Tplain"],

@@ -13,7 +13,7 @@ from flowctl.config.settings import load
 from flowctl.errors import Misconfigured, Refused, Unavailable
 from flowctl.services.hosts import host_logins, host_passwords
 from flowctl.services.hosts.host_logins import HostFiles, PasswordRequest, PasswordStep
-from tests.needs import need
+from tests.needs import need_root
 from tests.servers.rabbitmq import PASSWORD
 
 STATE, BROKER = "postgresql://me:old@127.0.0.1:1/flow", "amqp://me:old@127.0.0.1:1/"
@@ -67,8 +67,9 @@ def test_a_host_with_a_doubtful_url_is_refused(files: HostFiles, url: str, expec
         step(files, "check", STATE)
 
 
+@pytest.mark.slow("systemd")
 def test_root_writes_for_the_user_of_the_daemons_and_follows_no_link(files: HostFiles) -> None:
-    need(os.geteuid() == 0, "root")
+    need_root()
     data = files.passwords.parent
     for folder in (files.place, data):
         os.chown(folder, 12345, 12345)

@@ -14,6 +14,7 @@ from flowctl.errors import InvalidInput, TooLarge
 from flowctl.model.networks import snapshots
 from flowctl.services.sources import project_files
 from flowctl.services.sources.project_files import read_project
+from tests.needs import SERVERS, need_program
 from tests.projects import write
 
 FILES = dict.fromkeys(
@@ -44,6 +45,7 @@ def uploaded(folder: Path, *exclude: str) -> dict[str, str]:
     ],
 )
 def test_the_upload_has_the_files_that_git_would_add(tmp_path: Path, top: str, inner: str) -> None:
+    need_program("git", SERVERS)
     write(tmp_path, {**FILES, ".gitignore": top, "sub/.gitignore": inner})
     without_repository = uploaded(tmp_path)
     git = ["git", "-C", str(tmp_path), "-c", f"core.excludesFile={os.devnull}"]

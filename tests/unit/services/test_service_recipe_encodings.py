@@ -9,6 +9,7 @@ import pytest
 
 from flowctl.services.networks import recipe_files
 from flowctl.text import texts
+from tests.needs import SERVERS, need_program
 from tests.unit.services.test_service_recipe_files import RECIPE, scaled_draft
 
 TEXT = RECIPE.replace("licences", "für Zoë")
@@ -35,6 +36,7 @@ def test_the_encoding_stays(tmp_path: Path, mark: bytes, encoding: str) -> None:
 
 
 def test_the_diff_has_the_lines_of_git(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    need_program("git", SERVERS)
     monkeypatch.chdir(tmp_path)
     file = tmp_path / "shop.yaml"
     text = TEXT.replace("all of it", "all\u2028# of it").replace("# licences", "# licences \x0c")

@@ -15,6 +15,7 @@ from flowctl.recipe.editing.draft import Draft
 from flowctl.recipe.load.parse import parse
 from flowctl.services.editing import drafts
 from flowctl.services.networks import recipe_files
+from tests.needs import SERVERS, need_program
 
 RECIPE = """\
 network: shop  # all of it
@@ -50,6 +51,7 @@ def test_the_edits_are_added_to_a_file_that_is_ahead_of_the_network(tmp_path: Pa
 
 
 def test_the_diff_can_be_applied(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    need_program("git", SERVERS)
     monkeypatch.chdir(tmp_path)
     (tmp_path / "flows").mkdir()
     file = tmp_path / "flows" / "shop.yaml"
