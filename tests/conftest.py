@@ -45,9 +45,15 @@ def pytest_configure() -> None:
     settings.load_profile("seeded")
 
 
+def pytest_collectstart() -> None:
+    """Search for no garbage while the tests are collected, which makes many objects and little garbage."""
+    gc.disable()
+
+
 def pytest_collection_finish() -> None:
     """Exempt all modules and tests from garbage collection, which would look at them again and again."""
     gc.freeze()
+    gc.enable()
     sys.dont_write_bytecode = _WRITES_NO_BYTECODE
 
 
