@@ -24,7 +24,6 @@ from flowctl.clock import host_offset
 from flowctl.errors import FlowError, Unavailable
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import Confirmation
-from flowctl.model.ids import alone
 from flowctl.model.networks.flow import Task
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
@@ -250,10 +249,9 @@ class AssignmentWatcher:
         position, ended = traffic.cancels.cancelled_after(
             0 if is_all else self._dropped, self._identity.network
         )
-        ended += map(alone, traffic.cancels.cancels(self._identity.worker))
         if is_all:
             self._recalled = now
-        if is_all or position > self._dropped or ended:
+        if is_all or position > self._dropped:
             self._dropped = max(position, self._dropped)
             self._drop(ended, self._dropped, is_all)
 

@@ -39,4 +39,3 @@ def warm_up(control: Control) -> None:
         store.fleet.any_assignment()
         store.requests.open([RequestKind.HELD_MESSAGES], control.clock.now())
         store.traffic.cancels.cancelled_after(store.traffic.cancels.last_cancellation())
-        store.traffic.cancels.cancels("")

@@ -38,6 +38,9 @@ _VERSION_COLUMNS = ["version", "name", "applied_at"]
 """Other applications have a table of this name, too."""
 _TABLE = re.compile(r"CREATE TABLE (\w+)")
 _FUNCTION = re.compile(r"CREATE (?:OR REPLACE )?FUNCTION (\w+\([^)]*\))")
+_COMMENT = re.compile(r"--.*")
+_LEFTOVER = re.compile(r"DROP \w+ IF EXISTS flowctl_previous_release_")
+"""Finds the statements that drop the triggers and functions that releases before 0.6.0 added to a schema."""
 
 ALL: tuple[type[Table], ...] = tuple(
     table
@@ -81,9 +84,23 @@ class Schema(Repository):
 
         Raises:
             SchemaMismatch: the database is newer than this program.
+            Refused: daemons or workers run that could not use the migrated database.
         """
         self.database.driver.create()
+        return self._migrate_in_use()
+
+    @writing
+    def _migrate_in_use(self) -> list[str]:
+        self._lock()
+        self.refuse_old_processes()
         return self.migrate_to(required_version())
+
+    @snapshot
+    def refuse_old_processes(self) -> None:
+        """Raise `Refused` while daemons or workers run that could not use the migrated database."""
+        from flowctl.state.fleet import old_processes
+
+        old_processes.refuse(self.database, self._version())
 
     def prepare_decoders(self) -> None:
         """Make the decoders of all JSON columns."""
@@ -124,7 +141,6 @@ class Schema(Repository):
     def drop(self) -> None:
         """Drop the tables and functions that flowctl has created, and the login roles of accounts."""
         from flowctl.state.accounts import account_sql
-        from flowctl.state.db import previous_release
         from flowctl.state.requests import sent_messages
 
         if not self._version():
@@ -134,7 +150,9 @@ class Schema(Repository):
         if table_name(tables.AccountRow) in own:
             account_sql.remove(self.database)
         sent_messages.remove(self.database)
-        previous_release.remove(self.database)
+        for _, name in migrations():
+            for statement in filter(_LEFTOVER.search, _statements(name, self.database.driver)):
+                self.database.execute(statement)
         for function in self._created_objects(_FUNCTION):
             self.database.execute(f"DROP FUNCTION IF EXISTS {function}")
         for name in reversed(self._created_objects(_TABLE)):
@@ -178,9 +196,7 @@ class Schema(Repository):
         Raises:
             SchemaMismatch: the database is newer than this program.
         """
-        if lock := self.database.driver.migration_lock:
-            self.database.execute(lock)
-        self.database.driver.confine(self.database.cursor())
+        self._lock()
         present = self._version()
         if not present:
             self.database.execute(
@@ -198,12 +214,17 @@ class Schema(Repository):
             postgres_commit.install(self.database)
         if last == required_version():
             from flowctl.state.accounts import account_sql
-            from flowctl.state.db import previous_release, transaction_ids
+            from flowctl.state.db import transaction_ids
 
-            previous_release.install(self.database)
             account_sql.refresh(self.database)
             transaction_ids.correct(self.database)
         return applied
+
+    def _lock(self) -> None:
+        """Wait for other migrations, and limit this transaction to the tables of flowctl."""
+        if lock := self.database.driver.migration_lock:
+            self.database.execute(lock)
+        self.database.driver.confine(self.database.cursor())
 
     def _version(self) -> int:
         if self.database.driver.columns(self.database.cursor(), _VERSIONS) != _VERSION_COLUMNS:
@@ -243,4 +264,5 @@ def _statements(migration: str, driver: Driver) -> list[str]:
 
         words["fresh"] = postgres_commit.procedure({})
     statements = (Template(part).substitute(words) for part in text.split(";"))
-    return [statement for statement in statements if statement.strip()]
+    # A line for the other database system has become a comment, and Postgres refuses an empty statement.
+    return [statement for statement in statements if _COMMENT.sub("", statement).strip()]

@@ -256,6 +256,7 @@ class Store:
 
         Raises:
             SchemaMismatch: the database is newer than this program.
+            Refused: daemons or workers run that could not use the migrated database.
         """
         return self._schema.migrate()
 

@@ -13,7 +13,6 @@ from flowctl.model.calls.call_events import BATCH, ORPHANED, STARTED
 from flowctl.model.cluster.alerts import CHANGE
 from flowctl.model.cluster.event_documents import EMITTED
 from flowctl.state.accounts.account_hosts import CONTINUED, HAS_FUNCTIONS, HOSTS, OF_HOST, reports
-from flowctl.state.db import previous_release
 
 NETWORKS = "((SELECT flowctl_networks())::text[])"
 """The networks of the present account; NULL if it is not limited. Evaluated once per statement."""
@@ -363,16 +362,6 @@ RULES: dict[str, Rule] = {
         limits={"UPDATE": f"{_NO_PERSON} OR flowctl_may('develop')"},
         updated="queue = '' OR (SELECT flowctl_may('agent'))",
     ),
-    "cancel": Rule(
-        _refers("cancel.call_id", "call", "id"),
-        {
-            "send": "INSERT, DELETE",
-            "operate": "DELETE",
-            "administer": "DELETE",
-            "agent": "DELETE",
-            "scheduler": "DELETE",
-        },
-    ),
     # Only IDs, also of calls that no record assigns to a network. Those that begin with the name of a
     # network and a colon apply to its messages only; all others to the messages of all networks.
     "dropped": Rule(
@@ -551,7 +540,16 @@ RULES: dict[str, Rule] = {
         limits={"INSERT": f"{HOSTS} IS NULL OR " + reports("COALESCE(body::json ->> 'agent', '')")},
     ),
 }
-RULES |= {table: Rule(**rule) for table, rule in previous_release.ACCOUNT_RULES.items()}
+UNUSED: dict[str, Rule] = {
+    "claim": Rule("FALSE", {}, payloads=("message",)),
+    "ask": Rule("FALSE", {}),
+    "told": Rule("FALSE", {}),
+    "cancel": Rule(
+        "FALSE", dict.fromkeys(("send", "operate", "administer", "agent", "scheduler"), "DELETE")
+    ),
+}
+"""Empty tables that programs of 0.5.0 name; they read `cancel`, and delete from it."""
+RULES |= UNUSED
 
 
 def _allow_callers(table: str, own: str = "", privileges: str = "SELECT") -> None:

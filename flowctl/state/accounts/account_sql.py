@@ -27,7 +27,7 @@ from flowctl.state.accounts import (
     account_triggers,
 )
 from flowctl.state.accounts.account_rules import RULES
-from flowctl.state.db import account_payloads, previous_release
+from flowctl.state.db import account_payloads
 from flowctl.state.db.database import Database
 
 LOCK = "LOCK TABLE account IN SHARE ROW EXCLUSIVE MODE;"
@@ -301,7 +301,6 @@ def _statements() -> str:
             account_queues.FUNCTIONS,
             *_of_tables(),
             *account_triggers.triggers(),
-            previous_release.ACCOUNT_SQL,
             account_queues.UNCHECKED,
         )
     )

@@ -148,6 +148,7 @@ class PostgresDriver(Driver):
         "settled": ",\n    written_by XID8 NOT NULL DEFAULT pg_current_xact_id()",
         "order": "written_by, id",
         "postgres": "",
+        "sqlite": "--",
         "find": "strpos",
     }
     has_procedures = True

@@ -94,6 +94,7 @@ class SqliteDriver(Driver):
         "settled": "",
         "order": "id",
         "postgres": "--",
+        "sqlite": "",
         "find": "instr",
     }
     parameter = "?"

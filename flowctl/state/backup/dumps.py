@@ -247,6 +247,7 @@ class _Loading:
             if not self._replace:
                 self._refuse_content()
             elif self._schema.own_tables():
+                self._schema.refuse_old_processes()
                 former = restoring.last_numbers(self._database)
             roles = restored_roles.existing_roles(self._database)
             self._schema.drop()

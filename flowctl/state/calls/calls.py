@@ -28,7 +28,6 @@ from flowctl.state.db.traffic_tables import (
     IS_UNFINISHED,
     IS_UNRUN,
     CallRow,
-    CancelRow,
     EventRow,
     FiringRow,
     ResultRow,
@@ -436,7 +435,7 @@ class Calls(Repository):
             forget_cancelled(self.database, [row[:3] for row in rows if not row[3]])
         ids += patterns_of(self.database, ids)
         forget_canvases(self.database, ids)
-        for table in (ResultRow, StreamValueRow, SlotRow, FiringRow, CancelRow):
+        for table in (ResultRow, StreamValueRow, SlotRow, FiringRow):
             delete(self.database, table, table.call_id.in_(ids))
         delete(self.database, EventRow, EventRow.kind == "call", EventRow.object.in_(ids))
         gone = delete(self.database, CallRow, CallRow.id.in_(ids))

@@ -34,7 +34,6 @@ from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
     CallRow,
-    CancelRow,
     DroppedRow,
     GatheringRow,
     SlotRow,
@@ -96,16 +95,6 @@ class Cancels(Repository):
             return False
         self._close([CallRow.id == call_id], now)
         return True
-
-    @reading
-    def cancels(self, worker: str) -> list[CallId]:
-        """Return the running calls of a worker that clients of earlier releases want to cancel."""
-        query = (
-            CancelRow.select(CancelRow.call_id)
-            .join(CallRow, on=(CallRow.id == CancelRow.call_id))
-            .where(CallRow.worker == worker, CallRow.status == CallStatus.RUNNING)
-        )
-        return [CallId(call_id) for (call_id,) in self.database.rows(query)]
 
     @writing
     def cancel_canvas(self, canvas_id: CallId) -> bool:

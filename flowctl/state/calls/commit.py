@@ -244,8 +244,6 @@ def _delete_dependents(
     if CLAIMS in tables:
         for some in chunks([call.id for call in calls]):
             end_claims(database, CallOwnerRow.call_id.in_(some))
-    if "cancel" in tables:
-        delete_keys(database, "cancel", "call_id", ended)
     if "firing" in tables:
         may_return = {
             outcome.call.id

@@ -95,7 +95,7 @@ CONDITIONS: Mapping[str, Condition] = {
 """The condition for the visible rows of each table."""
 SHARED = frozenset(
     {
-        "agent", "cancel", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
+        "agent", "canvas", "canvas_failure", "canvas_node", "canvas_slot", "counter",
         "daemon_request", "daemon_response", "decision", "dropped", "lease", "library", "node", "retention", "rulebook",
         "secret_key", "stored_value", "value_chunk", "value_store", "worker_report",
     }

@@ -26,7 +26,7 @@ IS_UNFINISHED = "status <> 'finished'"
 """The SQL condition of the index on the status of calls; SQLite uses it only for queries that repeat this."""
 CLAIMS = "(SELECT call_id FROM call_owner WHERE queue <> '') AS claims"
 """The claimed calls, in place of a table in SQL."""
-DEPENDENT_TABLES = (CLAIMS, "cancel", "firing")
+DEPENDENT_TABLES = (CLAIMS, "firing")
 """Tables whose rows for a `call_id` the commit of that call deletes."""
 _PLAIN = {
     str: TextField,
@@ -192,13 +192,6 @@ class DecisionRow(Table):
     at = TimeColumn()
     is_released = BigIntegerField()
     """1 once its call has left the held calls."""
-
-
-class CancelRow(Table):
-    """Running calls to cancel, as clients of earlier releases record them."""
-
-    call_id = TextField(primary_key=True)
-    at = TimeColumn()
 
 
 class DroppedRow(Table):
