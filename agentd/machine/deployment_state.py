@@ -217,11 +217,7 @@ def _start_missing(
         yield from _clean_up(state)
     elif state.assignment and state.version and not state.building and now >= state.retry_at:
         is_built = state.environment_version == state.version
-        if (
-            state.environment is None
-            or not is_built
-            or not _fits(state.environment, state.assignment)
-        ):
+        if state.environment is None or not is_built:
             yield _build(state, state.assignment, state.version)
         elif may_start and not state.idle:
             yield _start(state, agent, state.assignment, state.environment, now)
@@ -280,7 +276,6 @@ def _supervise(
         or ending
         or worker.is_foreign
         or _is_too_old(state, worker)
-        or _lost_container(state, worker)
         or (_is_built(state) and not (_takes_project(state, worker) or _can_stay(state, worker)))
     ):
         worker.is_draining = True
@@ -301,25 +296,9 @@ def _is_built(state: DeploymentState) -> bool:
 
 
 def _is_too_old(state: DeploymentState, worker: WorkerProcess) -> bool:
-    """Return whether a worker of an earlier release would run code outside of its container, or only the canary."""
+    """Return whether a worker of 0.4.0 would run only the canary; the migration cannot find every one."""
     assignment, report = state.assignment, worker.report
-    if assignment is None or report is None:
-        return False
-    if assignment.canary and report.canary is None:
-        return True
-    return bool(assignment.processor.spec.container.image) and not report.runs_containers
-
-
-def _lost_container(state: DeploymentState, worker: WorkerProcess) -> bool:
-    """Return whether a client of an earlier release removed `container` without a new version."""
-    if state.assignment is None or state.outdated or worker.environment is None:
-        return False
-    return not _fits(worker.environment, state.assignment)
-
-
-def _fits(environment: BuiltEnvironment, assignment: Assignment) -> bool:
-    """Return whether an environment has an image exactly if the processor has one."""
-    return bool(environment.image) == bool(assignment.processor.spec.container.image)
+    return bool(assignment and assignment.canary and report and report.canary is None)
 
 
 def _takes_project(state: DeploymentState, worker: WorkerProcess) -> bool:
@@ -353,14 +332,8 @@ def _can_stay(state: DeploymentState, worker: WorkerProcess) -> bool:
     """Return whether the new version only needs new executors, which the worker starts itself."""
     report, version, environment = worker.report, state.version, state.environment
     if report is None or report.executor_generation < 0 or version is None:
-        return False  # an older release, or too early to know
+        return False  # too early to know
     if worker.environment is None or environment is None:
-        return False
-    if (
-        state.assignment
-        and state.assignment.processor.spec.resources.gpu
-        and not report.assigns_gpus
-    ):
         return False
     is_restart = worker.version.restarts != version.restarts
     if is_restart or not worker.environment.is_same_for_worker(environment):

@@ -80,17 +80,17 @@ class WorkerReport(Struct, frozen=True, kw_only=True):
     executor_pids: tuple[int, ...] = ()
     starting_pids: tuple[int, ...] = ()
     executor_generation: int = -1
-    """The generation that the executors serve; -1 from workers of older releases."""
+    """The generation that the executors serve; -1 in its last report."""
     project_generation: int = -1
     """That of the project files that its executors load; -1 if it cannot change to other files."""
     assigns_gpus: bool = False
-    """Whether it restricts executors to their GPUs, which workers of older releases do not."""
+    """Agents of 0.5.0 replace a worker with GPUs that does not report this."""
     runs_containers: bool = False
-    """Whether it starts executors in containers; workers of older releases run the code without one."""
+    """Agents of 0.5.0 replace a worker with containers that does not report this."""
     is_idle: bool = False
     """Whether it ends because it had no calls for a while."""
     canary: str | None = None
-    """The rollout whose canary it has loaded or cannot run; None from older releases, which run only one side."""
+    """The rollout whose canary it has loaded or cannot run; None from workers of 0.4.0, which run only one side."""
     canary_error: str = ""
 
     def is_news_after(self, before: WorkerReport) -> bool:

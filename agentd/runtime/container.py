@@ -50,7 +50,7 @@ def execute(order: "dict", files: "list[int]") -> None:  # type: ignore[type-arg
         os.close(number)
     numbers = [str(number) for number in (link, os.getppid(), *permits)]
     environment = dict(os.environ, **order["environment"])
-    python = order.get("python")  # a mounted one; older workers send none
+    python = order.get("python")  # a mounted one
     if python and "LD_PRELOAD" in environment:  # for the program; process.py restores it
         environment["FLOWCTL_PRELOAD"] = environment.pop("LD_PRELOAD")
     command = [*(python or [sys.executable]), *order["arguments"], *numbers]

@@ -31,7 +31,7 @@ _OUTPUT_CAP = 1 << 20
 
 def open_source(setup: dict[str, Any]) -> Python | Command:
     """Load the code that SETUP describes."""
-    limit_resources(int(setup.get("memory") or 0))
+    limit_resources()
     if setup.get("cwd"):
         os.chdir(setup["cwd"])
     if sys.prefix != sys.base_prefix:  # programs of its packages can be run by name
@@ -151,5 +151,5 @@ def main() -> int:
     # ignored but handled, so that the programs which the user's code starts do not inherit it.
     signal.signal(signal.SIGTERM, lambda number, frame: None)
     faulthandler.enable(file=2)
-    permits = lift(int(sys.argv[3])) if len(sys.argv) > 3 else -1  # older workers give none
+    permits = lift(int(sys.argv[3])) if len(sys.argv) > 3 else -1
     return serve(Wire(socket.socket(fileno=lift(int(sys.argv[1]))), permits))

@@ -20,17 +20,9 @@ def die_with(parent: int) -> None:
         os._exit(0)
 
 
-def limit_resources(memory: int) -> None:
-    """Make this process the first victim of memory pressure, and disable core files.
-
-    Workers of earlier versions set `memory`, which then limits address space; others measure what
-    is in use.
-    """
+def limit_resources() -> None:
+    """Make this process the first victim of memory pressure, and disable core files."""
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-    if memory > 0:
-        hard = resource.getrlimit(resource.RLIMIT_AS)[1]
-        memory = memory if hard == resource.RLIM_INFINITY else min(memory, hard)
-        resource.setrlimit(resource.RLIMIT_AS, (memory, memory))
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
         file.write("500")
 

@@ -1,6 +1,6 @@
 """Inputs and results: JSON, text and bytes, and references to the files of large values.
 
-`call["values"]` is the folder of these files; workers of earlier releases name none.
+`call["values"]` is the folder of these files, if the caller has one.
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@ from agentd.runtime.interrupts import GRACE
 from flowctl.clock import Clock
 
 CUT_SIGNAL = signal.SIGUSR1
-"""Makes a worker interrupt its calls and end; it kills a worker of an earlier release."""
+"""Makes a worker interrupt its calls and end."""
 CUT_SECONDS = GRACE + 2.0
 """Seconds after that signal at which the remaining executors are killed."""
 ACKNOWLEDGE_SECONDS = 5.0

@@ -303,7 +303,7 @@ class Handle(Generic[T_co]):
 
         With `run`, cancel all calls of its run: running, waiting in joins, and queued. Return whether all
         workers have confirmed that they will not start them, which takes a fraction of a second; False if
-        one does not respond. Workers of earlier releases cannot confirm it: they get two seconds to obey.
+        one does not respond.
 
         Raises:
             Refused: the call has ended, or waits in a join and `run` is not given.

@@ -30,12 +30,9 @@ def ready_concurrency(executors: int, spec: ProcessorSpec, deployed: int) -> int
 
 
 def is_eligible(agent: Agent, spec: ProcessorSpec) -> bool:
-    """Return whether the host, container, source and labels in `spec` allow this agent."""
+    """Return whether the host, container and labels in `spec` allow this agent."""
     if spec.host and spec.host != agent.name:
         return False
-    # Agents of earlier releases report no engine, and would run the code outside of its container.
     if spec.container.image and not agent.resources.container_engine:
-        return False
-    if spec.required_level > agent.resources.known_level:
         return False
     return all(agent.labels.get(key) == value for key, value in spec.labels.items())

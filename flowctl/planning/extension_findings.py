@@ -1,13 +1,13 @@
-"""The findings about extensions: faulty ones, failing health checks, and schedulers that ignore them."""
+"""The findings about extensions: faulty ones, and failing health checks."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from flowctl.extensions.kinds import KINDS, POLICY, STRATEGY, Kind
 from flowctl.model.cluster.extensions import ExtensionFault, HostExtension, SchedulerExtensions
 from flowctl.model.cluster.findings import Finding, Severity
-from flowctl.model.cluster.fleet import Agent, Lease
+from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.flow import NetworkSpec, Processor
 from flowctl.text.formatting import first_of
 
@@ -16,7 +16,7 @@ EXTENSIONS = "extensions"
 
 
 def chosen(spec: NetworkSpec) -> dict[str, tuple[Kind, str]]:
-    """Return the extensions in a recipe that schedulers before 0.5.0 would ignore, by the path of their key."""
+    """Return the policies in a recipe, and its strategy unless that is built in, by the path of their key."""
     found = {
         f"processors.{item.name}.scale.policy": (POLICY, item.scale.policy)
         for item in spec.processors
@@ -72,22 +72,3 @@ def shadowed(report: SchedulerExtensions) -> Iterator[Finding]:
         for name in sorted(kind.built_in.keys() & (report.installed or {}).get(kind.name, ())):
             text = f'an installed {kind.noun} is ignored: "{name}" is the name of a built-in one'
             yield Finding(EXTENSIONS, Severity.NOTICE, text, "rename its entry point")
-
-
-def of_earlier_scheduler(
-    leader: Lease,
-    processors: Iterable[Processor],
-    strategies: Mapping[str, str],
-    agents: Iterable[Agent],
-) -> Iterator[Finding]:
-    """Yield what a leader of a release without extensions ignores."""
-    ignored: set[str] = set()
-    for item in processors:
-        if item.spec.scale and item.spec.scale.has_policy:
-            ignored.add(f"the scaling policy of {item.network}/{item.name}")
-        if strategies.get(item.network, "balanced").lower() not in STRATEGY.built_in:
-            ignored.add(f"the placement strategy of {item.network}")
-    ignored |= {f"the health checks of {a.name}" for a in agents if a.resources.health_problem}
-    if ignored:
-        text = f"scheduler {leader.holder} is too old for {first_of(sorted(ignored))}"
-        yield Finding(EXTENSIONS, Severity.ERROR, text, "upgrade all schedulers")

@@ -19,8 +19,8 @@ from flowctl.model.states import GONE, HALTED, AgentStatus, Desired
 from flowctl.planning.amounts import Amounts
 from flowctl.planning.desired_concurrency import is_eligible
 
-Constraint = tuple[str, bool, int, tuple[tuple[str, str], ...]]
-"""Requirements of a processor for its agent: host, whether it needs a container engine or projects, and labels."""
+Constraint = tuple[str, bool, tuple[tuple[str, str], ...]]
+"""Requirements of a processor for its agent: host, whether it needs a container engine, and labels."""
 
 
 def is_gone(agent: Agent | None) -> bool:
@@ -43,7 +43,7 @@ def takes_new(agent: Agent) -> bool:
 
 def _constraint(spec: ProcessorSpec) -> Constraint:
     labels = tuple(sorted(spec.labels.items()))
-    return spec.host, bool(spec.container.image), spec.required_level, labels
+    return spec.host, bool(spec.container.image), labels
 
 
 class Largest(NamedTuple):

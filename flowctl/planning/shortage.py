@@ -8,7 +8,7 @@ from msgspec import structs
 
 from flowctl.model.cluster.fleet import Agent
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.flow import ProcessorSpec, Source, SourceKind
+from flowctl.model.networks.flow import ProcessorSpec
 from flowctl.model.networks.reservations import Reservation
 from flowctl.model.states import AgentStatus
 from flowctl.planning.amounts import Amounts
@@ -90,12 +90,7 @@ def _why_no_agent(capacity: FreeCapacity, spec: ProcessorSpec) -> str:
         if reason:
             return f"{reason}; {remedy}"
         where = f"host {spec.host} has no" if spec.host else "no agent has a"
-        return f"{where} container engine; install podman or docker, or upgrade the agent"
-    plain = ProcessorSpec(
-        name=spec.name, source=Source(kind=SourceKind.CODE), host=spec.host, labels=spec.labels
-    )
-    if old := [agent.name for agent in capacity.candidates(plain)]:
-        return f"needs a newer agent for some of its settings; upgrade {first_of(old)}"
+        return f"{where} container engine; install podman or docker"
     labels = ", ".join(f"{key}={value}" for key, value in sorted(spec.labels.items()))
     if spec.host:
         lack = f"host {spec.host} does not have label {labels}"

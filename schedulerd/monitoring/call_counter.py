@@ -8,9 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 
-from flowctl.errors import StateDenied
 from flowctl.model.calls.call_events import BATCH, Mark, unpack
 from flowctl.model.calls.call_totals import Totals, totals_of
 from flowctl.model.calls.calls import Event
@@ -93,8 +91,7 @@ class CallCounter:
             return
         present = {(processor.network, processor.name) for processor in store.flows.processors()}
         if removed := self._totals.keys() - present:
-            with suppress(StateDenied):  # accounts of earlier versions may not delete them
-                store.call_totals.forget(self._totals, removed)
+            store.call_totals.forget(self._totals, removed)
             for place in removed:
                 del self._totals[place]
         self._revision = revision

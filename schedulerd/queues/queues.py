@@ -21,7 +21,6 @@ from schedulerd.queues.queue_replacement import (
     unfinished_replacements,
 )
 from schedulerd.queues.quiet_queues import QuietQueues, Turns
-from schedulerd.queues.unconsumed_priorities import UnconsumedPriorities
 
 log = logging.getLogger(__name__)
 
@@ -47,7 +46,6 @@ class QueueSync:
         self._quiet, self._turns = quiet or QuietQueues(), Turns()
         self._declared: dict[str, QueueSpec] = {}
         self._priorities: Mapping[str, tuple[str, ...]] = {}
-        self._unconsumed = UnconsumedPriorities(control)
         self._revision = -1
         self._full_at = float("-inf")
         self._stuck: dict[QueueSpec, tuple[float, QueueMismatch]] = {}
@@ -82,7 +80,6 @@ class QueueSync:
         ) > 0
         self._declared, self._revision = desired, model.revision
         self._priorities = model.priorities
-        self._unconsumed.run(model.priorities)
         self._finish_moves(desired)
         self._retry(model, desired, now)
         return len(fresh)

@@ -59,7 +59,7 @@ class ExecutorProcess:
     is_full = False
     """Whether frames wait until its socket has room."""
     reads_short_calls = False
-    """Whether it knows ROUTE and SHORT_CALL; after a downgrade, a worker starts older executors."""
+    """Whether its READY offers ROUTE and SHORT_CALL."""
     blocked_at, blocked_until = "", 0.0
     """The line that last blocked its event loop, and until when that is reported."""
 

@@ -14,19 +14,16 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from msgspec import structs
-
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallEnd
 from flowctl.errors import Malformed, NotFound, TooLarge
-from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure
-from flowctl.model.calls.values import JSON, MAX_RESULT, Value
+from flowctl.model.calls.values import JSON, MAX_RESULT
 from flowctl.portable.references import MARK, id_prefix, ids_in, new_value_id, references_in
 from flowctl.portable.value_files import FETCHED, WRITTEN, ValueReader
 from flowctl.portable.value_formats import FORMATS
 from flowctl.services.control import Control
-from flowctl.services.values import payloads, transfers
+from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store
 
 
@@ -79,18 +76,8 @@ class ValueFolder:
                 path.unlink()
 
     def store_outcome(self, outcome: CallEnd) -> None:
-        """Store the values of an outcome. While older agents run, what a message can carry stays in it."""
-        self.store(ids := ids_of(outcome))
-        if not ids or not transfers.has_older_agents(self._control):
-            return
-        control, plain = self._control, payloads.for_older_workers
-        outcome.result = plain(control, outcome.result)
-        outcome.outputs = outcome.outputs and [plain(control, item) for item in outcome.outputs]
-        texts = (plain(control, Value(s.arguments.encode(), ARGUMENTS)) for s in outcome.sends)
-        outcome.sends = tuple(
-            structs.replace(send, arguments=text.body.decode())
-            for send, text in zip(outcome.sends, texts, strict=True)
-        )
+        """Store the values of an outcome."""
+        self.store(ids_of(outcome))
 
     def prepare(self, call: ActiveCall) -> None:
         """Fetch the values of a call in this thread, for a local run."""
@@ -105,7 +92,7 @@ class ValueFolder:
         """Store the values of an outcome in this thread, and delete the files of its call."""
         while call.stream and call.stream.unstored:
             self.store([call.stream.unstored.pop()])
-        self.store(ids_of(outcome))
+        self.store_outcome(outcome)
         if outcome.failure or call.fetched is not None:
             delete(self.withdraw(ids_in(call.input.body), [call.message.id]))
 

@@ -13,7 +13,7 @@ from flowctl.cli.frame.output import show_done
 from flowctl.cli.frame.parameters import Tagged, Yes
 from flowctl.cli.frame.session import Session, session_of
 from flowctl.errors import FlowError, InvalidInput, Unavailable
-from flowctl.model.calls.call_queries import Cancelled, Unconfirmed
+from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.tags import selector
 from flowctl.model.ids import CallId
 from flowctl.render.basics.table import builtin
@@ -88,7 +88,7 @@ def _request(control: Control, name: str, *, whole: bool) -> CallId | Cancelled 
 
 
 def _report(
-    session: Session, control: Control, found: CallId | Cancelled, silent: Unconfirmed
+    session: Session, control: Control, found: CallId | Cancelled, silent: tuple[str, ...]
 ) -> None:
     if isinstance(found, Cancelled):
         gone = cancellations.run_outcome(found, silent)
@@ -99,6 +99,6 @@ def _report(
     document = {
         **record,
         "unconfirmed": list(ended.unconfirmed),
-        "older_workers": list(ended.older_workers),
+        "older_workers": [],
     }
     show_done(session.flags, "call", ended.id, cancelled_call(ended), document)

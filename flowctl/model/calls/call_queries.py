@@ -80,15 +80,6 @@ class RunCount(Struct, frozen=True, kw_only=True):
         return self.running == 0 and self.calls >= seeds + self.outputs
 
 
-class Unconfirmed(Struct, frozen=True):
-    """The workers that did not confirm a cancellation."""
-
-    workers: tuple[str, ...] = ()
-    """Workers that did not do so in time."""
-    older: tuple[str, ...] = ()
-    """Workers of earlier releases, which cannot confirm it but had time to read it."""
-
-
 class Cancelled(Struct, frozen=True, kw_only=True):
     """The result of cancelling a run. Workers drop its queued messages when they receive them."""
 
@@ -101,7 +92,7 @@ class Cancelled(Struct, frozen=True, kw_only=True):
     unconfirmed: tuple[str, ...] = ()
     """Workers that did not confirm the cancellation in time: they may still start calls of the run."""
     older_workers: tuple[str, ...] = ()
-    """Workers of earlier releases, which obey the cancellation but cannot confirm it."""
+    """Always empty; a key of the JSON output."""
 
 
 class CancelledCall(Struct, frozen=True, kw_only=True):
@@ -112,5 +103,3 @@ class CancelledCall(Struct, frozen=True, kw_only=True):
     """Its record; None if its message is still queued."""
     unconfirmed: tuple[str, ...] = ()
     """Workers that did not confirm the cancellation in time: one of them may still run the call."""
-    older_workers: tuple[str, ...] = ()
-    """Workers of earlier releases, which obey the cancellation but cannot confirm it."""

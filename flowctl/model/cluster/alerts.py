@@ -107,8 +107,8 @@ class ChannelResult(Struct, frozen=True):
 class ChannelReport(Struct, frozen=True):
     """The response to a `ChannelQuery`."""
 
-    known: tuple[str, ...] | None = None
-    """All channels of the scheduler; None in the empty logs with which agents of 0.1.0 respond to any request."""
+    known: tuple[str, ...] = ()
+    """All channels of the scheduler."""
     results: tuple[ChannelResult, ...] = ()
 
 

@@ -32,7 +32,7 @@ class ExtensionFault(Struct, frozen=True, kw_only=True):
 
 
 class SchedulerExtensions(Struct, frozen=True, kw_only=True):
-    """The extensions of the scheduler that led in a term; those before 0.5.0 report none."""
+    """The extensions of the scheduler that led in a term."""
 
     term: int = -1
     installed: dict[str, tuple[str, ...]] | None = None

@@ -13,7 +13,7 @@ from flowctl.model.networks.reservations import Offer
 from flowctl.model.states import AgentStatus, DeploymentStatus, Desired, WorkerStatus
 
 AGENT_LEVEL = 3
-"""Increases with each release that adds recipe keys for agents: 1 is 0.3.0, 2 is 0.4.0, 3 is 0.5.0."""
+"""What agents report as `level`; programs of 0.5.0 give an agent with a lower one only some processors."""
 BLOCKED_LOOP = "the event loop is blocked at "
 """Begins the `reason` of a worker; the line of code follows."""
 
@@ -35,9 +35,9 @@ class Resources(Struct, frozen=True, kw_only=True):
     forbidden_engine: str = ""
     """`podman` if the host has it, but the systemd unit of the agent forbids its use."""
     runs_projects: bool = False
-    """How agents of 0.3.0 report level 1; schedulers of that release read only this."""
+    """True for every agent; a key of the JSON output."""
     level: int = 0
-    """The `AGENT_LEVEL` of the agent; read it from `known_level`."""
+    """The `AGENT_LEVEL` of the agent."""
     offer: Offer = Offer()
     """What the agent of the host offers for reservations."""
     clock_offset: int = 0
@@ -53,11 +53,6 @@ class Resources(Struct, frozen=True, kw_only=True):
             for check in self.extensions
             if check.reason or check.is_pending
         )
-
-    @property
-    def known_level(self) -> int:
-        """The highest `required_level` of the processors that the agent can run."""
-        return max(self.level, int(self.runs_projects))
 
     @property
     def is_disk_full(self) -> bool:
@@ -107,7 +102,7 @@ class Deployment(Record, frozen=True, kw_only=True):
     pinned: bool = False
     """Created by a user; the scheduler does not change it."""
     failed_version: int = -1
-    """The `version` of the processor that its error concerns; -1 without one, or from older agents."""
+    """The `version` of the processor that its error concerns; -1 without one."""
 
 
 class Worker(Record, frozen=True, kw_only=True):
@@ -132,7 +127,7 @@ class Worker(Record, frozen=True, kw_only=True):
     heartbeat_at: datetime
     status: WorkerStatus
     generation: int = -1
-    """The generation of the processor that its executors run; -1 if its agent does not report it."""
+    """The generation of the processor that its executors run; -1 if it is unknown."""
     requested_restarts: int = -1
     """The `restarts` of the processor when it was started."""
 

@@ -18,8 +18,6 @@ CODE_FIELDS = (
     "source", "requirements", "env", "env_file", "python", "memory", "container", "typed",
 )  # fmt: skip
 """The fields of a processor in which the two sides can differ."""
-CANARY_LEVEL = 3
-"""The `AGENT_LEVEL` from which agents run two sides."""
 SCHEDULER = "scheduler"
 """The author and the interface of a verdict in the change log; locks do not stop it."""
 

@@ -170,15 +170,6 @@ class SocketSpec(Struct, frozen=True, kw_only=True):
     """data: the object, if it is not in the module."""
 
     @property
-    def required_level(self) -> int:
-        """The `AGENT_LEVEL` from which workers know all its keys."""
-        if self.tags:
-            return 3
-        if self.batch or self.stream or self.priority or self.join.field or self.has_partitions:
-            return 2
-        return int(":" in self.task or (self.timeout, self.retry, self.rate) != (None, None, None))
-
-    @property
     def has_partitions(self) -> bool:
         """Whether its calls wait in the database for their turn."""
         return bool(self.limit or self.fair or self.debounce)
@@ -384,17 +375,6 @@ class ProcessorSpec(Struct, frozen=True, kw_only=True):
     def interpreter(self) -> str:
         """The path in `python`, for which nothing is built; empty if that is a version."""
         return self.python if self.python.startswith("/") else ""
-
-    @property
-    def required_level(self) -> int:
-        """The `AGENT_LEVEL` from which agents know all its keys; earlier ones would ignore some."""
-        source = self.source
-        is_project = source.snapshot or source.dependencies or self.python or self.env_file
-        levels = [int(bool(is_project or self.typed)), 2 * (self.calls_per_executor > 1)]
-        levels += [2] * (self.type is ProcessorType.APPROVAL or bool(source.application))
-        levels += [2] * bool(self.interpreter) + [3] * bool(self.scale and self.scale.has_policy)
-        levels += [3] * ("from flowctl.portable import mail" in source.code)  # send-email@3
-        return max(levels + [socket.required_level for socket in self.sockets])
 
 
 class AgentSpec(Struct, frozen=True, kw_only=True):

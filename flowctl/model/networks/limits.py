@@ -68,7 +68,7 @@ class Scale(Struct, frozen=True, kw_only=True):
 
     @property
     def has_policy(self) -> bool:
-        """Whether it has another policy than the only one that releases before 0.5.0 know."""
+        """Whether it has another policy than the default."""
         return self.policy != "backlog"
 
 

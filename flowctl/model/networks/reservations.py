@@ -45,7 +45,7 @@ def executors_for(concurrency: int, calls_per_executor: int) -> int:
 
 
 class Offer(Struct, frozen=True, kw_only=True):
-    """What an agent offers for reservations; nothing, if it is of an earlier release."""
+    """What an agent offers for reservations."""
 
     memory: int = 0
     """In bytes."""

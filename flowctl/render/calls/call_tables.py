@@ -76,8 +76,7 @@ def describe_cancellation(gone: Cancelled) -> str:
         return _describe_unconfirmed(f"run {gone.run_id}", gone.unconfirmed) + (
             known and f" ({known})"
         )
-    end = _older(gone.older_workers) or "none of its calls will start"
-    return f"run {gone.run_id} cancelled{known and f': {known}'}; {end}"
+    return f"run {gone.run_id} cancelled{known and f': {known}'}; none of its calls will start"
 
 
 def cancelled_call(gone: CancelledCall) -> str:
@@ -88,15 +87,7 @@ def cancelled_call(gone: CancelledCall) -> str:
         return _describe_unconfirmed(what, gone.unconfirmed)
     if call and call.status is CallStatus.CANCELLED and call.duration:
         return f"{what} cancelled while it was running"
-    if gone.older_workers:
-        return f"{what} cancelled; {_older(gone.older_workers)}"
     return f"{what} cancelled: no worker will start it"
-
-
-def _older(workers: Sequence[str]) -> str:
-    """Return a remark about workers of earlier releases; empty if there are none."""
-    count = plural(len(workers), "worker")
-    return f"{count} of an earlier release cannot confirm it until restarted" if workers else ""
 
 
 def _describe_unconfirmed(what: str, workers: Sequence[str]) -> str:

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from flowctl.clock import SystemClock
 from flowctl.errors import BrokerUnavailable, InvalidInput, NotFound, Refused, TimedOut
-from flowctl.model.calls.call_queries import CallFilter, Cancelled, CancelledCall, Unconfirmed
+from flowctl.model.calls.call_queries import CallFilter, Cancelled, CancelledCall
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.tags import Selector
 from flowctl.model.cluster.access import Right
@@ -32,13 +32,10 @@ T = TypeVar("T")
 
 CONFIRM_TIMEOUT = 10.0
 """Seconds within which workers must confirm a cancellation."""
-OLDER_WORKER_DELAY = 2.0
-"""The same for workers of earlier releases: they learn of it within about a second, but cannot confirm it."""
 
 MOST_RUNS = 10_000
 """Runs that may match the selector of a cancellation."""
 
-_NONE = Unconfirmed()
 _TOO_LATE = (TERMINAL - {CallStatus.CANCELLED}) | {CallStatus.WAITING}
 
 
@@ -176,26 +173,21 @@ def _ignorable_errors(name: str) -> list[type[Exception]]:
     return [NotFound] if is_id(name) else []
 
 
-def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> Unconfirmed:
+def await_workers(control: Control, requested: Sequence[CallId | Cancelled]) -> tuple[str, ...]:
     """Wait until no worker will start what was requested to be cancelled; return those that did not confirm it."""
-    traffic, clock = control.store.traffic, SystemClock()
-    position, began = traffic.cancels.last_cancellation(), clock.monotonic()
-    left, silent = list(requested), Unconfirmed()
+    position = control.store.traffic.cancels.last_cancellation()
+    left = list(requested)
+    silent: tuple[str, ...] = ()
 
     def look() -> ConditionState:
         nonlocal silent
         while left and _has_ended(control, left[-1]):
             left.pop()
-        if not left:
-            silent = Unconfirmed()
-            return ConditionState(True, "")
-        late, older = control.store.worker_reports.unconfirmed_workers(position)
-        silent = Unconfirmed(tuple(late), tuple(older))
-        waited = clock.monotonic() - began
-        return ConditionState(not late and (not older or waited >= OLDER_WORKER_DELAY), "")
+        silent = tuple(control.store.worker_reports.unconfirmed_workers(position)) if left else ()
+        return ConditionState(not silent, "")
 
     with suppress(TimedOut):
-        waiting.until(look, clock, timeout=CONFIRM_TIMEOUT)
+        waiting.until(look, SystemClock(), timeout=CONFIRM_TIMEOUT)
     return silent
 
 
@@ -213,12 +205,12 @@ def _is_over(call: Call) -> bool:
     return call.status in TERMINAL and bool(call.worker)
 
 
-def run_outcome(gone: Cancelled, silent: Unconfirmed) -> Cancelled:
+def run_outcome(gone: Cancelled, silent: tuple[str, ...]) -> Cancelled:
     """Return what became of a run after its cancellation; `silent` is from `await_workers`."""
-    return replace(gone, unconfirmed=silent.workers, older_workers=silent.older)
+    return replace(gone, unconfirmed=silent)
 
 
-def outcome(control: Control, call_id: CallId, silent: Unconfirmed = _NONE) -> CancelledCall:
+def outcome(control: Control, call_id: CallId, silent: tuple[str, ...] = ()) -> CancelledCall:
     """Return what became of a call after its cancellation; `silent` is from `await_workers`.
 
     Raises:
@@ -236,7 +228,5 @@ def outcome(control: Control, call_id: CallId, silent: Unconfirmed = _NONE) -> C
             remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run with all queued calls",
         )
     if call and _is_over(call):
-        silent = _NONE
-    return CancelledCall(
-        id=call_id, call=call, unconfirmed=silent.workers, older_workers=silent.older
-    )
+        silent = ()
+    return CancelledCall(id=call_id, call=call, unconfirmed=silent)

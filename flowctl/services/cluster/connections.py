@@ -23,7 +23,6 @@ from flowctl.text.formatting import plural
 AT_BROKER = 3
 """Connections of a process to RabbitMQ: for publishing, consuming and administration."""
 _TIMEOUT = 5.0
-_SHARING_LEVEL = 2
 
 
 def warnings(control: Control, planned: Sequence[NetworkSpec]) -> list[str]:
@@ -41,13 +40,10 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
     """
     fleet = control.store.fleet.snapshot()
     most, agents = most_workers(fleet, planned), max(1, _agents(fleet))
-    # The workers of earlier releases share no connections.
-    earlier = {agent.name for agent in fleet.agents if agent.resources.known_level < _SHARING_LEVEL}
-    alone = sum(worker.agent in earlier for worker in fleet.workers)
-    workers = min(most, agents + alone)
+    workers = min(most, agents)
     limit = control.store.connections.tightest_limit()
     if limit is None:
-        needed = min(most, POOLED_PER_AGENT * agents + alone) + of_daemons(agents) + LEAST_SPARE
+        needed = min(most, POOLED_PER_AGENT * agents) + of_daemons(agents) + LEAST_SPARE
         text = f"up to {needed} connections to the pooler; see its max_client_conn"
         return Finding("connections", Severity.OK, text)
     shares = {
@@ -62,7 +58,7 @@ def at_database(control: Control, planned: Sequence[NetworkSpec] = ()) -> Findin
         f" {limit.name} allows {limit.limit}"
     )
     if workers <= limit.room:
-        if more := min(most, limit.per_agent * agents + alone, limit.room) - workers:
+        if more := min(most, limit.per_agent * agents, limit.room) - workers:
             text += f"; busy workers open up to {more} more"
         return Finding("connections", Severity.OK, text)
     text += (

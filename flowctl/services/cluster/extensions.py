@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from flowctl.errors import Problem, RecipeError, Refused
+from flowctl.errors import Problem, RecipeError
 from flowctl.extensions.kinds import Kind
 from flowctl.model.cluster.findings import Finding
-from flowctl.model.cluster.fleet import Agent, Lease
+from flowctl.model.cluster.fleet import Lease
 from flowctl.model.networks.flow import NetworkSpec, Processor
 from flowctl.model.networks.naming import nearest
 from flowctl.planning import extension_findings
@@ -25,14 +25,11 @@ def check_names(
 
     Raises:
         RecipeError: the scheduler has no extension of such a name.
-        Refused: the leading scheduler would ignore them.
     """
     before = extension_findings.chosen(present) if present else {}
     chosen = extension_findings.chosen(spec)
     if not (new := {path: found for path, found in chosen.items() if before.get(path) != found}):
         return
-    kind, name = next(iter(new.values()))
-    refuse_earlier_leader(control, f'the {kind.noun} "{name}"')
     leader, report = fleet.leader(control), control.store.scheduling.extensions()
     problems = []
     for path, (kind, name) in new.items():
@@ -45,14 +42,6 @@ def check_names(
         raise RecipeError(tuple(problems), source=source or spec.name)
 
 
-def refuse_earlier_leader(control: Control, feature: str) -> None:
-    """Raise `Refused` if a scheduler before 0.5.0 leads, which makes no report in its term."""
-    leader = fleet.leader(control)
-    if leader and leader.term != control.store.scheduling.extensions().term:
-        text = f"scheduler {leader.holder} is too old for {feature}"
-        raise Refused(text, remedy="upgrade all schedulers")
-
-
 def _unknown(path: str, kind: Kind, name: str, known: Sequence[str]) -> Problem:
     near = nearest(name, known)
     others = f"use one of {', '.join(known)}, or install its package on all schedulers"
@@ -61,15 +50,12 @@ def _unknown(path: str, kind: Kind, name: str, known: Sequence[str]) -> Problem:
 
 
 def find_problems(
-    control: Control, leader: Lease | None, processors: Sequence[Processor], agents: Sequence[Agent]
+    control: Control, leader: Lease | None, processors: Sequence[Processor]
 ) -> Iterator[Finding]:
-    """Yield which extensions of the leader fail for these processors, or which it is too old for."""
+    """Yield which extensions of the leader fail for these processors."""
     if leader is None:
         return
     report = control.store.scheduling.extensions()
     if report.term == leader.term:
         yield from extension_findings.of_scheduler(report, processors)
         yield from extension_findings.shadowed(report)
-    else:
-        strategies = {network.name: network.strategy for network in control.store.flows.networks()}
-        yield from extension_findings.of_earlier_scheduler(leader, processors, strategies, agents)

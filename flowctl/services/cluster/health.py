@@ -23,8 +23,8 @@ from flowctl.services.control import Control
 
 _SHOWN = 5
 """The maximum number of names in a sentence."""
-KEEPS_RUNNING = ("the previous version keeps running", "the version before keeps serving")
-"""The first line of an error while the previous version still runs; older agents write the second."""
+KEEPS_RUNNING = "the previous version keeps running"
+"""The first line of an error while the previous version still runs."""
 _RECONNECT = 60.0
 """Seconds that a worker may be without database or broker before waiting for it ends: they may be starting."""
 
@@ -40,30 +40,20 @@ class Before(Struct, frozen=True, kw_only=True):
     """The state of processors before a change."""
 
     versions: dict[tuple[str, str], tuple[int, int]]
-    requested: dict[tuple[str, str], Desired]
     workers: frozenset[tuple[str, int]]
     """Names and process IDs."""
-    broken: frozenset[tuple[str, str]]
-    """Receipts and reasons of failed deployments, for agents of earlier releases: they report no version."""
 
 
 def before(control: Control, network: str = "") -> Before:
     """Return the state of the processors of a network (or of all), to wait for a change later."""
     found = control.store.flows.processors(network)
-    deployments = control.store.fleet.deployments(network)
     return Before(
         versions={(item.network, item.name): _version(item) for item in found},
-        requested={(item.network, item.name): item.requested_status for item in found},
         workers=frozenset((item.name, item.pid) for item in control.store.fleet.workers(network)),
-        broken=frozenset(
-            (item.receipt, item.reason)
-            for item in deployments
-            if item.status is DeploymentStatus.ERROR and item.failed_version < 0
-        ),
     )
 
 
-NOTHING_BEFORE = Before(versions={}, requested={}, workers=frozenset(), broken=frozenset())
+NOTHING_BEFORE = Before(versions={}, workers=frozenset())
 
 
 def await_processors(
@@ -158,7 +148,7 @@ def check_network(
 def _check_processors(
     control: Control, found: Sequence[Processor], since: Before
 ) -> waiting.ConditionState:
-    seen = [live(control, processor, since) for processor in found]
+    seen = [live(control, processor) for processor in found]
     for processor in seen:
         refuse_broken(processor)
     missing = [(item, state) for item in seen if not (state := _check_placed(control, item)).done]
@@ -350,22 +340,10 @@ def unserved_queue(control: Control, queue: str) -> str:
     return unserved_reason(control, network, processor) if processor else f"{queue} has no consumer"
 
 
-def live(control: Control, processor: Processor, since: Before = NOTHING_BEFORE) -> Processor:
-    """Return a processor with its current status, without errors from before a change."""
+def live(control: Control, processor: Processor) -> Processor:
+    """Return a processor with its current status."""
     mine = (processor.network, processor.name)
-    is_changed = (
-        since.versions.get(mine) != _version(processor)
-        or since.requested.get(mine) is not processor.requested_status
-    )
-    deployments = [
-        structs.replace(item, status=DeploymentStatus.STARTING)
-        if item.status is DeploymentStatus.ERROR
-        and item.failed_version < 0
-        and (item.receipt, item.reason) in since.broken
-        and is_changed
-        else item
-        for item in control.store.fleet.deployments(*mine)
-    ]
+    deployments = control.store.fleet.deployments(*mine)
     return _with_derived_status(processor, deployments, control.store.fleet.workers(*mine))
 
 
@@ -401,7 +379,7 @@ def _is_served_by_old(control: Control, processor: Processor, since: Before) -> 
     return any(
         (worker.generation, worker.requested_restarts) != version
         if worker.generation >= 0
-        # The agent is older than this column: it starts another process for each version.
+        # Its agent does not know its version, and replaces the process.
         else (worker.name, worker.pid) in since.workers
         for worker in control.store.fleet.workers(*mine)
         if worker.deployment in serving
@@ -426,13 +404,13 @@ def first_line(error: str) -> str:
 
     >>> first_line("a.deploy1 on h1: ImportError: no x\\nTraceback ...")
     'a.deploy1 on h1: ImportError: no x'
-    >>> [first_line(f"a.deploy1: {text}\\nbuild: no network") for text in KEEPS_RUNNING][1]
-    'a.deploy1: the version before keeps serving: build: no network'
+    >>> first_line(f"a.deploy1: {KEEPS_RUNNING}\\nbuild: no network")
+    'a.deploy1: the previous version keeps running: build: no network'
     """
     lines = [line.strip() for line in error.splitlines() if line.strip()]
     if not lines:
         return "unknown reason"
-    goes_on = lines[0].endswith((*KEEPS_RUNNING, ":")) and len(lines) > 1
+    goes_on = lines[0].endswith((KEEPS_RUNNING, ":")) and len(lines) > 1
     return f"{lines[0]}: {lines[1]}".replace("::", ":") if goes_on else lines[0]
 
 

@@ -141,7 +141,7 @@ def change_passwords(request: PasswordRequest) -> PasswordAnswer:
     place = Path(sys.prefix).resolve().parent
     files = _files(_required_order(place), place)
     try:
-        return host_logins.run(request, files, _workers(place).values())
+        return host_logins.run(request, files)
     except OSError as error:
         raise Refused(f"cannot change {error.filename or place}: {error.strerror}") from error
 
@@ -286,11 +286,11 @@ def _end_workers(place: Path, clock: Clock) -> None:
     waiting.until(lambda: waiting.ConditionState(not _workers(place), sentence), clock)
 
 
-def _workers(place: Path) -> dict[int, str]:
-    """Return the interpreter of each worker of an installation, by pid."""
+def _workers(place: Path) -> set[int]:
+    """Return the pids of the workers of an installation."""
     own = (os.getpid(), os.getppid())
     return {
-        pid: words[0]
+        pid
         for pid, words in command_lines()
         if "agentd.worker" in words and words[0].startswith(f"{place}/") and pid not in own
     }

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from enum import StrEnum
@@ -23,7 +23,6 @@ from flowctl.config.credentials import SERVERS, read_secret
 from flowctl.errors import Refused
 from flowctl.planning.host_install import ORDER, HostConfig
 from flowctl.system.files import open_atomically
-from flowctl.text.formatting import plural
 
 
 class PasswordStep(StrEnum):
@@ -64,8 +63,8 @@ class HostFiles:
     """The folder of the credential files, if the daemons run under systemd."""
 
 
-def run(request: PasswordRequest, files: HostFiles, programs: Iterable[str]) -> PasswordAnswer:
-    """Carry out a step; `programs` are the interpreters of the workers that run here.
+def run(request: PasswordRequest, files: HostFiles) -> PasswordAnswer:
+    """Carry out a step.
 
     Raises:
         Refused: a process of this host would be locked out.
@@ -75,8 +74,6 @@ def run(request: PasswordRequest, files: HostFiles, programs: Iterable[str]) -> 
     stored = {file: read_secret(file) for file in _credential_files(files)}
     urls = _with_logins([order.state, order.broker, *stored.values()], request, files)
     new = {url: request.logins[passwords.login_of(url)] for url in urls}
-    if request.step is PasswordStep.CHECK and urls:
-        _check_workers(programs)
     if request.step is PasswordStep.OFFER:
         for url, password in new.items():
             passwords.add(files.passwords, url, password)
@@ -146,16 +143,6 @@ def _with_logins(urls: list[str], request: PasswordRequest, files: HostFiles) ->
                 remedy="correct its credential files, or run: flowctl host install HOST",
             )
     return [url for url in urls if passwords.password_of(url) and passwords.login_of(url) in found]
-
-
-def _check_workers(programs: Iterable[str]) -> None:
-    """Refuse workers of a release that does not read new passwords."""
-    module = "lib/python*/site-packages/flowctl/config/passwords.py"
-    if old := [name for name in programs if not any(Path(name).parents[1].glob(module))]:
-        raise Refused(
-            f"{plural(len(old), 'worker')} of an earlier version cannot receive new passwords",
-            remedy="restart the processors of each network: flowctl restart network NAME",
-        )
 
 
 def _store(

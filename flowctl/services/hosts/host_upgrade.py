@@ -1,7 +1,7 @@
 """Upgrades hosts one after the other, and returns a host to its earlier version if the new one fails.
 
-First, on all hosts at once, the active version is enabled to start on the migrated database, and the new one
-is installed beside it; this changes nothing that runs. Then one host after the other is switched and checked.
+First, on all hosts at once, the new version is installed beside the active one; this changes nothing that runs.
+Then one host after the other is switched and checked.
 The first failure ends the upgrade, so at most one host is ever without a working agent. Hosts with a
 scheduler are the last: the cluster needs one, and a migration may exclude the earlier version.
 """
@@ -18,7 +18,7 @@ from flowctl.planning import host_install as plans
 from flowctl.planning.host_install import HostConfig, HostFacts, RequestedOptions
 from flowctl.services import waiting
 from flowctl.services.control import Control
-from flowctl.services.hosts import earlier_release, host_install
+from flowctl.services.hosts import host_install, installed_schema
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_install import HostOutcome, Report, WheelSet
 from flowctl.services.hosts.ssh import Shell, reach
@@ -75,17 +75,14 @@ class Upgrade:
             order = plans.merge_config(
                 found.order, RequestedOptions(), state=settings.state, broker=settings.broker
             )
-            # Before the installation, which may fail: the old daemons must survive a reboot then, too.
-            obstacle = self._keep_startable(shell, host, found, schema)
+            obstacle = self._find_obstacle(shell, host, found, schema)
             release = host_install.prepare(shell, found, host, self._sent)
         self._prepared[host.name] = PreparedHost(host, found, release, order, obstacle)
         return HostOutcome(host.name, "prepared", release=release)
 
-    def _keep_startable(
-        self, shell: Shell, host: HostAddress, found: HostFacts, schema: int
-    ) -> str:
+    def _find_obstacle(self, shell: Shell, host: HostAddress, found: HostFacts, schema: int) -> str:
         folder = f"{found.path}/{found.release}"
-        obstacle = earlier_release.keep_startable(shell, host.python, folder, schema)
+        obstacle = installed_schema.start_obstacle(shell, host.python, folder, schema)
         if obstacle:
             self._report(
                 host.name,
@@ -120,7 +117,6 @@ class Upgrade:
         self._report(host.name, f"returning to {earlier}")
         try:
             back = self._activate(prepared, earlier, frozenset())
-            earlier_release.clear_worker_versions(self._control, back.agent)
         except FlowError as error:
             host_install.failure(host, error, self._report)
             message = f"{outcome.message}; returning to {earlier} failed: {error.message}"

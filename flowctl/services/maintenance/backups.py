@@ -6,9 +6,8 @@ or the other. What is sent from the outbox in between is kept in the database (`
 A message that is in both was processed meanwhile, and is left out.
 
 RabbitMQ does not show messages that a worker has received, so the workers are asked for them
-(`held_messages.py`). Those of earlier releases do not answer. Their calls end, or are recorded as running
-after a second, and after some minutes the worker stores the message in the database; or the message returns
-to its queue. So the backup also waits for running calls, and reads all queues twice.
+(`held_messages.py`). At the end, the backup waits until it has the message of each call that is recorded as
+running: the call ends, or after some minutes its worker stores the message in the database.
 """
 
 from __future__ import annotations
@@ -136,8 +135,6 @@ def _read_queues(control: Control, messages: MessageSpool, report: Progress) -> 
         return  # its file also contains what workers have received
     workers = WorkerSurvey(control, report)
     workers.request_reports()
-    if not workers.have_all_answered():
-        _wait_for_calls(control, messages, report)
     report("reading queues again")
     # Queues without a consumer too: workers cancel theirs while all of their executors are in long calls.
     _copy(control, names, messages, report)

@@ -17,7 +17,6 @@ from collections.abc import Callable, Collection
 
 from flowctl.errors import TimedOut
 from flowctl.model.calls.held_messages import HeldReport
-from flowctl.model.cluster.reports import process_name
 from flowctl.model.cluster.requests import RequestKind
 from flowctl.services.control import Control
 from flowctl.services.daemon_requests import OpenRequest
@@ -67,11 +66,6 @@ class WorkerSurvey:
     def end(self) -> None:
         """End the last request."""
         self._request.end()
-
-    def have_all_answered(self) -> bool:
-        """Return whether all workers answered the last request: those of the first release do not."""
-        workers = self._control.store.fleet.workers()
-        return all(process_name(worker.name, worker.pid) in self._queues for worker in workers)
 
     def complete(
         self,

@@ -30,8 +30,8 @@ class ImagesAnswer(Struct, frozen=True, kw_only=True):
     agent: str
     place: str = ""
     """Equal for agents that share their files."""
-    images: tuple[str, ...] | None = None
-    """IDs of images; None in the reports of earlier versions, which do not know the question."""
+    images: tuple[str, ...] = ()
+    """IDs of images."""
 
 
 class Unused(Struct, frozen=True, kw_only=True):
@@ -76,9 +76,8 @@ def collect(control: Control, age: float, *, is_dry_run: bool = False) -> Unused
     finally:
         if not is_dry_run:
             control.store.retention.take_back(_order(request.id))
-    known = [answer for answer in answers if answer.images is not None]
-    found = {(answer.place, image) for answer in known for image in answer.images or ()}
-    silent = queried - {answer.agent for answer in known}
+    found = {(answer.place, image) for answer in answers for image in answer.images}
+    silent = queried - {answer.agent for answer in answers}
     return Unused(count=len(found), silent=tuple(sorted(silent)))
 
 

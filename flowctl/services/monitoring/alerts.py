@@ -92,22 +92,20 @@ def try_channels(control: Control, pattern: str = "") -> tuple[ChannelResult, ..
 
 
 def _request_test(control: Control, query: ChannelQuery, leader: str) -> ChannelReport:
-    def has_report(reports: list[ChannelReport]) -> bool:
-        return any(report.known is not None for report in reports)
 
     store, remaining = control.store, TEST_TIMEOUT + _ACCEPT_TIMEOUT
     with OpenRequest(
         store, control.clock, RequestKind.CHANNEL_TEST, query, ChannelReport,
         lifetime=_ACCEPT_TIMEOUT + remaining, requester=control.who,
     ) as request:  # fmt: skip
-        reports = request.wait(has_report, _ACCEPT_TIMEOUT)
+        reports = request.wait(bool, _ACCEPT_TIMEOUT)
         if not store.requests.is_accepted(request.id):
             raise Unavailable(
                 f"scheduler {leader} did not accept the test within {_ACCEPT_TIMEOUT:g} s",
-                remedy="check that it runs, and is not older than this flowctl: flowctl ls schedulers",
+                remedy="check that it runs: flowctl ls schedulers",
             )
-        if not has_report(reports):
-            reports = request.wait(has_report, remaining)
-    if not has_report(reports):
+        if not reports:
+            reports = request.wait(bool, remaining)
+    if not reports:
         raise TimedOut(f"scheduler {leader} did not finish the test", remedy="flowctl status")
-    return next(report for report in reports if report.known is not None)
+    return reports[0]

@@ -119,7 +119,7 @@ def _daemons(seen: Observation) -> Iterator[Finding]:
 
 
 def _extensions(seen: Observation) -> Iterator[Finding]:
-    return extensions.find_problems(seen.control, seen.leader, seen.processors, seen.agents)
+    return extensions.find_problems(seen.control, seen.leader, seen.processors)
 
 
 def _processors(seen: Observation) -> Iterator[Finding]:

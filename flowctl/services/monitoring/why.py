@@ -80,7 +80,7 @@ def _causes(
         is_of_host = (finding.check, finding.kind) == (EXTENSIONS, "agent")
         if is_own or (state and (is_of_host or finding.check in ("scheduler", "agents"))):
             yield finding
-    yield from extensions.find_problems(seen.control, seen.leader, [processor], ())
+    yield from extensions.find_problems(seen.control, seen.leader, [processor])
     if state:
         yield state
 

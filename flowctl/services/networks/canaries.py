@@ -15,7 +15,6 @@ from flowctl.model.networks.limits import DECIDE_WITHIN, Canary
 from flowctl.model.states import ProcessorStatus
 from flowctl.recipe.changes import canary_changes
 from flowctl.services import change_log, waiting
-from flowctl.services.cluster import extensions
 from flowctl.services.cluster.health import first_line
 from flowctl.services.control import Control
 from flowctl.services.networks import edited_files
@@ -48,7 +47,6 @@ def with_canary(
     if not chosen:
         return planned if names is not None else _without_code(planned, others)
     control.store.rollouts.check(changes.network, chosen)
-    extensions.refuse_earlier_leader(control, "a canary")
     reasons = [*canary_changes.obstacles(changes, chosen), *_obstacles(control, planned, chosen)]
     if reasons:
         more = f"; and {len(reasons) - 3} more" * (len(reasons) > 3)

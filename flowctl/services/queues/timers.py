@@ -100,8 +100,7 @@ class CancelledTimers:
         position, keys = store.traffic.cancels.cancelled_after(self._position)
         count = 0
         if keys and (store.timers.seconds_left() is not None or store.traffic.waits.holds_calls()):
-            late, older = store.worker_reports.unconfirmed_workers(position)
-            if late or older:
+            if store.worker_reports.unconfirmed_workers(position):
                 return 0  # such a worker would run the call, and even before its time
             count = store.timers.expedite(keys)
             count += held_calls.release(self._control, store.traffic.waits.cancelled(keys))

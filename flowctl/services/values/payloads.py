@@ -9,9 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeVar
-
-from msgspec import structs
+from typing import Any
 
 from flowctl.errors import InvalidInput, Malformed, Misconfigured, Refused, StateUnavailable
 from flowctl.model.calls.inputs import ARGUMENTS
@@ -22,9 +20,7 @@ from flowctl.portable.references import (
     KEY,
     LARGE,
     MARK,
-    full_size,
     ids_in,
-    references_in,
     whole_reference,
 )
 from flowctl.portable.value_files import FETCHED, ValueReader, ValueWriter
@@ -33,7 +29,6 @@ from flowctl.services.control import Control
 from flowctl.services.values import transfers
 from flowctl.services.values.stores import current_store, open_value_store
 
-V = TypeVar("V", bound=Value)
 _encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
@@ -68,9 +63,10 @@ def store_payloads(
 def _stores_plain_values(control: Control) -> bool:
     """Return whether to store what a message could still carry; a sender may reach only the broker."""
     try:
-        return not transfers.has_older_agents(control)
+        control.store.revision()
     except StateUnavailable:
         return False
+    return True
 
 
 def _write(payload: Payload, folder: str) -> Payload:
@@ -132,17 +128,6 @@ def self_contained(control: Control, value: Value) -> Value:
     with _reader(control) as reader:
         body = _encode(reader.load_json(value.body, with_data=True)).encode()
     return Value(body, value.content_type)
-
-
-def for_older_workers(control: Control, value: V) -> V:
-    """Return JSON or bytes as earlier releases sent them, if a message can carry them."""
-    kinds = {reference["type"] for reference in references_in(value.body)}
-    is_plain = kinds and not kinds & (FORMATS.keys() - {"bytes"})
-    is_sendable = is_plain and full_size(value.body) <= MAX_SENT
-    plain = self_contained(control, value) if is_sendable else value
-    if len(plain.body) > MAX_SENT:
-        return value
-    return structs.replace(value, body=plain.body, content_type=plain.content_type)
 
 
 def content(control: Control, value: Value) -> tuple[str, Iterator[bytes]]:

@@ -12,7 +12,6 @@ from pathlib import Path
 from flowctl.errors import FlowError, NotFound, Unavailable
 from flowctl.failpoints import reach
 from flowctl.model.cluster.stored_values import StoredValue
-from flowctl.model.states import AgentStatus
 from flowctl.services.control import Control
 from flowctl.services.values.stores import open_value_store, place_of, store_errors
 from flowctl.text.formatting import size
@@ -21,8 +20,6 @@ log = logging.getLogger(__name__)
 
 RENEWAL = 2.0
 """Seconds between two reports of the values that a process holds."""
-_LEVEL = 2
-"""The `AGENT_LEVEL` from which workers know references."""
 
 
 def put(control: Control, url: str, network: str, path: Path, *, may_link: bool = True) -> None:
@@ -139,16 +136,6 @@ def delete_expired(control: Control) -> int:
             control.store.values.discard(value.id)
             deleted += 1
     return deleted
-
-
-def has_older_agents(control: Control) -> bool:
-    """Return whether agents run whose workers would take a reference for an ordinary object."""
-    if (account := control.store.accounts.cached) and account.sockets:
-        return True  # a caller sees no agents, so there may be some
-    return any(
-        agent.resources.known_level < _LEVEL and agent.status is not AgentStatus.STOPPED
-        for agent in control.store.fleet.agents()
-    )
 
 
 @contextmanager

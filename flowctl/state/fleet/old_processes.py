@@ -13,15 +13,13 @@ from collections.abc import Iterator
 from math import ceil
 from typing import NamedTuple
 
-import msgspec
-
+from flowctl import decoding
 from flowctl.errors import Refused
 from flowctl.model.cluster.extensions import SchedulerExtensions
 from flowctl.model.cluster.reports import process_name
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
 from flowctl.state.db.rows import server_time
-from flowctl.text.formatting import plural
 
 OLDEST_SCHEMA = 39
 """The schema of 0.5.0, the oldest release whose processes may run during a migration."""
@@ -97,8 +95,7 @@ def refuse(database: Database, schema: int) -> None:
     found = [item for item in _recorded(database, schema) if now < item.until < now + _CLOCK_ERROR]
     if not found:
         return
-    count = plural(len(found), "process", "processes")
-    lines = [f"nothing was changed: the database is used by {count} of a release {_EARLIER}"]
+    lines = [f"nothing was changed, because processes of a release {_EARLIER} use the database:"]
     lines += [f"  {item}" for item in found[:_LISTED]]
     if len(found) > _LISTED:
         lines.append(f"  and {len(found) - _LISTED} more")
@@ -135,7 +132,7 @@ def _leader(database: Database, schema: int) -> Iterator[OldProcess]:
     report = "extensions" if schema == OLDEST_SCHEMA else "'{}'"
     query = f"SELECT holder, term, expires_at, {report} FROM lease WHERE name = 'leader'"
     for holder, term, expires_at, extensions in database.execute(query).fetchall():
-        if msgspec.json.decode(extensions, type=SchedulerExtensions).term != term:
+        if decoding.decode(extensions, SchedulerExtensions).term != term:
             name = holder.partition("#")[0]  # by default the name of its host
             yield OldProcess("scheduler", name, "", 0, _EARLIER, expires_at)
 

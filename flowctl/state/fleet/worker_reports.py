@@ -67,10 +67,10 @@ class WorkerReports(Repository):
         update(self.database, WorkerReportRow, mine, **values)
 
     @reading
-    def unconfirmed_workers(self, position: int) -> tuple[list[str], list[str]]:
+    def unconfirmed_workers(self, position: int) -> list[str]:
         """Return the workers that have not confirmed the cancellations up to a position.
 
-        The second list contains those that never confirmed any: workers of earlier releases.
+        One that has never confirmed any is left out: it reads all of them before its first message.
         """
         from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
 
@@ -80,15 +80,16 @@ class WorkerReports(Repository):
             for (network, _), (worker, _, confirmed) in live.items()
             if confirmed < position and (not limits or network in limits)
         ]
-        older: list[str] = []
-        for worker, pid, network, deployment in self._serving_workers():
-            if (network, deployment) not in live:
-                (late if (worker, pid) in expired else older).append(worker)
-        return sorted(late), sorted(older)
+        late += [
+            worker
+            for worker, pid, network, deployment in self._serving_workers()
+            if (network, deployment) not in live and (worker, pid) in expired
+        ]
+        return sorted(late)
 
     @reading
     def processes(self) -> set[str]:
-        """Return the worker processes that may hold messages, without those of earlier releases."""
+        """Return the worker processes that may hold messages."""
         live, expired = self._confirmations()
         serving = {(worker, pid) for worker, pid, _, _ in self._serving_workers()}
         found = {(worker, pid) for worker, pid, _ in live.values()} | (serving & expired)
@@ -98,7 +99,7 @@ class WorkerReports(Repository):
     def with_old_plugs(self, network: str, processors: Collection[str]) -> list[str]:
         """Return those of these processors whose running workers have not read their present plugs.
 
-        Workers of earlier releases report nothing, and count as up to date.
+        A worker without a report has not read any plugs yet, and counts as up to date.
         """
         fields = (WorkerReportRow.worker, WorkerReportRow.pid, WorkerReportRow.plugs_checksum)
         reports = {(worker, pid): found for worker, pid, found in select(self.database, fields)}

@@ -13,10 +13,9 @@ from typing import Any
 from msgspec import structs
 
 from flowctl.errors import Refused
-from flowctl.model.cluster.fleet import Agent, Deployment
+from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.journal import Entry
 from flowctl.model.cluster.rollouts import (
-    CANARY_LEVEL,
     PlannedRollout,
     Rollout,
     RolloutState,
@@ -41,7 +40,7 @@ from flowctl.state.db.rows import (
     within,
     write_stamp,
 )
-from flowctl.state.db.tables import AgentRow, DeploymentRow, ProcessorRow, RolloutRow, WorkerRow
+from flowctl.state.db.tables import DeploymentRow, ProcessorRow, RolloutRow, WorkerRow
 from flowctl.state.networks import embedded_networks, flow_queries
 from flowctl.state.networks.apply_changes import carry_out, last_version
 from flowctl.state.networks.flows import Flows
@@ -85,8 +84,6 @@ class Rollouts(Repository):
                 f"another network uses {network} as a processor, and would get the new version at once",
                 remedy="apply it with --canary 0",
             )
-        if reason := self._older_agent(_serving(self._deployments(network, names))):
-            raise Refused(reason, remedy="upgrade the agent, or apply it with --canary 0")
 
     @writing
     def begin(
@@ -139,7 +136,7 @@ class Rollouts(Repository):
         reports = select(self.database, fields, *mine, order=(WorkerRow.deployment,))
         errors = (f"{name} on {agent}: {error}" for name, agent, error in reports if error)
         missing = {item.name for item in deployments} - {report[0] for report in reports}
-        return next(errors, "") or self._older_agent(deployments), not missing
+        return next(errors, ""), not missing
 
     @writing
     def _serve(self, rollout: Rollout) -> None:
@@ -151,15 +148,6 @@ class Rollouts(Repository):
     def _deployments(self, network: str, names: Collection[str]) -> list[Deployment]:
         where = DeploymentRow.network == network, DeploymentRow.processor.in_(list(names))
         return load(self.database, Deployment, DeploymentRow, *where)
-
-    def _older_agent(self, deployments: Collection[Deployment]) -> str:
-        names = AgentRow.name.in_(sorted({item.agent for item in deployments}))
-        for agent in load(self.database, Agent, AgentRow, names):
-            if agent.resources.known_level < CANARY_LEVEL:
-                return (
-                    f"agent {agent.name} has flowctl {agent.version}, which cannot run two versions"
-                )
-        return ""
 
     @writing
     def note(self, /, rollout: Rollout, *, term: int | None = None, **columns: Any) -> bool:
@@ -197,11 +185,9 @@ class Rollouts(Repository):
         database, network = self.database, rollout.network
         mine = [ProcessorRow.network == network, ProcessorRow.rollout == rollout.id]
         changes = None if is_promoted else self._restore(network, mine)
-        # Older agents know no stable side: they have run the canary, until the next generation.
-        is_next = is_promoted or self._older_agent(self._deployments(network, rollout.previous))
         update(
             database, ProcessorRow, mine, rollout="", stable=None,
-            generation=ProcessorRow.generation + int(bool(is_next)), **write_stamp(database),
+            generation=ProcessorRow.generation + int(is_promoted), **write_stamp(database),
         )  # fmt: skip
         bump_revision(database, network)
         return changes
