@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from flowctl.portable.app import App, Context, Task
     from flowctl.portable.attempts import Fail, Retry
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 __all__ = [
     "App",
     "CallFailed",

@@ -1,12 +1,14 @@
-"""The previous release, installed from the history of this repository and run in its own processes."""
+"""Earlier releases, installed from the history of this repository and run in separate processes."""
 
 from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
+import tomllib
 import venv
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -14,28 +16,28 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster import TIMEOUT
-from tests.first_release import extract
+from tests.needs import need
+from tests.released.table import RELEASES, Release
 
-COMMIT = "af9a64abf388e7c5d019a0b6d869c058b1886941"
-SCHEMA = 19
+ROOT = Path(__file__).parents[1]
+FOLDERS = ("flowctl", "agentd", "schedulerd", "systemd")
+PREVIOUS = RELEASES[-1]
 
 _EVALUATE = """
 import sys
 from datetime import UTC, datetime, timedelta
 import msgspec
 from flowctl.errors import FlowError
-from flowctl.model.access import Account, Role
-from flowctl.model.commits import Claim
-from flowctl.model.held_messages import HeldReport
-from flowctl.model.log_requests import Ask
-from flowctl.model.messages import Message
-from flowctl.model.reports import Confirmation
-from flowctl.services.agent_questions import Question
-from flowctl.services.logs import Filter
+from flowctl.model.calls.commits import Claim
+from flowctl.model.calls.messages import Message
+from flowctl.model.cluster.access import Account, Role
+from flowctl.model.cluster.reports import Confirmation
+from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
 from flowctl.state.store import open_store
 
 def after(seconds): return datetime.now(UTC) + timedelta(seconds=seconds)
 def text(value): return msgspec.json.encode(value).decode()
+def request(name, kind, body): return Request(id=name, kind=RequestKind(kind), body=body, expires_at=after(60))
 def claim(call, worker, seconds):
     message = Message(id=call, run_id=call, body=b"1")
     return Claim(call_id=call, queue="shop.parse.rows", message=message, worker=worker, expires_at=after(seconds))
@@ -49,6 +51,26 @@ for line in sys.stdin:
         print(text({"error": f"{type(error).__name__}: {error}"}), flush=True)
     store.close()
 """
+
+
+def extract(folder: Path, release: Release = PREVIOUS) -> Path:
+    """Write the code of a release into a folder, with the metadata that pip would have written."""
+    words = ["git", "archive", release.commit, "pyproject.toml", *FOLDERS]
+    history = f"the git history with release {release.version}"
+    need(shutil.which("git") is not None, history)
+    archive = subprocess.run(words, cwd=ROOT, capture_output=True, check=False)
+    need(archive.returncode == 0, history)
+    folder.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+    project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]
+    info = folder / f"{project['name'].replace('-', '_')}-{release.version}.dist-info"
+    info.mkdir()
+    # Without its requirements: the hosts have the packages of this checkout, in whatever versions.
+    metadata = f"Metadata-Version: 2.1\nName: {project['name']}\nVersion: {release.version}\n"
+    (info / "METADATA").write_text(metadata)
+    scripts = [f"{name} = {target}\n" for name, target in project["scripts"].items()]
+    (info / "entry_points.txt").write_text("".join(["[console_scripts]\n", *scripts]))
+    return folder
 
 
 class PreviousStore:
@@ -69,12 +91,12 @@ class PreviousStore:
 
 
 class PreviousRelease:
-    """An environment with its code, and the libraries of this checkout."""
+    """An environment with the code of a release, and the libraries of this checkout."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, release: Release = PREVIOUS) -> None:
         venv.create(folder, symlinks=True)
         version = f"python{sys.version_info.major}.{sys.version_info.minor}"
-        packages = extract(folder / "lib" / version / "site-packages", COMMIT)
+        packages = extract(folder / "lib" / version / "site-packages", release)
         (packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
         self.python = [str(folder / "bin/python"), "-P"]
 

@@ -46,7 +46,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True):
     wakeup_pipe: str = msgspec.field(default="", name="bell")
     """Pipe that the agent writes to when an assignment may have changed; empty if there is none."""
     watches_queues: bool = False
-    """Whether the agent starts a worker for the next message if this one ends."""
+    """Workers of 0.5.0 end when they are idle only if this is set."""
 
 
 def read_identity(path: str) -> Identity:

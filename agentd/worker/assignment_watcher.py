@@ -108,7 +108,7 @@ class AssignmentWatcher:
     @property
     def may_end(self) -> bool:
         """Whether the agent runs, and starts a worker for the next message if this one ends."""
-        return self._identity.watches_queues and self.pace == REST
+        return self.pace == REST
 
     def tick(self) -> None:
         """Check for changes; errors are reported, never raised."""

@@ -1,4 +1,4 @@
-"""Hosts that the released commit installed are upgraded under load, and return from broken versions."""
+"""Hosts that the previous release installed are upgraded under load, and return from broken versions."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from flowctl.state import schema
 from flowctl.state.store import Store
 from tests.cluster import Cluster, until
-from tests.first_release import FOLDERS, ROOT, extract
+from tests.previous_release import FOLDERS, PREVIOUS, ROOT, extract
 from tests.remote_hosts import Load, RemoteHosts, flowctl, outcomes, running_workers
 from tests.servers.rabbitmq import RabbitServer
 
@@ -46,10 +46,9 @@ def later(broken: Path, tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def hosts(tmp_path: Path, rabbit_server: RabbitServer) -> Iterator[RemoteHosts]:
+def hosts(tmp_path: Path) -> Iterator[RemoteHosts]:
     with closing(RemoteHosts(tmp_path)) as made:
         yield made
-    rabbit_server.unmanage()
 
 
 def fail_to_upgrade(checkout: Path, cluster: Cluster, hosts: RemoteHosts, store: Store) -> None:
@@ -107,7 +106,8 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
 
             fail_to_upgrade(broken, cluster, hosts, store)
             workers = replace_workers(cluster, store, load)
-            assert "needs 14" in flowctl(released, cluster.env, "ls", "agents").stderr
+            refused = flowctl(released, cluster.env, "ls", "agents")
+            assert f"needs {PREVIOUS.schema}" in refused.stderr
 
             done = cluster.invoke("host", "upgrade", "@all", "-o", "json")
             assert outcomes(done) == {"h1": "upgraded", "h2": "upgraded"}, done.stderr
@@ -115,12 +115,6 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
             releases = outcomes(done, "release")
             load.flows()
             assert running_workers(store) == workers
-
-            # The workers of the release would be locked out by new passwords.
-            refused = cluster.invoke("host", "passwd", "--dry-run", "--management", rabbit_server.manage())  # fmt: skip
-            assert refused.returncode == 5, refused.stderr
-            assert "1 worker of an earlier version cannot receive new passwords" in refused.stderr
-            replace_workers(cluster, store, load)
 
             run(later, "db", "migrate")
             fail_to_upgrade(later, cluster, hosts, store)

@@ -17,7 +17,7 @@ from flowctl.model.calls.messages import Outgoing
 from flowctl.model.ids import CallId
 from tests.cluster import Cluster, Daemon, until
 from tests.network_driver import STEPS, Stage, stage
-from tests.previous_release import SCHEMA, PreviousRelease
+from tests.previous_release import PREVIOUS, PreviousRelease
 from tests.stores import NOON
 
 pytestmark = [
@@ -122,7 +122,7 @@ def test_both_releases_serve_one_network(
     cluster, store = net.cluster, net.control.store
     first = CallId(previous.flowctl(cluster.env, "send", "mixed/p.held", "1").strip())
     net.await_executions(1)
-    assert store.schema()[0] == SCHEMA
+    assert store.schema()[0] == PREVIOUS.schema
     cluster.flowctl("db", "migrate")
     assert claim_of(net, first).worker.startswith("old.")
 
@@ -140,9 +140,9 @@ def test_both_releases_serve_one_network(
     # Both workers confirm a cancellation and answer a backup.
     assert len(store.worker_reports.processes()) == 2
     cancelled = json.loads(net.command("cancel", "0" * 32, "-o", "json"))
-    assert cancelled["older_workers"] == []
+    assert cancelled["unconfirmed"] == []
     position = store.traffic.cancels.last_cancellation()
-    until(lambda: store.worker_reports.unconfirmed_workers(position) == ([], []), "both confirm")
+    assert store.worker_reports.unconfirmed_workers(position) == []
     cluster.flowctl("backup", str(tmp_path / "backup"))
 
     # Commands of both releases get the logs of both agents.

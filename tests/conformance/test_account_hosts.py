@@ -37,16 +37,12 @@ WRITES = (
     "INSERT INTO task VALUES ('shop', 'p{host}', 'new', 'm', '[]', '', '')",
     "DELETE FROM task WHERE processor = 'p{host}'",
     """INSERT INTO daemon_response (request_id, body) VALUES ('asked', '{{"agent": "{host}"}}')""",
-    """INSERT INTO told (ask_id, body) VALUES ('asked', '{{"agent": "{host}"}}')""",
 )
 """What an agent writes, by host."""
 ALWAYS_REFUSED = (
     "UPDATE account_host SET host = '*'",
     "DELETE FROM account_host",
     "INSERT INTO account_host VALUES ('hosts_h1', 'h2')",
-    "UPDATE lease SET name = name || 'x' WHERE name LIKE 'host/%'",
-    "DELETE FROM lease WHERE name LIKE 'host/%'",
-    "INSERT INTO lease VALUES ('host/hosts_h1/h2', 'h2', 0, 0)",
     "UPDATE node SET name = 'h1.node' WHERE name = 'h2.node'",
 )
 

@@ -70,7 +70,6 @@ RECORDS = {
     "UPDATE call_owner SET message = '[]'": "agent",
     "UPDATE call_owner SET worker = 'x'": "agent",
     "DELETE FROM call_owner": "agent",
-    "DELETE FROM claim": f"{DEVELOPERS} agent scheduler",
     "DELETE FROM event WHERE object = 'seen'": "admin scheduler",
     """WITH gone AS (DELETE FROM call WHERE id = 'seen')
         DELETE FROM event WHERE object = 'seen'""": f"{OPERATORS} scheduler",

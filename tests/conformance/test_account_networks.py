@@ -21,7 +21,6 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import current_user, open_control
 from flowctl.services.records import call_pages
 from flowctl.state.accounts import account_rules
-from flowctl.state.db import previous_release
 from flowctl.state.db.tables import table_name
 from flowctl.state.schema import ALL
 from flowctl.state.store import open_store
@@ -29,12 +28,11 @@ from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
-TABLES = sorted({*map(table_name, ALL), *previous_release.ACCOUNT_RULES, "schema_version"})
+TABLES = sorted({*map(table_name, ALL), "schema_version"})
 SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "library", "retention", "rulebook", "value_store"}  # fmt: skip
 """Tables that belong to no network; every account with the right to read sees all of them."""
 VALUES = {
     "canvas.canvas": '{{"network": "{0}"}}',
-    "ask.body": '{{"network": "{0}"}}',
     "daemon_request.body": '{{"network": "{0}"}}',
     "dropped.id": "{0}:call/x",
     "lease.name": "cancelled/{0}/x",

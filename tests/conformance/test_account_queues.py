@@ -122,10 +122,8 @@ def test_only_the_requesting_account_sees_the_response(team: Team) -> None:
         scheduler.requests.respond(made, ['{"count": 1}'])
         assert (store.requests.is_accepted(made), other.requests.is_accepted(made)) == (True, False)
         assert other.requests.take(made) == []
-        assert not team.sql("queues_operator", "SELECT 1 FROM told")
         assert store.requests.take(made) == ['{"count": 1}']
         forged = (
-            "UPDATE ask SET body = '{}'",
             "UPDATE daemon_request SET body = '{}'",
             "UPDATE daemon_request SET is_accepted = FALSE",
             f"INSERT INTO daemon_response (request_id, body) VALUES ('{made}', '1')",

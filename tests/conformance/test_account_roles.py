@@ -286,7 +286,7 @@ SQL = {
     "UPDATE lease SET holder = 'x' WHERE name = 'leader'": "scheduler",
     "INSERT INTO call_owner VALUES ('x', 'x', 0)": "agent",
     "INSERT INTO worker_report VALUES ('shop', 'x', 'x', 1)": "agent",
-    "INSERT INTO lease VALUES ('call/x', 'x', 0, 0)": "agent scheduler",
+    "INSERT INTO lease VALUES ('other', 'x', 0, 0)": "scheduler",
     "DELETE FROM event": "admin scheduler",
     "TRUNCATE call": "",
     "ALTER TABLE call DISABLE ROW LEVEL SECURITY": "",

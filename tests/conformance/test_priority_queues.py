@@ -18,9 +18,7 @@ from flowctl.services.control import Control, LazyBroker
 from flowctl.services.priority_broker import PriorityBroker
 from flowctl.services.queues import queues
 from flowctl.state.store import open_store
-from schedulerd.queues import unconsumed_priorities
 from tests import stores
-from tests.cluster import until
 
 RECIPE = """network: %s
 processors:
@@ -64,20 +62,6 @@ def test_the_parts_of_a_queue_are_read_moved_and_deleted_as_one(
     assert (whole.move(queue, dead, limit=3), whole.move(queue, dead)) == (3, 2)
     assert (whole.move(dead, queue, ids=["l1", "n1"]), whole.move(dead, queue)) == (2, 3)
     assert (ids(), whole.remove(queue, "h2"), whole.delete(queue)) == (IN_ORDER, True, False)
-
-    # A worker of an earlier release consumes only the plain queue.
-    received: list[object] = []
-    old = broker.consume([queue], prefetch=10, on_delivery=received.extend)
-    monkeypatch.setattr(unconsumed_priorities, "AFTER", 0.0)
-    mover = unconsumed_priorities.UnconsumedPriorities(control)
-
-    def has_all() -> bool:
-        """Look again, as the scheduler does: RabbitMQ may not count the new consumer yet."""
-        mover.run(store.queue_traits.priorities())
-        return len(received) == 4
-
-    until(has_all, "it has all messages")
-    old.close()
 
     assert whole.delete_all([queue, dead]) == 2
     assert (broker.depth([f"{queue}:high", f"{queue}:low"]), store.queue_traits.priorities()) == (

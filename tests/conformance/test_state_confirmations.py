@@ -43,16 +43,15 @@ def cancelled(store: Store) -> int:
 
 
 def test_a_worker_is_awaited_from_its_first_confirmation_on(store: Store, cancelled: int) -> None:
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
     confirm(store, 0)  # its agent has not reported it yet
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == [WORKER]
     confirm(store, cancelled)
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
     store.traffic.cancels.cancel(CallId("c2"))
-    assert store.worker_reports.unconfirmed_workers(store.traffic.cancels.last_cancellation()) == (
-        [WORKER],
-        [],
-    )
+    assert store.worker_reports.unconfirmed_workers(store.traffic.cancels.last_cancellation()) == [
+        WORKER
+    ]
 
 
 def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
@@ -60,35 +59,35 @@ def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
 ) -> None:
     confirm(store, 0)
     store.renaming.network("shop", "market", [])
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == [WORKER]
 
 
 def test_a_worker_that_has_ended_is_not_awaited(store: Store, cancelled: int) -> None:
     report(store, pid=9)
     confirm(store, 0)
     report(store, pid=0, status=WorkerStatus.FAILED)
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
     confirm(store, 0, pid=10)
     report(store, pid=10)
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == [WORKER]
     store.fleet.forget_worker(WORKER)
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
     confirm(store, 0, pid=11)
     store.fleet.forget_worker(WORKER)  # its record was deleted before, as with its network
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
     confirm(store, 0, seconds=-1.0)  # neither the worker nor its agent has responded since
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
 
 
-def test_workers_of_earlier_releases_are_listed_separately(store: Store, cancelled: int) -> None:
+def test_a_silent_worker_is_awaited_until_its_agent_is_lost(store: Store, cancelled: int) -> None:
     report(store, pid=9, status=WorkerStatus.STARTING)  # it reads the cancellations first
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
     report(store, pid=9)
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [WORKER])
-    confirm(store, cancelled, seconds=-1.0)  # it is none of them, but has stopped to respond
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([WORKER], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
+    confirm(store, cancelled, seconds=-1.0)  # it has stopped to respond
+    assert store.worker_reports.unconfirmed_workers(cancelled) == [WORKER]
     store.fleet.mark_agents(["host"], AgentStatus.LOST, term=None)
-    assert store.worker_reports.unconfirmed_workers(cancelled) == ([], [])
+    assert store.worker_reports.unconfirmed_workers(cancelled) == []
 
 
 def test_confirmations_of_lost_hosts_are_deleted_after_a_day(store: Store, cancelled: int) -> None:

@@ -75,7 +75,7 @@ def test_a_retired_deployment_on_a_lost_agent_reserves_nothing(store: Store) -> 
     assert store.fleet.place([step("d2", 1)], term=None) == []
 
 
-def test_an_agent_of_an_earlier_release_offers_nothing(store: Store) -> None:
+def test_an_agent_without_an_offer_gets_no_reservation(store: Store) -> None:
     beat(store, "host", slots=8)
     ((_, reason),) = store.fleet.place([step("d1", 1)], term=None)
     assert reason == "1 GiB requested, 0 B free"

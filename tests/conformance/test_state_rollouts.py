@@ -15,7 +15,6 @@ from msgspec.structs import replace
 from flowctl.config.settings import load
 from flowctl.errors import Denied, Refused
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.fleet import AGENT_LEVEL, Resources
 from flowctl.model.cluster.journal import Author
 from flowctl.model.cluster.placement import Assignment, Create
 from flowctl.model.cluster.reports import WorkerBeat
@@ -47,7 +46,7 @@ def me(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
 
 def deployed(control: Control) -> Control:
     apply(control, OLD)
-    stores.beat(control.store, "h", resources=Resources(level=AGENT_LEVEL))
+    stores.beat(control.store, "h")
     step = Create(network="n", processor="p", agent="h", deployment="p.deploy1", concurrency=1)
     assert not control.store.fleet.place([step], term=None)
     return control
@@ -120,12 +119,6 @@ def test_runs_are_divided_when_all_workers_have_loaded_the_canary(me: Control) -
     side = assignment(me).canary
     assert side is not None
     assert side.serving_at is not None
-    stores.beat(me.store, "h", resources=Resources(level=2))
-    assert "agent h has flowctl 0.1" in rollouts.observe(rollout)
-    canaries.withdraw(me, rollout, "")
-    assert sides(me) == [(OLD, 2, 3)], "that agent must replace its executors"
-    with pytest.raises(Refused, match="agent h has flowctl"):
-        apply(me, NEW, 10)
 
 
 def test_a_secret_of_the_stable_side_is_in_use_until_the_promotion(me: Control) -> None:
@@ -141,13 +134,6 @@ def test_a_secret_of_the_stable_side_is_in_use_until_the_promotion(me: Control) 
     assert assignment(me).processor.generation == before + 1
     canaries.promote(me, rollout, "")
     assert secret_values.delete(me, "n/old") == "n/old"
-
-
-def test_a_leader_that_would_give_no_verdict_is_refused(me: Control) -> None:
-    me.store.scheduling.acquire("old", 60.0)
-    me.store.scheduling.database.execute("UPDATE lease SET term = term + 1")
-    with pytest.raises(Refused, match="scheduler old is too old for a canary"):
-        apply(me, NEW, 10)
 
 
 def test_only_settings_change_during_a_rollout(me: Control) -> None:

@@ -17,7 +17,6 @@ from flowctl.errors import Denied, InvalidInput, Misconfigured, NotFound, Unavai
 from flowctl.model.calls.messages import ObjectPayload, Outgoing, Payload, SendOptions
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Role
-from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.stored_values import CHUNK, StoredValue
 from flowctl.model.networks.flow import NetworkSpec, Socket
 from flowctl.portable.references import LARGE, ids_in
@@ -301,12 +300,3 @@ def test_accounts_read_only_the_values_of_their_networks(
         assert team.superuser("SELECT count(DISTINCT value_id) FROM value_chunk") == "1"
     finally:
         team.close()
-
-
-def test_plain_values_stay_in_messages_while_an_older_agent_runs(control: Control) -> None:
-    text = calls.sendable(control, "shop", [calls.text_payload("x" * LARGE)])[0]
-    binary = stored(control)
-    stores.beat(control.store, "old", resources=Resources(runs_projects=True))
-    assert stored(control).body == CONTENT
-    assert payloads.for_older_workers(control, text) == calls.text_payload("x" * LARGE)
-    assert payloads.for_older_workers(control, binary) == calls.bytes_payload(CONTENT)

@@ -99,9 +99,9 @@ def test_a_function_that_cannot_take_batches_is_refused(function: Any, message: 
         App("other").task(batch={"size": 2})(function).send(1)
 
 
-def test_a_batch_is_exported_as_it_was_written_and_needs_a_new_agent() -> None:
+def test_a_batch_is_exported_as_it_was_written() -> None:
     spec = parse(text := RECIPE % "{size: 32, wait: 50ms}")
-    assert (dump(spec), spec.processors[0].required_level) == (text, 2)
+    assert dump(spec) == text
 
 
 @pytest.mark.parametrize(

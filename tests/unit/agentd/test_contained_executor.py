@@ -22,8 +22,7 @@ from agentd.worker.executors.executor_setup import needs_new_executors, setup_of
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.container import Container
 from flowctl.model.networks.flow import Source, SourceKind
-from flowctl.model.states import WorkerStatus
-from tests.agent_transcript import SITE, Playbook, make_assignment
+from tests.agent_transcript import make_assignment
 from tests.inbox import TIMEOUT, until
 
 CONTAINER = Container(image="python:3")
@@ -100,29 +99,6 @@ def test_an_engine_that_hangs_does_not_block_the_worker(
     monkeypatch.setattr(waiting, "_CLIENT_SECONDS", 0.1)
     with start_executor(tmp_path, "exec sleep 1000") as executor:
         executor.end()
-
-
-@pytest.mark.parametrize("runs_containers", [False, True])
-def test_a_worker_of_an_earlier_release_is_replaced_at_once(*, runs_containers: bool) -> None:
-    play, name = Playbook(), "parse.deploy1"
-    play.runs(make_assignment())
-    report = {"executor_generation": 1, "runs_containers": runs_containers}
-    play.writes(name, WorkerStatus.RUNNING, generation=1, **report)
-    commands = play.lists(make_assignment(generation=2, container=CONTAINER))
-    assert (f"drain {name}" in commands) != runs_containers
-    if runs_containers:
-        play.builds(name, SITE)
-
-
-def test_a_container_that_an_older_client_removed_is_not_used_any_more() -> None:
-    play, name = Playbook(), "parse.deploy1"
-    contained = structs.replace(SITE, image="sha256:1", engine="/usr/bin/podman")
-    play.lists(make_assignment(container=CONTAINER))
-    play.builds(name, contained)
-    play.spawns(name)
-    play.writes(name, WorkerStatus.RUNNING, generation=1, runs_containers=True)
-    assert f"drain {name}" in play.lists(make_assignment())
-    assert any(command.startswith(f"build {name}") for command in play.exits(name, 0))
 
 
 def test_the_old_executors_serve_until_the_image_is_there(tmp_path: Path) -> None:

@@ -50,7 +50,10 @@ def test_a_worker_that_outlived_an_upgrade_still_starts_executors(tmp_path: Path
         "exec(SourceFileLoader('__main__', __file__).get_code('__main__'))"
     )
     ours, theirs = socket.socketpair()
-    program, number = str(Path(agentd.__file__).with_name("executor.py")), str(theirs.fileno())
+    program, number = (
+        str(Path(agentd.__file__).parent / "runtime/executor.py"),
+        str(theirs.fileno()),
+    )
     command = [BASE, "-s", "-c", start, program, number, str(os.getpid())]
     with ours, subprocess.Popen(command, pass_fds=[theirs.fileno()], cwd=tmp_path) as process:
         theirs.close()

@@ -33,10 +33,6 @@ def recipe(tags: str) -> str:
     return f"network: n\nprocessors: {{p: {{source: {{command: cat}}, sockets: {{f: {{tags: {tags}}}}}}}}}"
 
 
-def test_older_agents_get_no_processor_with_tags() -> None:
-    assert parse(recipe("{order: id}")).processors[0].required_level == 3
-
-
 @pytest.mark.parametrize(
     ("tags", "problem"),
     [

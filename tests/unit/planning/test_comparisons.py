@@ -159,9 +159,9 @@ def test_what_changes_a_function(old: str, new: str, parts: tuple[str, ...]) -> 
     assert changed_functions.changed_parts(before, after, after.sockets[0], ()) == parts
 
 
-def test_pure_is_exported_and_concerns_no_agent() -> None:
+def test_pure_is_exported() -> None:
     (processor,) = parse(dump(parse(RECIPE))).processors
-    assert (processor.sockets[0].pure, processor.required_level) == (True, 0)
+    assert processor.sockets[0].pure
 
 
 def test_an_approval_cannot_be_pure() -> None:

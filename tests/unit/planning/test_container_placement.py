@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-from msgspec import structs
-
 from flowctl.model.cluster.fleet import Resources
 from flowctl.model.networks.container import Container
-from flowctl.model.networks.source import Source, SourceKind
 from flowctl.planning.free_capacity import FreeCapacity
 from flowctl.planning.shortage import why_unplaced
 from tests import fleets
@@ -24,22 +21,13 @@ def test_only_agents_with_an_engine_get_containers() -> None:
     assert capacity.has_room(fleets.processor().spec)
 
 
-def test_agents_of_earlier_releases_get_no_projects() -> None:
-    source = Source(kind=SourceKind.PROJECT, snapshot="0" * 64)
-    spec, old = structs.replace(fleets.processor().spec, source=source), fleets.agent("h1", slots=8)
-    capacity = FreeCapacity([old, fleets.agent("h2", resources=Resources(runs_projects=True))], [])
-    assert [host.name for host in capacity.hosts(spec, {})] == ["h2"]
-    reason = why_unplaced(FreeCapacity([old], []), spec, lack=1, found=0, more=False)
-    assert reason.endswith("upgrade h1")
-
-
 def test_the_reason_names_the_engine() -> None:
     def why(capacity: FreeCapacity, **spec: object) -> str:
         found = fleets.processor(container=Container(image="python:3"), **spec).spec
         return why_unplaced(capacity, found, lack=1, found=0, more=False)
 
     capacity = FreeCapacity([fleets.agent("h1")], [])
-    remedy = "container engine; install podman or docker, or upgrade the agent"
+    remedy = "container engine; install podman or docker"
     assert why(capacity) == f"no agent has a {remedy}"
     assert why(capacity, host="h1") == f"host h1 has no {remedy}"
     assert why(capacity, labels={"zone": "a"}) == "no agent has label zone=a"

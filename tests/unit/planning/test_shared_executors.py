@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from flowctl.extensions import Load, backlog
-from flowctl.model.cluster.fleet import AGENT_LEVEL, Agent, Resources
+from flowctl.model.cluster.fleet import Agent, Resources
 from flowctl.model.cluster.placement import Fleet
 from flowctl.model.networks.flow import Processor
 from flowctl.model.networks.limits import Scale
@@ -19,7 +19,7 @@ from tests.fleets import apply_steps, deployment, fleet
 
 
 def agent(name: str, slots: int, gpus: int = 0) -> Agent:
-    resources = Resources(level=AGENT_LEVEL, offer=Offer(gpus=gpus))
+    resources = Resources(offer=Offer(gpus=gpus))
     return fleets.agent(name, slots, resources=resources)
 
 
@@ -41,8 +41,8 @@ def test_a_slot_holds_all_calls_of_an_executor(strategy: str, expected: list[int
     assert sorted(placed(snapshot).values()) == expected
 
 
-def test_shortage_is_reported_in_slots_and_older_agents_are_left_out() -> None:
-    (lack,) = plan(fleet([processor(1200)], [agent("h1", 1), fleets.agent("old", 8)])).unplaced
+def test_shortage_is_reported_in_slots() -> None:
+    (lack,) = plan(fleet([processor(1200)], [agent("h1", 1)])).unplaced
     assert (lack.concurrency, lack.reason) == (700, "needs 3 slots, 1 free on 1 agent")
 
 

@@ -52,7 +52,7 @@ plugs: [celery.shop-add !> audit.log]
     assert (mail.source.project, mail.source.celery, mail.python) == ("/shop", "shop", "3.12")
     assert socket.limit and socket.rate and socket.schedule  # noqa: PT018
     assert (socket.task, socket.schedule.cron, socket.schedule.every) == ("shop.mail", "@daily", 0)
-    assert (found["celery"].concurrency, found["celery"].required_level) == (4, 2)
+    assert found["celery"].concurrency == 4
     assert found["audit"].python == ""
     assert Draft202012Validator(describe()).is_valid(document(f"network: shop\n{SOURCE}\nprocessors: {{mail: {{}}}}"))  # fmt: skip
     assert not Draft202012Validator(describe()).is_valid(document("network: shop\nprocessors: {mail: {}}"))  # fmt: skip

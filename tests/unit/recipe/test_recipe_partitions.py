@@ -18,7 +18,7 @@ def network(keys: str, other: str = "", processor: str = "") -> NetworkSpec:
     )
 
 
-def test_all_keys_are_exported_and_need_a_new_agent() -> None:
+def test_all_keys_are_exported() -> None:
     keys = (
         "limit: {by: order.id, concurrency: 1, rate: 10/s, name: api}",
         "fair: {by: tenant}",
@@ -27,7 +27,6 @@ def test_all_keys_are_exported_and_need_a_new_agent() -> None:
     spec = network(", ".join(keys))
     assert parse(dump(spec), source="crm.yaml").processors == spec.processors
     assert keys[0] in dump(spec)
-    assert [network(key).processors[0].required_level for key in keys] == [2, 2, 2]
 
 
 @pytest.mark.parametrize(

@@ -23,10 +23,9 @@ plugs:
 """
 
 
-def test_stream_is_exported_and_needs_a_new_agent() -> None:
+def test_stream_is_exported() -> None:
     spec = parse(RECIPE)
     assert parse(dump(spec)) == spec
-    assert [processor.required_level for processor in spec.processors] == [2, 0]
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,7 @@ def test_a_join_is_read_and_written(text: str, join: Join) -> None:
     (processor,) = spec.processors
     assert processor.sockets[0].join == join
     assert parse(dump(spec)) == spec
-    assert (processor.required_level == 2) == (not unfed_arguments(spec)) == bool(join.field)
+    assert (not unfed_arguments(spec)) == bool(join.field)
 
 
 @pytest.mark.parametrize(

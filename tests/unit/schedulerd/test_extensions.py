@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from flowctl.errors import RecipeError, Refused
+from flowctl.errors import RecipeError
 from flowctl.extensions import Host, Load, PlacementRequest, process
 from flowctl.extensions.kinds import CHECK, FACTS, POLICY, STRATEGY
 from flowctl.extensions.process import ExtensionFailed, ExtensionProcess
@@ -253,13 +253,9 @@ def test_keys_that_a_policy_would_ignore_are_refused(control, scale, message):
     assert [problem.message for problem in caught.value.problems] == [message]
 
 
-def test_an_earlier_scheduler_is_reported_and_cannot_drop_a_policy(control, declare, term):
+def test_a_policy_is_stored_where_the_previous_release_reads_it(control, declare):
     declare(parse={"scale": Scale(max=3, policy="cpu")})
     database = control.store.scheduling.database
-    database.execute("UPDATE lease SET term = term + 1, holder = 'old'")
-    assert problems(control) == ["scheduler old is too old for the scaling policy of shop/parse"]
-    with pytest.raises(Refused, match='too old for the placement strategy "zones"'):
-        plan(control, strategy="zones")
     (stored,) = database.execute("SELECT spec FROM processor").fetchone()
     assert '"scale":null' in stored
     assert control.store.flows.processor("parse", "shop").spec.scale == Scale(max=3, policy="cpu")

@@ -31,7 +31,7 @@ def files(tmp_path: Path) -> HostFiles:
 
 def step(files: HostFiles, name: str, url: str, password: str = "") -> bool:
     request = PasswordRequest(step=PasswordStep(name), logins={passwords.login_of(url): password})
-    return host_logins.run(request, files, []).is_used
+    return host_logins.run(request, files).is_used
 
 
 @pytest.mark.rabbit

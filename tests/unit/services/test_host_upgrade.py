@@ -12,7 +12,7 @@ from flowctl.errors import TimedOut, Unavailable
 from flowctl.model.states import DeploymentStatus, Desired
 from flowctl.planning.host_install import HostFacts, InstalledConfig, cluster
 from flowctl.services.control import Control
-from flowctl.services.hosts import earlier_release, host_install, host_upgrade
+from flowctl.services.hosts import host_install, host_upgrade, installed_schema
 from flowctl.services.hosts.addresses import HostAddress
 from flowctl.services.hosts.host_daemons import Resident
 from flowctl.services.hosts.host_install import HostOutcome, WheelSet
@@ -40,8 +40,7 @@ class Hosts:
         self.startable: set[str] = set()
         self.obstacle = ""
         monkeypatch.setattr(host_upgrade, "reach", self.reach)
-        monkeypatch.setattr(earlier_release, "keep_startable", self.keep_startable)
-        monkeypatch.setattr(earlier_release, "clear_worker_versions", lambda *_: None)
+        monkeypatch.setattr(installed_schema, "start_obstacle", self.start_obstacle)
         for name in ("examine", "prepare", "activate"):
             monkeypatch.setattr(host_install, name, getattr(self, name))
         monkeypatch.setattr(host_upgrade, "served_deployments", lambda *_: frozenset())
@@ -62,7 +61,7 @@ class Hosts:
             ),
         )  # fmt: skip
 
-    def keep_startable(self, shell: str, *_: Any) -> str:
+    def start_obstacle(self, shell: str, *_: Any) -> str:
         self.startable.add(shell)
         return self.obstacle
 

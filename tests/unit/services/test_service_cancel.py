@@ -8,16 +8,15 @@ import pytest
 
 from flowctl.config.settings import load
 from flowctl.errors import Denied, NotFound, Refused
-from flowctl.model.calls.call_queries import CancelledCall, Unconfirmed
+from flowctl.model.calls.call_queries import CancelledCall
 from flowctl.model.calls.messages import Failure
-from flowctl.model.cluster.placement import Create
-from flowctl.model.cluster.reports import Confirmation, WorkerBeat
+from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.ids import CallId, RunId, new_id
-from flowctl.model.states import CallStatus, WorkerStatus
+from flowctl.model.states import CallStatus
 from flowctl.render.calls.call_tables import cancelled_call, describe_cancellation
 from flowctl.services.calls import calls, cancellations, replays
 from flowctl.services.control import Control, open_control
-from tests.stores import apply, beat, call, finished_commit, shop
+from tests.stores import apply, call, finished_commit, shop
 
 
 @pytest.fixture
@@ -98,29 +97,6 @@ def test_a_worker_that_does_not_confirm_is_named(
     assert cancellations.cancel(control, sent).unconfirmed == ()
 
 
-def test_workers_of_earlier_releases_are_not_awaited_for_long(
-    control: Control, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(cancellations, "CONFIRM_TIMEOUT", 3600.0)
-    monkeypatch.setattr(cancellations, "OLDER_WORKER_DELAY", 0.05)
-    beat(control.store, "h1")
-    step = Create(network="shop", processor="parse", agent="h1", deployment="d1", concurrency=1)
-    assert control.store.fleet.place([step], term=None) == []
-    control.store.fleet.beat_worker(
-        WorkerBeat(
-            name="old", deployment="d1", agent="h1", network="shop", processor="parse", pid=9, executors=1,
-            busy=0, restarts=0, cpu_percent=0.0, memory=0, commit="", reason="", status=WorkerStatus.RUNNING,
-        )
-    )  # fmt: skip
-    gone = cancellations.cancel(control, new_id())
-    assert (gone.unconfirmed, gone.older_workers) == ((), ("old",))
-    remark = "1 worker of an earlier release cannot confirm it until restarted"
-    assert cancelled_call(gone) == f"call {gone.id} cancelled; {remark}"
-    run = cancellations.cancel_run(control, new_id())
-    assert (run.unconfirmed, run.older_workers) == ((), ("old",))
-    assert describe_cancellation(run) == f"run {run.run_id} cancelled; {remark}"
-
-
 def test_a_running_call_that_has_ended_does_not_wait_for_other_workers(
     control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -138,7 +114,7 @@ def test_a_running_call_that_has_ended_does_not_wait_for_other_workers(
 def test_a_cancelled_canvas_names_workers_that_may_start_its_steps(control: Control) -> None:
     canvas = call("c1", status=CallStatus.CANCELLED, worker="")
     control.store.traffic.recorder.begin([canvas])
-    gone = cancellations.outcome(control, canvas.id, Unconfirmed(("w1",)))
+    gone = cancellations.outcome(control, canvas.id, ("w1",))
     assert gone.unconfirmed == ("w1",)
 
 
@@ -159,5 +135,5 @@ def test_a_call_that_ended_before_its_worker_learned_of_it_is_not_called_cancell
         with pytest.raises(Refused, match=expected):
             cancellations.outcome(control, sent)
     else:
-        gone = cancellations.outcome(control, sent, Unconfirmed(("w1",)))
+        gone = cancellations.outcome(control, sent, ("w1",))
         assert cancelled_call(gone) == f"call {sent} of parse.rows cancelled while it was running"

@@ -70,7 +70,7 @@ def test_changed_code_is_complete_when_its_executors_serve(control: Control) -> 
     assert health.await_processors(control, NAMES, since=since, timeout=TIMEOUT)
 
 
-def test_an_agent_of_an_older_release_starts_another_process(control: Control) -> None:
+def test_a_worker_of_an_unknown_version_is_awaited_until_it_is_replaced(control: Control) -> None:
     serve(control, 1, generation=-1, requested_restarts=-1)
     since = health.before(control)
     processors.restart(control, "parse")

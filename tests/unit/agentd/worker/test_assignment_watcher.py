@@ -22,13 +22,10 @@ from agentd.worker.intake.cancellations import Cancellations
 from flowctl.clock import SystemClock
 from flowctl.errors import StateUnavailable
 from flowctl.model.cluster.placement import Create
-from flowctl.model.ids import CallId, RunId, alone
+from flowctl.model.ids import CallId, RunId
 from flowctl.model.networks.flow import Task
 from flowctl.model.states import CallStatus
 from flowctl.services.control import Control
-from flowctl.state.db.bulk_sql import insert_new
-from flowctl.state.db.drivers import Mode
-from flowctl.state.db.rows import bump_revision
 from tests import stores
 
 
@@ -211,37 +208,11 @@ def test_worker_confirms_cancellations_after_ending_its_held_calls(
     first = traffic.cancels.last_cancellation()
     watcher.tick()
     assert positions == [first]
-    assert control.store.worker_reports.unconfirmed_workers(first) == (["w1"], [])
+    assert control.store.worker_reports.unconfirmed_workers(first) == ["w1"]
     watcher.confirm(first)
     watcher.tick()
-    assert control.store.worker_reports.unconfirmed_workers(first) == ([], [])
-    assert control.store.worker_reports.unconfirmed_workers(first + 1) == (["w1"], [])
-
-
-def test_running_call_cancelled_by_an_earlier_release_client_ends(
-    control: Control, tmp_path: Path
-) -> None:
-    identity = Identity(
-        worker="w1", deployment="parse.deploy1", network="shop", agent="h1",
-        python="", status=str(tmp_path / "w.status"),
-    )  # fmt: skip
-    ended: list[str] = []
-    watcher = AssignmentWatcher(
-        control, identity, print, lambda some, _position, _is_all: ended.extend(some), print
-    )
-    watcher.tick()
-    for name, worker in (("c1", "w1"), ("c2", "w2")):
-        running = stores.call(name, worker=worker, status=CallStatus.RUNNING)
-        control.store.traffic.recorder.begin([running])
-    database = control.store._database
-
-    def request() -> None:
-        bump_revision(database)
-        insert_new(database, "cancel", ("call_id", "at"), [("c1", 0), ("c2", 0)])
-
-    database.run(request, Mode.WRITE)
-    watcher.tick()
-    assert ended == [alone("c1")]
+    assert control.store.worker_reports.unconfirmed_workers(first) == []
+    assert control.store.worker_reports.unconfirmed_workers(first + 1) == ["w1"]
 
 
 def test_a_worker_forgets_cancellations_that_were_deleted(control: Control, tmp_path: Path) -> None:

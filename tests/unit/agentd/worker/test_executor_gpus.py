@@ -106,13 +106,9 @@ def test_a_worker_reports_that_an_executor_waits_for_a_gpu(tmp_path: Path) -> No
     assert report.reason == ""
 
 
-@pytest.mark.parametrize("assigns_gpus", [False, True])
-def test_a_worker_of_an_earlier_release_is_replaced_when_gpus_are_reserved(
-    *, assigns_gpus: bool
-) -> None:
+def test_a_worker_stays_when_gpus_are_reserved() -> None:
     play, name = Playbook(), "parse.deploy1"
     play.runs(make_assignment())
-    report = {"executor_generation": 1, "assigns_gpus": assigns_gpus}
-    play.writes(name, WorkerStatus.RUNNING, generation=1, **report)
+    play.writes(name, WorkerStatus.RUNNING, generation=1, executor_generation=1)
     play.lists(make_assignment(generation=2, resources=Reservation(gpu=1)))
-    assert (f"drain {name}" in play.builds(name, SITE)) != assigns_gpus
+    assert f"drain {name}" not in play.builds(name, SITE)

@@ -20,7 +20,7 @@ from agentd.worker.intake.prefetch import MeanDuration
 from flowctl.model.calls.inputs import ARGUMENTS
 from flowctl.model.calls.messages import Failure
 from flowctl.model.calls.values import JSON
-from tests import executor_harness, first_release
+from tests import executor_harness, previous_release
 from tests.flows import NOW, item, plug, route
 from tests.stores import finished_commit
 
@@ -92,16 +92,16 @@ def test_short_frames_mean_the_same_as_those_for_older_executors(
     assert short[1][1].items() >= {"call_id": "c2", "attempt": 3, "parent": "c1"}.items()
 
 
-def test_an_executor_of_the_first_release_gets_frames_that_it_knows(
+def test_an_executor_of_the_previous_release_returns_the_same(
     stand: Stand, kinds: list[Kind], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     expected = stand.run(*mixed_calls()[:5])
-    released = first_release.extract(tmp_path / "released")
-    monkeypatch.setattr(Stand, "program", released / "agentd/executor.py")
+    released = previous_release.extract(tmp_path / "released")
+    monkeypatch.setattr(Stand, "program", released / "agentd/runtime/executor.py")
     with closing((older := Stand(tmp_path)).crew):
         kinds.clear()
         assert older.run(*mixed_calls()[:5]) == expected
-        assert set(kinds) == {Kind.CALL}
+        assert Kind.SHORT_CALL in kinds
 
 
 def finish_one_of_two(stand: Stand) -> None:

@@ -1,0 +1,252 @@
+"""A migration is refused while daemons or workers of a release before 0.5.0 run, on each of their schemas."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from flowctl.errors import Refused
+from flowctl.state.db.drivers import Mode
+from flowctl.state.db.fields import micros
+from flowctl.state.db.rows import server_time
+from flowctl.state.schema import Schema, required_version
+from flowctl.state.store import Store, open_store
+
+WORKER = "a1.shop.parse.worker.1"
+LISTED_WORKER = f"worker {WORKER} on host h1, pid 9, release before 0.5.0"
+HOUR = 3600
+
+
+class OldDatabase:
+    """Writes rows as the programs of earlier releases did; times are seconds from now."""
+
+    def __init__(self, store: Store) -> None:
+        self.store = store
+        self._database = store.scheduling.database
+
+    def create(self, schema: int) -> None:
+        self._database.driver.create()
+        Schema(self._database).migrate_to(schema)
+        self.sql(f"UPDATE schema_version SET applied_at = {self.at(-HOUR)}")
+
+    def sql(self, statement: str) -> None:
+        self._database.run(lambda: self._database.execute(statement), Mode.WRITE)
+
+    def at(self, seconds: float) -> int:
+        now = self._database.run(lambda: server_time(self._database), Mode.READ)
+        return micros(now) + int(seconds * 1_000_000)
+
+    def insert(self, table: str, **values: Any) -> None:
+        """Insert a row; the text "0" fits the columns of every type that are not given."""
+
+        def work() -> None:
+            cursor = self._database.cursor()
+            names = self._database.driver.columns(cursor, table)
+            generated = {"seq", "written_by", "stable", *(["id"] if table == "event" else [])}
+            row = {name: "0" for name in names if name not in generated} | values
+            marks = ", ".join(self._database.driver.parameter for _ in row)
+            quoted = ", ".join(f'"{name}"' for name in row)
+            self._database.execute(
+                f'INSERT INTO "{table}" ({quoted}) VALUES ({marks})', [*row.values()]
+            )
+
+        self._database.run(work, Mode.WRITE)
+
+    def leader(self, expires: float = 10, *, reported_term: int = 0) -> None:
+        self.insert("lease", name="leader", holder="s1#abcdef", term=2, expires_at=self.at(expires))
+        if self.store.schema()[0] == 39:
+            self.sql(f"""UPDATE lease SET extensions = '{{"term": {reported_term}}}'""")
+
+    def agent(self, version: str, beat: float = -1, status: str = "running") -> None:
+        self.insert("node", name="a1.node", hostname="h1")
+        self.insert(
+            "agent", name="a1", node="a1.node", pid=7, version=version, status=status, heartbeat_at=self.at(beat)
+        )  # fmt: skip
+
+    def worker(self, beat: float = -1, created: float = -2 * HOUR) -> None:
+        """Add a worker; by default it was started before the last migration."""
+        self.insert("network", name="shop")
+        self.insert("processor", network="shop", name="parse")
+        self.insert(
+            "deployment", network="shop", name="parse.deploy1", processor="parse", agent="a1"
+        )
+        self.insert(
+            "worker", name=WORKER, network="shop", deployment="parse.deploy1", agent="a1", processor="parse",
+            pid=9, created_at=self.at(created), heartbeat_at=self.at(beat),
+        )  # fmt: skip
+        self.event("new -> starting", created)
+
+    def event(self, note: str, seconds: float) -> None:
+        self.insert(
+            "event", kind="worker", object=WORKER, action="status", note=note, at=self.at(seconds)
+        )
+
+    def confirmation(self, expires: float) -> None:
+        until = self.at(expires)
+        if self.store.schema()[0] < 24:
+            name = "cancelled/shop/parse.deploy1"
+            self.insert("lease", name=name, holder=f"{WORKER}:9", expires_at=until)
+        else:
+            self.insert("worker_report", worker=WORKER, pid=9, expires_at=until)
+
+    def call(self, seconds: float, *, version: int, of_processor: int = 3) -> None:
+        self.sql(f"UPDATE processor SET network_version = {of_processor}")
+        self.insert(
+            "call", id=f"c{seconds}", network="shop", processor="parse", worker=WORKER, status="finished",
+            version=version, at=self.at(seconds),
+        )  # fmt: skip
+
+    def refusal(self) -> Refused:
+        """Return the error of a migration, after checking that it has changed nothing."""
+        before = self.store.schema()
+        with pytest.raises(Refused) as caught:
+            self.store.migrate()
+        assert self.store.schema() == before
+        return caught.value
+
+    def listed(self) -> list[str]:
+        return [line.strip() for line in self.refusal().message.splitlines()[1:]]
+
+    def check_migrates(self) -> None:
+        self.store.migrate()
+        assert self.store.schema()[0] == required_version()
+
+
+@pytest.fixture
+def old(state_url: str, tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[OldDatabase]:
+    """An empty database."""
+    url = f"sqlite:///{tmp_path / 'old.db'}"
+    if not state_url.startswith("sqlite"):
+        url = request.getfixturevalue("postgres_empty_url")
+    with closing(open_store(url)) as store:
+        yield OldDatabase(store)
+
+
+@pytest.mark.parametrize(
+    ("schema", "version", "release"),
+    [
+        (14, "0.1.0", "0.1.0 or 0.2.0"),
+        (19, "0.1.0", "0.1.0 or 0.2.0"),
+        (27, "0.3.0", "0.3.0"),
+        (35, "0.4.0", "0.4.0"),
+        (39, "0.4.0", "0.4.0"),
+    ],
+)
+def test_running_processes_are_named_until_they_have_stopped(
+    old: OldDatabase, schema: int, version: str, release: str
+) -> None:
+    old.create(schema)
+    old.leader()
+    old.agent(version)
+    old.worker()
+    assert old.listed() == [
+        "scheduler s1, release before 0.5.0",
+        f"agent a1 on host h1, pid 7, release {release}",
+        LISTED_WORKER,
+    ]
+    assert "flowctl down" in old.refusal().remedy
+    old.sql("DELETE FROM worker")
+    old.sql("UPDATE agent SET status = 'stopped'")
+    old.sql(f"UPDATE lease SET expires_at = {old.at(0)}")
+    old.check_migrates()
+
+
+@pytest.mark.parametrize(("schema", "version"), [(19, "0.1.0"), (27, "0.3.0"), (39, "0.5.0")])
+def test_a_worker_without_its_agent_runs_while_it_confirms(
+    old: OldDatabase, schema: int, version: str
+) -> None:
+    old.create(schema)
+    old.agent(version, beat=-60)
+    old.worker(beat=-60)
+    old.confirmation(50)
+    assert old.listed() == [LISTED_WORKER]
+    assert old.refusal().remedy.startswith("run `kill PID`")
+    table = "lease" if schema == 19 else "worker_report"
+    old.sql(f"UPDATE {table} SET expires_at = {old.at(-1)}")
+    old.check_migrates()
+
+
+def test_a_worker_of_a_lost_host_is_found_by_its_confirmation(old: OldDatabase) -> None:
+    old.create(35)
+    old.confirmation(50)
+    assert old.listed() == [f"worker {WORKER}, pid 9, release before 0.5.0"]
+
+
+def test_a_worker_of_the_first_release_runs_until_it_would_exit(old: OldDatabase) -> None:
+    old.create(14)
+    old.agent("0.1.0", beat=-500)
+    old.worker(beat=-500)
+    assert old.listed() == [LISTED_WORKER]
+    old.sql(f"UPDATE worker SET heartbeat_at = {old.at(-700)}")
+    old.check_migrates()
+
+
+def test_records_from_before_the_clock_was_set_back_do_not_count(old: OldDatabase) -> None:
+    old.create(35)
+    old.leader(24 * HOUR)
+    old.agent("0.4.0", beat=24 * HOUR)
+    old.worker(beat=24 * HOUR)
+    old.check_migrates()
+
+
+def test_processes_of_the_previous_release_may_run(old: OldDatabase) -> None:
+    old.create(39)
+    old.leader(reported_term=2)
+    old.agent("0.5.0")
+    old.worker(created=-60)
+    old.confirmation(50)
+    old.check_migrates()
+
+
+@pytest.fixture
+def upgraded(old: OldDatabase) -> OldDatabase:
+    """The schema and an agent of 0.5.0."""
+    old.create(39)
+    old.agent("0.5.0")
+    return old
+
+
+def test_a_worker_that_outlived_the_upgrade_of_its_agent_is_named(upgraded: OldDatabase) -> None:
+    upgraded.worker()
+    upgraded.event("running -> starting", -600)  # its new agent has adopted it
+    assert upgraded.listed() == [LISTED_WORKER]
+    upgraded.event("draining -> starting", -5)
+    upgraded.check_migrates()
+
+
+def test_the_last_call_of_a_worker_shows_its_release(upgraded: OldDatabase) -> None:
+    upgraded.worker(created=-600)  # by an agent of 0.4.0, after the migration
+    upgraded.call(-60, version=0)
+    assert upgraded.listed() == [LISTED_WORKER]
+    upgraded.call(-30, version=3)
+    upgraded.check_migrates()
+
+
+def test_calls_of_a_processor_without_a_version_show_nothing(upgraded: OldDatabase) -> None:
+    upgraded.worker(created=-600)
+    upgraded.call(-60, version=0, of_processor=0)
+    upgraded.check_migrates()
+
+
+def test_a_worker_whose_restart_may_have_expired_does_not_count(upgraded: OldDatabase) -> None:
+    upgraded.worker()
+    upgraded.sql("DELETE FROM event")
+    upgraded.event("running -> paused", -60)
+    upgraded.check_migrates()
+
+
+def test_a_backup_does_not_replace_the_database_of_old_processes(
+    old: OldDatabase, store: Store
+) -> None:
+    dump: list[bytes] = []
+    store.dumps.dump(dump.append)
+    old.create(35)
+    old.confirmation(50)
+    lines = iter(b"".join(dump).decode().splitlines())
+    with pytest.raises(Refused, match=f"worker {WORKER}"):
+        old.store.dumps.restore(lines, "dump", replace=True)
+    assert old.store.schema()[0] == 35
