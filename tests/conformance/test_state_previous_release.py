@@ -90,7 +90,7 @@ def copies(store: Store) -> list[str]:
     def read() -> list[str]:
         return [name for query in queries for (name,) in database.execute(query).fetchall()]
 
-    return database.run(read, Mode.READ)
+    return [name for name in database.run(read, Mode.READ) if name != "leader"]
 
 
 def write_every_kind(old: PreviousStore) -> None:

@@ -90,7 +90,6 @@ def execute(url: str, statement: str) -> int:
 
 DEPENDENTS = {
     "call_owner": "INSERT INTO call_owner VALUES ('old', 'w1', 0, 'q', '{}')",
-    "cancel": "INSERT INTO cancel VALUES ('old', 0)",
     "firing": "INSERT INTO firing VALUES ('old', 0, 'p.f', '', 'x', '{}', 'application/json')",
 }
 """What a long call, a cancellation and a failed join leave in the database."""

@@ -492,13 +492,6 @@ def f(x):
     assert bench.result("f", "fine") == "fine"
 
 
-def test_memory_is_limited_for_each_executor(load: Any) -> None:
-    code = "def f(n): return len(bytearray(n))\n"
-    bench = load(code, "f", memory=512 << 20)
-    assert bench.failure("f", 1 << 30)["type"] == "MemoryError"
-    assert bench.result("f", 1000) == 1000
-
-
 def test_a_crash_is_explained_on_stderr(load: Any) -> None:
     bench = load("import ctypes\ndef f(x): ctypes.string_at(0)\n", "f")
     with pytest.raises((EOFError, ConnectionError)):

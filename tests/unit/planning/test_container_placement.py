@@ -1,4 +1,4 @@
-"""Containers run only on agents that report an engine; agents of earlier releases report none."""
+"""Containers run only on agents that report an engine."""
 
 from __future__ import annotations
 

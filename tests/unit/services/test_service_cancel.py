@@ -104,11 +104,11 @@ def test_a_running_call_that_has_ended_does_not_wait_for_other_workers(
     confirm(control, 0)  # a worker of a lost host
     control.store.traffic.recorder.begin([call("c1", status=CallStatus.RUNNING, finished_at=None)])
     sent = cancellations.request(control, "c1")
-    assert cancellations.await_workers(control, [sent]).workers == ("w1",)
+    assert cancellations.await_workers(control, [sent]) == ("w1",)
     control.store.traffic.recorder.commit([finished_commit("c1", status=CallStatus.CANCELLED)])
-    assert cancellations.await_workers(control, [sent]).workers == ()
+    assert cancellations.await_workers(control, [sent]) == ()
     run = cancellations.request_run(control, "c1")
-    assert cancellations.await_workers(control, [sent, run]).workers == ("w1",)
+    assert cancellations.await_workers(control, [sent, run]) == ("w1",)
 
 
 def test_a_cancelled_canvas_names_workers_that_may_start_its_steps(control: Control) -> None:

@@ -79,9 +79,7 @@ def mixed_calls() -> list[ActiveCall]:
     ]
 
 
-def test_short_frames_mean_the_same_as_those_for_older_executors(
-    stand: Stand, kinds: list[Kind]
-) -> None:
+def test_short_frames_mean_the_same_as_full_ones(stand: Stand, kinds: list[Kind]) -> None:
     short = stand.run(*mixed_calls())
     assert kinds[:3] == [Kind.ROUTE, Kind.SHORT_CALL, Kind.SHORT_CALL]
     kinds.clear()
