@@ -115,6 +115,7 @@ def test_no_call_is_lost_or_repeated_in_upgrades_that_fail_and_succeed(
             releases = outcomes(done, "release")
             load.flows()
             assert running_workers(store) == workers
+            replace_workers(cluster, store, load)
 
             run(later, "db", "migrate")
             fail_to_upgrade(later, cluster, hosts, store)

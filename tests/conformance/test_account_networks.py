@@ -35,8 +35,6 @@ VALUES = {
     "canvas.canvas": '{{"network": "{0}"}}',
     "daemon_request.body": '{{"network": "{0}"}}',
     "dropped.id": "{0}:call/x",
-    "lease.name": "cancelled/{0}/x",
-    "lease.holder": "h1.example.{0}.x.worker.1:7",
     "sample.kind": "queue",
     "processor.spec": '{{"description": "{0}"}}',
     "plug.spec": '{{"source": "{0}"}}',
@@ -104,7 +102,7 @@ def test_two_teams_do_not_see_each_other(two: Team) -> None:
                 two.sql("shop_ana", query)
             continue
         rows = [row for (row,) in two.sql("shop_ana", query)]
-        assert bool(rows) is (table != "account_host"), table
+        assert bool(rows) is (table not in ("account_host", "lease")), table
         assert table in SHARED or not any("bank" in row for row in rows), (table, rows)
 
 

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 import msgspec
+import pytest
 
 from agentd.log_server import LogServer
 from flowctl import decoding
@@ -14,7 +15,6 @@ from flowctl.model.cluster.fleet import Resources
 from flowctl.model.cluster.requests import FOR_AGENTS, ImageQuery, Request, RequestKind
 from flowctl.model.states import Desired
 from flowctl.services.control import Control, open_control
-from flowctl.services.logs import remote_logs
 from flowctl.services.maintenance import unused_images
 from tests import stores
 from tests.cluster import until
@@ -94,15 +94,12 @@ def test_a_request_without_an_order_removes_nothing(control: Control) -> None:
     assert requests == [("h1", WEEK, False)]
 
 
-def test_agents_that_do_not_know_the_request_are_named(control: Control) -> None:
-    def answer(requests: list[Request], own: Control) -> None:
-        report = msgspec.json.encode(remote_logs.Report(agent="old", place="p")).decode()
-        for request in requests:
-            own.store.requests.respond(request.id, [report])
-
-    beat(control, "old")
-    with poll_requests(control, answer):
-        assert unused_images.collect(control, WEEK) == unused_images.Unused(silent=("old",))
+def test_agents_that_do_not_respond_are_named(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(unused_images, "ANSWER_TIMEOUT", 0.1)
+    beat(control, "h1")
+    assert unused_images.collect(control, WEEK) == unused_images.Unused(silent=("h1",))
 
 
 def test_gc_shows_how_many_images_were_removed(control: Control) -> None:
