@@ -98,7 +98,7 @@ class Schema(Repository):
     @snapshot
     def refuse_old_processes(self) -> None:
         """Raise `Refused` while daemons or workers run that could not use the migrated database."""
-        from flowctl.state.fleet import old_processes
+        from flowctl.state.db import old_processes
 
         old_processes.refuse(self.database, self._version())
 
