@@ -21,7 +21,6 @@ from flowctl.services.cluster import processors
 from flowctl.services.control import current_user, open_control
 from flowctl.services.records import call_pages
 from flowctl.state.accounts import account_rules
-from flowctl.state.db import previous_release
 from flowctl.state.db.tables import table_name
 from flowctl.state.schema import ALL
 from flowctl.state.store import open_store
@@ -29,16 +28,13 @@ from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
-TABLES = sorted({*map(table_name, ALL), *previous_release.ACCOUNT_RULES, "schema_version"})
+TABLES = sorted({*map(table_name, ALL), "schema_version"})
 SHARED = {"schema_version", "counter", "secret_key", "node", "agent", "library", "retention", "rulebook", "value_store"}  # fmt: skip
 """Tables that belong to no network; every account with the right to read sees all of them."""
 VALUES = {
     "canvas.canvas": '{{"network": "{0}"}}',
-    "ask.body": '{{"network": "{0}"}}',
     "daemon_request.body": '{{"network": "{0}"}}',
     "dropped.id": "{0}:call/x",
-    "lease.name": "cancelled/{0}/x",
-    "lease.holder": "h1.example.{0}.x.worker.1:7",
     "sample.kind": "queue",
     "processor.spec": '{{"description": "{0}"}}',
     "plug.spec": '{{"source": "{0}"}}',
@@ -62,7 +58,7 @@ def two(shared_postgres: PostgresServer) -> Iterator[Team]:
     tables: dict[str, dict[str, str]] = {}
     for table, column, kind in team.sql(OWNER, _COLUMNS):
         tables.setdefault(table, {})[column] = kind
-    assert set(tables) == set(TABLES)
+    assert set(tables) == {*TABLES, *account_rules.UNUSED}
     filled = set(TABLES) - {"schema_version", "counter", "account"}
     inserts = [_row(table, tables[table], name) for table in filled for name in ("shop", "bank")]
     # Without the checks of foreign keys, only a superuser can do this.
@@ -94,7 +90,7 @@ def _row(table: str, columns: dict[str, str], network: str) -> str:
 
 
 def test_every_table_has_a_rule() -> None:
-    assert sorted(account_rules.RULES) == TABLES
+    assert sorted(account_rules.RULES) == sorted({*TABLES, *account_rules.UNUSED})
 
 
 def test_two_teams_do_not_see_each_other(two: Team) -> None:
@@ -106,7 +102,7 @@ def test_two_teams_do_not_see_each_other(two: Team) -> None:
                 two.sql("shop_ana", query)
             continue
         rows = [row for (row,) in two.sql("shop_ana", query)]
-        assert bool(rows) is (table != "account_host"), table
+        assert bool(rows) is (table not in ("account_host", "lease")), table
         assert table in SHARED or not any("bank" in row for row in rows), (table, rows)
 
 

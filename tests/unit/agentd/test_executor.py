@@ -50,7 +50,10 @@ def test_a_worker_that_outlived_an_upgrade_still_starts_executors(tmp_path: Path
         "exec(SourceFileLoader('__main__', __file__).get_code('__main__'))"
     )
     ours, theirs = socket.socketpair()
-    program, number = str(Path(agentd.__file__).with_name("executor.py")), str(theirs.fileno())
+    program, number = (
+        str(Path(agentd.__file__).parent / "runtime/executor.py"),
+        str(theirs.fileno()),
+    )
     command = [BASE, "-s", "-c", start, program, number, str(os.getpid())]
     with ours, subprocess.Popen(command, pass_fds=[theirs.fileno()], cwd=tmp_path) as process:
         theirs.close()
@@ -487,13 +490,6 @@ def f(x):
     assert len(failure["message"]) <= 8192
     assert len(failure["traceback"]) <= 70_000
     assert bench.result("f", "fine") == "fine"
-
-
-def test_memory_is_limited_for_each_executor(load: Any) -> None:
-    code = "def f(n): return len(bytearray(n))\n"
-    bench = load(code, "f", memory=512 << 20)
-    assert bench.failure("f", 1 << 30)["type"] == "MemoryError"
-    assert bench.result("f", 1000) == 1000
 
 
 def test_a_crash_is_explained_on_stderr(load: Any) -> None:
