@@ -166,6 +166,7 @@ class PriorityBroker:
                 found[name] = Depth(
                     ready=sum(depth.ready for depth in own),
                     unacked=sum(depth.unacked for depth in own),
+                    delayed=sum(depth.delayed for depth in own),
                     consumers=max(depth.consumers for depth in own),
                 )
         return found

@@ -34,6 +34,7 @@ from flowctl.state.store import Store, open_store
 from schedulerd.flow_cache import FlowCache
 from schedulerd.queues import outbox
 from tests import stores
+from tests.earlier_delays import delay_in_broker
 from tests.inbox import TIMEOUT, outgoing, until
 
 YEAR = 365 * 86400.0
@@ -189,6 +190,17 @@ def test_a_message_that_no_broker_takes_is_refused_when_it_is_sent(
     with pytest.raises(PublishFailed, match="1 message was not accepted"):
         calls.send(control, save, payloads, SendOptions(delay=60))
     assert counts(control, SAVE) == (0, 0)
+
+
+def test_messages_that_an_earlier_release_delayed_are_counted_with_timers(
+    control: Control, save: Socket
+) -> None:
+    delay_in_broker(control.settings.broker, outgoing(SAVE, delay=YEAR))
+    assert counts(control, SAVE) == (0, 1)
+    send(control, save, 1, 2, delay=YEAR)
+    assert counts(control, SAVE) == (0, 3)
+    calls.send(control, save, [calls.json_payload("3")], SendOptions(priority="high"))
+    assert counts(control, SAVE) == (1, 3)
 
 
 def test_purged_timers_do_not_fire_until_the_purge_is_undone(

@@ -41,11 +41,15 @@ def read_depth(connection: sqlite3.Connection, queues: Iterable[str]) -> dict[st
     """Return the depths of these queues."""
     names = msgspec.json.encode(list(queues)).decode()
     rows = connection.execute(
-        "SELECT name, ready, unacked, (SELECT count(*) FROM consumer WHERE queue = queue.id)"
+        "SELECT name, ready, unacked, delayed,"
+        " (SELECT count(*) FROM consumer WHERE queue = queue.id)"
         " FROM queue WHERE name IN (SELECT value FROM json_each(?))",
         (names,),
     )
-    return {row[0]: Depth(ready=row[1], unacked=row[2], consumers=row[3]) for row in rows}
+    return {
+        name: Depth(ready=ready, unacked=unacked, delayed=delayed, consumers=consumers)
+        for name, ready, unacked, delayed, consumers in rows
+    }
 
 
 def read_queues(connection: sqlite3.Connection) -> list[str]:

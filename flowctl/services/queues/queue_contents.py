@@ -29,7 +29,8 @@ def depths(control: Control, queues: Iterable[str]) -> dict[str, Depth]:
     delayed = control.store.timers.counts(names)
     found = control.broker.depth(names)
     for name, count in delayed.items():
-        found[name] = structs.replace(found.get(name, Depth()), delayed=count)
+        depth = found.get(name, Depth())
+        found[name] = structs.replace(depth, delayed=depth.delayed + count)
     for name, (held, running) in control.store.traffic.held.depths(names).items():
         depth = found.get(name, Depth())
         found[name] = structs.replace(depth, held=held, unacked=depth.unacked + running)
