@@ -1,12 +1,16 @@
-"""The table of releases is in order, and ends with this code."""
+"""The table of releases is in order and ends with this code, and each release has stored files."""
 
 from __future__ import annotations
 
+import gzip
 import re
+
+import pytest
 
 import flowctl
 from flowctl.state.schema import required_version
-from tests.released.table import RELEASES, ROWS
+from tests.released import files
+from tests.released.table import RELEASES, ROWS, Release
 
 
 def test_the_last_row_describes_this_code() -> None:
@@ -23,3 +27,20 @@ def test_releases_are_listed_oldest_first() -> None:
 def test_only_the_last_row_may_lack_a_full_commit() -> None:
     assert RELEASES in (ROWS, ROWS[:-1])
     assert [row for row in RELEASES if not re.fullmatch(r"[0-9a-f]{40}", row.commit)] == []
+
+
+@pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.version)
+def test_a_release_has_small_stored_files_without_paths_of_a_machine(release: Release) -> None:
+    folder = files.folder_of(release)
+    assert folder.exists(), f"run: python -m tests.released {release.version}"
+    assert sum(file.stat().st_size for file in folder.iterdir()) < 150_000
+    contents = [
+        *files.unpack(release, "sqlite").values(),
+        *files.unpack(release, "postgres").values(),
+    ]
+    if files.has_backups(release):
+        contents += [
+            gzip.decompress((folder / name).read_bytes()) for name in ("backup", "dump.gz")
+        ]
+    paths = set(re.findall(rb"/(?:tmp|home|root|Users)/[\w.-]+", b"\n".join(contents)))
+    assert {path for path in paths if not path.startswith(b"/tmp/flowctl-")} == set()

@@ -1,0 +1,49 @@
+"""The recipe of the stored installations, with the keys that each release has."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+from tests.released.table import Release
+from tests.released.work import DELAY, NETWORK, is_since, merged, work_of
+
+FUNCTIONS = Path(__file__).with_name("functions.py")
+
+
+def write_recipe(release: Release, folder: Path) -> Path:
+    """Write the recipe and its project into a folder, and return the file of the recipe."""
+    (folder / "project").mkdir()
+    shutil.copy(FUNCTIONS, folder / "project")
+    processors = {"work": _work(release), "stopped": _stopped(release)}
+    if is_since(release, "0.4.0"):
+        processors["review"] = {"type": "approval", "sockets": {"claim": {}}}
+    plugs = [plug for work in work_of(release) for plug in work.plugs]
+    recipe = {"version": 1, "network": NETWORK, "processors": processors, "plugs": plugs}
+    file = folder / "recipe.yaml"
+    file.write_text(json.dumps(recipe))
+    return file
+
+
+def _work(release: Release) -> dict[str, Any]:
+    sockets = merged(release, "sockets")
+    due = datetime.now(UTC) + timedelta(seconds=DELAY)
+    sockets["once"] = sockets["once"] | {"at": f"{due:%Y-%m-%dT%H:%M:%SZ}"}
+    processor = {
+        "source": {"code": FUNCTIONS.read_text()},
+        "retry": {"max": 1, "backoff": f"{DELAY}s", "on": ["TimeoutError"]},
+        "sockets": sockets,
+    }
+    if is_since(release, "0.2.0"):
+        processor["env"] = {"TOKEN": {"secret": "token"}}
+    return processor
+
+
+def _stopped(release: Release) -> dict[str, Any]:
+    source = {"code": FUNCTIONS.read_text()}
+    if is_since(release, "0.3.0"):
+        source = {"project": "project", "module": "functions", "dependencies": "none"}
+    return {"source": source, "sockets": {"second": "double"}}

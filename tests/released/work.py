@@ -1,0 +1,308 @@
+"""The work in the stored installations: how a release leaves it, and how it must end.
+
+The stored files contain the results of these definitions. After a change of one, write the files of
+all releases again; a new kind of work only needs `since`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from tests.released.table import ROWS, Release
+
+NETWORK = "stored"
+DELAY = 150
+"""Seconds that delays, retries and held calls wait: longer than writing an installation takes."""
+FOREVER = "36000d"
+SECRET = "not-a-real-secret"
+LARGE_WORDS = 300_000
+
+Command = tuple[str, ...]
+INPUT: Mapping[str, str] = {f"{NETWORK}/token": SECRET, "work.large": "word " * LARGE_WORDS}
+"""The standard input of the commands that contain one of these words."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Work:
+    """One kind of work, with separate sockets. Runs are lines of the ledger of `functions.py`."""
+
+    name: str
+    since: str = "0.1.0"
+    sockets: Mapping[str, Any] = field(default_factory=dict)
+    """Sockets of the processor `work`, as in a recipe."""
+    plugs: Sequence[Any] = ()
+    while_up: Sequence[Command] = ()
+    """Commands of the release while its daemons run."""
+    while_down: Sequence[Command] = ()
+    """Commands of the release after its daemons have stopped."""
+    earlier_runs: Sequence[str] = ()
+    """What runs on the daemons of the release."""
+    queued: Mapping[str, int] = field(default_factory=dict)
+    """Ready, delayed and held messages that the release leaves, by queue."""
+    joins: Mapping[str, dict[str, int]] = field(default_factory=dict)
+    """Values that it leaves in joins and gathers, by socket and argument."""
+    held: Mapping[str, int] = field(default_factory=dict)
+    """Calls that it leaves held, by socket."""
+    resume: Sequence[Command] = ()
+    """Commands of the present code that the work waits for."""
+    later_runs: Sequence[str] = ()
+    """What runs on the present daemons."""
+    results: Mapping[str, list[Any]] = field(default_factory=dict)
+    """The results of all finished calls in the end, by socket."""
+
+
+_DELAY = f"{DELAY}s"
+_KEYED = ("send", "work.finished", "1", "--key", "order-1")
+
+WORK = (
+    Work(
+        name="a finished call, whose key is sent again",
+        sockets={"finished": "double"},
+        while_up=[_KEYED],
+        earlier_runs=["finished 1"],
+        resume=[_KEYED],
+        results={"work.finished": [2]},
+    ),
+    Work(
+        name="ready messages",
+        sockets={"ready": "echo", "raw": "hexadecimal"},
+        while_down=[
+            ("send", "work.ready", '{"text": "ü 😀"}'),
+            ("send", "work.raw", "--bytes", "abc"),
+        ],
+        queued={"work.ready": 1, "work.raw": 1},
+        later_runs=['ready {"text": "\\u00fc \\ud83d\\ude00"}', 'raw "616263"'],
+        results={"work.ready": [{"text": "ü 😀"}], "work.raw": ["616263"]},
+    ),
+    Work(
+        name="a message on a plug to a stopped processor, which is a project if the release has them",
+        sockets={"first": "double"},
+        plugs=["work.first -> stopped.second"],
+        while_up=[("send", "work.first", "2")],
+        earlier_runs=["first 2"],
+        queued={"work.first-stopped.second": 1},
+        resume=[("start", "stopped")],
+        later_runs=["second 4"],
+        results={"work.first": [4], "stopped.second": [8]},
+    ),
+    Work(
+        name="a delayed message that is due, and one that is not",
+        sockets={"delayed": "double", "distant": "double"},
+        while_down=[
+            ("send", "work.delayed", "3", "--delay", _DELAY),
+            ("send", "work.distant", "4", "--delay", FOREVER),
+        ],
+        queued={"work.delayed": 1, "work.distant": 1},
+        later_runs=["delayed 3"],
+        results={"work.delayed": [6]},
+    ),
+    Work(
+        name="a pending retry",
+        sockets={"retried": "flaky"},
+        while_up=[("send", "work.retried", "5")],
+        earlier_runs=["retried 5"],
+        queued={"work.retried": 1},
+        later_runs=["retried 5"],
+        results={"work.retried": [10]},
+    ),
+    Work(
+        name="a dead letter",
+        sockets={"broken": "fragile"},
+        while_up=[("send", "work.broken", "6")],
+        earlier_runs=["broken 6"],
+        queued={"work.broken.dead": 1},
+        resume=[("queue", "retry", "work.broken")],
+        later_runs=["broken 6"],
+        results={"work.broken": [12]},
+    ),
+    Work(
+        name="a join by run, whose other value waits for a retry",
+        sockets={
+            "fork": "echo",
+            "branch": "flaky",
+            "meet": {"task": "pair", "join": {"by": "run"}},
+        },
+        plugs=[
+            "work.fork -> work.branch",
+            {"from": "work.fork", "to": "work.meet", "argument": "left"},
+            {"from": "work.branch", "to": "work.meet", "argument": "right"},
+        ],
+        while_up=[("send", "work.fork", "7")],
+        earlier_runs=["fork 7", "branch 7"],
+        queued={"work.fork-work.branch": 1},
+        joins={"work.meet": {"left": 1}},
+        later_runs=["branch 7", "meet [7, 14]"],
+        results={"work.fork": [7], "work.branch": [14], "work.meet": [[7, 14]]},
+    ),
+    Work(
+        name="a join whose other value is sent after the upgrade",
+        sockets={"zipped": "pair"},
+        while_up=[("send", "work.zipped", "--arg", "left=8")],
+        joins={"work.zipped": {"left": 1}},
+        resume=[("send", "work.zipped", "--arg", "right=9")],
+        later_runs=["zipped [8, 9]"],
+        results={"work.zipped": [[8, 9]]},
+    ),
+    Work(
+        name="a gather with two of three values",
+        sockets={"scatter": "scatter", "part": "flaky", "gathered": "total"},
+        plugs=[
+            "work.scatter -> work.part",
+            {"from": "work.part", "to": "work.gathered", "gather": "work.scatter"},
+        ],
+        while_up=[("send", "work.scatter", "[10, 11, 12]")],
+        earlier_runs=["scatter [10, 11, 12]", "part 10", "part 11", "part 12"],
+        queued={"work.scatter-work.part": 1},
+        joins={"work.gathered": {"values": 2}},
+        later_runs=["part 11", "gathered [20, 22, 24]"],
+        results={"work.scatter": [None], "work.part": [20, 22, 24], "work.gathered": [66]},
+    ),
+    Work(
+        name="a canvas with one of two branches finished",
+        sockets={"quick": "echo", "slow": "flaky", "final": "total"},
+        while_up=[("send", "[work.quick, work.slow] | work.final", "13")],
+        earlier_runs=["quick 13", "slow 13"],
+        queued={"work.slow": 1},
+        later_runs=["slow 13", "final [13, 26]"],
+        results={
+            "work.quick": [13],
+            "work.slow": [26],
+            "work.final": [39],
+            "pipeline": [39],
+        },
+    ),
+    Work(
+        name="a schedule that became due, and a paused one",
+        sockets={
+            "once": {"task": "double", "payload": 14},  # the recipe adds its time
+            "nightly": {"task": "double", "payload": 15, "cron": "30 2 * * *", "paused": True},
+        },
+        later_runs=["once 14"],
+        results={"work.once": [28]},
+    ),
+    Work(
+        name="a secret",
+        since="0.2.0",
+        sockets={"reveal": "reveal"},
+        while_down=[("send", "work.reveal", '"TOKEN"')],
+        queued={"work.reveal": 1},
+        later_runs=['reveal "TOKEN"'],
+        results={"work.reveal": [SECRET]},
+    ),
+    Work(
+        name="a call that a limit holds",
+        since="0.4.0",
+        sockets={
+            "limited": {"task": "echo", "limit": {"by": "id", "rate": {"calls": 1, "per": _DELAY}}}
+        },
+        while_up=[
+            ("send", "work.limited", '{"id": 1, "n": 16}'),
+            ("send", "work.limited", '{"id": 1, "n": 17}'),
+        ],
+        earlier_runs=['limited {"id": 1, "n": 16}'],
+        queued={"work.limited": 1},
+        held={"work.limited": 1},
+        later_runs=['limited {"id": 1, "n": 17}'],
+        results={"work.limited": [{"id": 1, "n": 16}, {"id": 1, "n": 17}]},
+    ),
+    Work(
+        name="debounced calls",
+        since="0.4.0",
+        sockets={"debounced": {"task": "double", "debounce": {"wait": _DELAY}}},
+        while_up=[("send", "work.debounced", "18"), ("send", "work.debounced", "19")],
+        queued={"work.debounced": 2},
+        held={"work.debounced": 2},
+        later_runs=["debounced 19"],
+        results={"work.debounced": [38]},
+    ),
+    Work(
+        name="an approval",
+        since="0.4.0",
+        sockets={"approved": "double"},
+        plugs=["review.claim -> work.approved"],
+        while_up=[("send", "review.claim", "20")],
+        queued={"review.claim": 1},
+        held={"review.claim": 1},
+        later_runs=["approved 20"],
+        results={"review.claim": [20], "work.approved": [40]},
+    ),
+    Work(
+        name="priorities",
+        since="0.4.0",
+        sockets={"ranked": "echo"},
+        while_down=[
+            ("send", "work.ranked", '"low"', "--priority", "low"),
+            ("send", "work.ranked", '"high"', "--priority", "high"),
+        ],
+        queued={"work.ranked": 2},
+        later_runs=['ranked "high"', 'ranked "low"'],
+        results={"work.ranked": ["high", "low"]},
+    ),
+    Work(
+        name="a large value",
+        since="0.4.0",
+        sockets={"large": "count_words"},
+        while_down=[("send", "work.large", "--text", "-")],
+        queued={"work.large": 1},
+        later_runs=[f"large {len(INPUT['work.large'])}"],
+        results={"work.large": [LARGE_WORDS]},
+    ),
+    Work(
+        name="a delay of a plug, before a join by a field",
+        since="0.4.0",
+        sockets={"order": "echo", "ship": {"task": "pair", "join": {"by": "id"}}},
+        plugs=[{"from": "work.order", "to": "work.ship", "argument": "left", "delay": _DELAY}],
+        while_up=[
+            ("send", "work.order", '{"id": 21}'),
+            ("send", "work.ship", "--arg", 'right={"id": 21, "paid": 5}'),
+        ],
+        earlier_runs=['order {"id": 21}'],
+        queued={"work.order-work.ship.left": 1},
+        joins={"work.ship": {"right": 1}},
+        later_runs=['ship [{"id": 21}, {"id": 21, "paid": 5}]'],
+        results={"work.order": [{"id": 21}], "work.ship": [[{"id": 21}, {"id": 21, "paid": 5}]]},
+    ),
+    Work(
+        name="a join that has timed out meanwhile",
+        since="0.4.0",
+        sockets={
+            "lapsed": {"task": "pair", "join": {"by": "id", "timeout": _DELAY}},
+            "abandon": "failure_type",
+        },
+        plugs=["work.lapsed !> work.abandon"],
+        while_up=[("send", "work.lapsed", "--arg", 'left={"id": 22}')],
+        joins={"work.lapsed": {"left": 1}},
+        later_runs=['abandon {"id": 22}'],
+        results={"work.abandon": ["join_timeout"]},
+    ),
+    Work(
+        name="a run with a tag",
+        since="0.5.0",
+        sockets={"tagged": "flaky"},
+        while_up=[("send", "work.tagged", "23", "--tag", "order=4711")],
+        earlier_runs=["tagged 23"],
+        queued={"work.tagged": 1},
+        later_runs=["tagged 23"],
+        results={"work.tagged": [46]},
+    ),
+)
+
+
+def is_since(release: Release, version: str) -> bool:
+    """Return whether a release is this version or a later one."""
+    versions = [row.version for row in ROWS]
+    return versions.index(release.version) >= versions.index(version)
+
+
+def work_of(release: Release) -> list[Work]:
+    """Return the work that a release supports."""
+    return [work for work in WORK if is_since(release, work.since)]
+
+
+def merged(release: Release, attribute: str) -> dict[str, Any]:
+    """Return one mapping of `Work`, such as `joins`, for all work of a release."""
+    return {
+        key: value for work in work_of(release) for key, value in getattr(work, attribute).items()
+    }
