@@ -1,0 +1,179 @@
+"""The stored data of every release opens, and its waiting work completes exactly once."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.model.states import TERMINAL, CallStatus
+from flowctl.state.store import Store
+from schedulerd.flow_cache import FlowCache
+from schedulerd.queues import outbox
+from tests.cluster import Cluster, until
+from tests.released import files
+from tests.released.listings import Rows, held_in, joins_in, queued_in
+from tests.released.table import RELEASES, Release
+from tests.released.work import NETWORK, is_since, merged, work_of
+
+pytestmark = pytest.mark.process
+
+every_release = pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.version)
+with_backups = pytest.mark.parametrize(
+    "release", list(filter(files.has_backups, RELEASES)), ids=lambda release: release.version
+)
+POSTGRES = pytest.param("postgres", marks=pytest.mark.postgres)
+SLOW_POSTGRES = pytest.param("postgres", marks=[pytest.mark.postgres, pytest.mark.slow])
+ALL_CALLS = CallFilter(limit=1000)
+
+
+@pytest.fixture
+def postgres_state(request: pytest.FixtureRequest, database: str) -> str:
+    """The URL of an empty Postgres database; empty for SQLite."""
+    return request.getfixturevalue("postgres_empty_url") if database == "postgres" else ""
+
+
+@pytest.fixture
+def cluster(tmp_path: Path, postgres_state: str) -> Iterator[Cluster]:
+    """An empty cluster whose daemons have not started."""
+    made = Cluster(tmp_path, state=postgres_state, env={"FLOWCTL_NETWORK": NETWORK})
+    yield made
+    made.stop()
+
+
+@pytest.fixture
+def migrated(release: Release, cluster: Cluster, postgres_state: str) -> Cluster:
+    """The installation of the release after `db migrate`."""
+    files.install(release, cluster.settings.paths.data, postgres_state)
+    with cluster.control() as control:
+        assert control.store.schema()[0] == release.schema
+    cluster.flowctl("db", "migrate")
+    return cluster
+
+
+@every_release
+@pytest.mark.parametrize("database", ["sqlite", POSTGRES])
+def test_migrated_work_is_listed(release: Release, migrated: Cluster) -> None:
+    check_records(release, migrated)
+    assert queued_in(listing(migrated, "queues")) == merged(release, "queued")
+
+
+@every_release
+@pytest.mark.parametrize("database", ["sqlite", SLOW_POSTGRES])
+def test_migrated_work_completes(release: Release, migrated: Cluster) -> None:
+    runs = complete(release, migrated)
+    if is_since(release, "0.4.0"):
+        assert runs.index('ranked "high"') < runs.index('ranked "low"')
+
+
+@with_backups
+@pytest.mark.parametrize("database", [POSTGRES])
+def test_a_dump_is_restored(release: Release, cluster: Cluster) -> None:
+    cluster.flowctl("recover", str(files.folder_of(release) / "dump.gz"))
+    check_records(release, cluster)
+
+
+@with_backups
+@pytest.mark.parametrize("database", ["sqlite"])
+def test_a_backup_is_restored(release: Release, cluster: Cluster) -> None:
+    cluster.flowctl("recover", str(files.folder_of(release) / "backup"))
+    with cluster.control() as control:
+        # As the scheduler does when it starts: the restored messages are in the outbox.
+        outbox.sweep(control, FlowCache(control), control.clock.now(), 0.0)
+    check_records(release, cluster)
+    assert queued_in(listing(cluster, "queues")) == merged(release, "queued")
+
+
+@pytest.mark.slow
+@with_backups
+@pytest.mark.parametrize("database", ["sqlite"])
+def test_the_work_in_a_backup_completes(release: Release, cluster: Cluster) -> None:
+    cluster.flowctl("recover", str(files.folder_of(release) / "backup"))
+    keys = files.unpack(release, "sqlite")["secret.keys"]
+    files.write_private(cluster.settings.paths.data / "secret.keys", keys)
+    complete(release, cluster)
+
+
+def listing(cluster: Cluster, kind: str) -> Rows:
+    return [json.loads(line) for line in cluster.flowctl("ls", kind, "-o", "jsonl").splitlines()]
+
+
+def check_records(release: Release, cluster: Cluster) -> None:
+    """Check the work that waits in the database, and what the release has recorded."""
+    assert joins_in(listing(cluster, "joins")) == merged(release, "joins")
+    assert held_in(listing(cluster, "waits")) == merged(release, "held")
+    schedules = {row["socket"]: row["status"] for row in listing(cluster, "schedules")}
+    assert schedules.keys() == {"work.once", "work.nightly"}
+    assert schedules["work.nightly"] == "paused"
+    with cluster.control() as control:
+        assert results_in(control.store)["work.finished"] == ["2"]
+        (failed,) = calls_with(control.store, CallStatus.FAILED)
+        assert failed == "work.broken"
+    if is_since(release, "0.5.0"):
+        assert "work.tagged" in cluster.flowctl("find", "order=4711")
+
+
+def complete(release: Release, cluster: Cluster) -> list[str]:
+    """Run the waiting work, check its outcome, and return the runs of functions in their order."""
+    works = work_of(release)
+    expected_runs = sorted(run for work in works for run in work.later_runs)
+    ledger = cluster.home / "tmp" / "ledger"
+    ledger.touch()
+    ledger.with_name("repaired").touch()
+    cluster.start()
+    with cluster.control() as control:
+        # After a recovery, the dead letters are in the outbox until the scheduler has sent them.
+        dead = f"{NETWORK}.work.broken.dead"
+        until(lambda: control.broker.depth([dead])[dead].ready, "the dead letter is in its queue")
+        resume(release, cluster)
+        until(lambda: ledger.read_text().count("\n") >= len(expected_runs), "the functions run")
+        until(lambda: not open_calls(control.store), "all calls end")
+        until(
+            lambda: queued_in(listing(cluster, "queues")) == {"work.distant": 1},
+            "only the message that is not due is left",
+        )
+        cluster.stop()
+        runs = ledger.read_text().splitlines()
+        assert sorted(runs) == expected_runs
+        assert results_in(control.store) == as_texts(merged(release, "results"))
+    assert listing(cluster, "joins") == []
+    return runs
+
+
+def resume(release: Release, cluster: Cluster) -> None:
+    """Do what the work waits for."""
+    for work in work_of(release):
+        for command in work.resume:
+            cluster.flowctl(*command)
+    for approval in listing(cluster, "approvals"):
+        cluster.flowctl("approve", approval["id"])
+
+
+def calls_with(store: Store, *statuses: CallStatus) -> list[str]:
+    """Return the sockets of the calls that have one of these statuses."""
+    calls, _ = store.traffic.calls.page(ALL_CALLS)
+    return [call.socket for call in calls if call.status in statuses]
+
+
+def open_calls(store: Store) -> list[str]:
+    return calls_with(store, *set(CallStatus) - TERMINAL)
+
+
+def results_in(store: Store) -> dict[str, list[str]]:
+    results = defaultdict(list)
+    calls, _ = store.traffic.calls.page(ALL_CALLS)
+    for call in calls:
+        # The inner parts of a canvas store no result.
+        if call.status is CallStatus.FINISHED and call.socket != "parallel":
+            results[call.socket].append(json.loads(store.traffic.calls.result(call.id).body))
+    return as_texts(results)
+
+
+def as_texts(results: Mapping[str, list[Any]]) -> dict[str, list[str]]:
+    """Return the results of each socket as sorted JSON, as their order is not defined."""
+    return {socket: sorted(map(json.dumps, values)) for socket, values in results.items()}
