@@ -25,7 +25,7 @@ def make_environment(release: Release, folder: Path) -> Path:
     """Install a release with the libraries of this checkout, and return its interpreter."""
     venv.create(folder, symlinks=True)
     version = f"python{sys.version_info.major}.{sys.version_info.minor}"
-    packages = extract(folder / "lib" / version / "site-packages", release.commit)
+    packages = extract(folder / "lib" / version / "site-packages", release)
     (packages / "libraries.pth").write_text(sysconfig.get_path("purelib"))
     (packages / "hostname.pth").write_text(_RENAME_HOST)
     return folder / "bin" / "python"
