@@ -41,7 +41,6 @@ from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
 pytestmark = [
-    pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow,
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]  # fmt: skip
 

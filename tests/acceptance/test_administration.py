@@ -17,7 +17,6 @@ from tests.cluster import Cluster
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.process, pytest.mark.postgres]
 RECIPE = """
 version: 1
 network: shop
@@ -69,7 +68,6 @@ def test_restore_and_doctor_name_what_a_backup_lacks(team: Team, tmp_path: Path)
     assert "secrets" not in found
 
 
-@pytest.mark.rabbit
 def test_the_daemons_of_up_get_new_passwords(
     rabbit_server: RabbitServer, postgres_empty_url: str, tmp_path: Path
 ) -> None:

@@ -22,8 +22,6 @@ from tests.idle import until_idle, until_spare
 from tests.network_driver import Stage
 from tests.stores import finished_commit
 
-pytestmark = pytest.mark.process
-
 RULE = """
 import os, sys
 

@@ -5,15 +5,11 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-import pytest
-
 from flowctl import exit_codes
 from tests.cluster import Cluster, until
 from tests.network_driver import stage
 from tests.servers.smtp import smtp_server
 from tests.web_server import reply, web_server
-
-pytestmark = pytest.mark.process
 
 CODE = """
 import json, os

@@ -18,8 +18,6 @@ from tests.api import Api
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
-pytestmark = pytest.mark.process
-
 CODE = (
     STEPS
     + """

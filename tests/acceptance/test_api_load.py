@@ -13,8 +13,6 @@ from tests.api import Api
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
-pytestmark = pytest.mark.process
-
 CLIENTS = 50
 LATER = {"Prefer": "respond-async"}
 STEP, GATED = (f"/v1/networks/shop/sockets/price.{name}" for name in ("step", "gated"))

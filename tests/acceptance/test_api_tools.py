@@ -16,8 +16,6 @@ from tests.command import ROOT
 from tests.environments import environment
 from tests.network_driver import stage
 
-pytestmark = pytest.mark.process
-
 CODE = """
 PRICES = {"tea": 4, "cup": 9}
 

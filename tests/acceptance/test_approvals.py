@@ -17,8 +17,6 @@ from tests.api import Api
 from tests.browser import open_page, start_browser
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """network: expenses
 processors:
   review:

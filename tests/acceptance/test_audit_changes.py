@@ -8,8 +8,6 @@ import pytest
 from tests.cluster import until
 from tests.command import Command, processes_in
 
-pytestmark = pytest.mark.process
-
 CODE = "def rows(x): return x\ndef boom(x): raise ValueError(x)\n"
 RECIPE = """\
 version: 1

@@ -19,8 +19,6 @@ from tests.network_driver import STEPS, Stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres]
-
 QUEUE = "held.slow.step"
 
 

@@ -21,10 +21,6 @@ from tests.network_driver import Stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [
-    pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow,
-]  # fmt: skip
-
 CODE = """
 import os, pathlib, time
 

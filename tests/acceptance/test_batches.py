@@ -10,8 +10,6 @@ import pytest
 from flowctl import CallFailed, Flow
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """network: model
 processors:
   p:

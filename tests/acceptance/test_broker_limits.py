@@ -38,7 +38,7 @@ ENTRY = f"{FIRST}.{SOCKET}"
 
 @pytest.fixture(
     scope="module",
-    params=["embedded", pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres])],
+    params=["embedded", "servers"],
 )
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory

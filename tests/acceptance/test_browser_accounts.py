@@ -18,10 +18,6 @@ from tests.servers.rabbitmq import RabbitServer
 from tests.tui.test_tui_shared_web import log_in, serve_cockpits, window
 from tests.tui.test_tui_web import read_until
 
-pytestmark = [
-    pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow,
-]  # fmt: skip
-
 
 @pytest.fixture
 def management(shared_rabbit: RabbitServer) -> Iterator[str]:

@@ -11,8 +11,6 @@ import pytest
 
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """
 version: 1
 network: shop

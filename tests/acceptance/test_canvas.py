@@ -23,8 +23,6 @@ from flowctl.system.backoff import Backoff
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
-pytestmark = pytest.mark.process
-
 CODE = (
     STEPS
     + '''
@@ -53,7 +51,7 @@ NAMES = ("inc", "add", "total", "count", "brittle", "gated")
 
 @pytest.fixture(
     scope="module",
-    params=["embedded", pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres])],
+    params=["embedded", "servers"],
 )
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory

@@ -30,7 +30,6 @@ from flowctl.portable.celery.names import call_id_of, own_call_id, task_id_of
 from flowctl.services.calls.publishing import publish
 from tests.cluster import TIMEOUT, Cluster, until
 
-pytestmark = pytest.mark.process
 MODULE = "celery_tasks_app"
 RECIPE = f"""
 network: renamed

@@ -11,13 +11,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Any
 
-import pytest
-
 from flowctl.cli.frame.sending import BATCH
 from tests.cluster import TIMEOUT
 from tests.command import ROOT, Command
-
-pytestmark = pytest.mark.process
 
 RECIPE = """
 version: 1

@@ -11,7 +11,6 @@ import pytest
 from tests.cluster import until
 from tests.command import Command
 
-pytestmark = pytest.mark.process
 RECIPE = """
 version: 1
 network: shop

@@ -11,8 +11,6 @@ import pytest
 from tests.cluster import until
 from tests.command import TIMEOUT, Answer, Command, interrupt, processes_in
 
-pytestmark = pytest.mark.process
-
 FAN = """\
 version: 1
 network: fan

@@ -15,8 +15,6 @@ from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import Stage, stage
 from tests.warm_cli import flowctl
 
-pytestmark = pytest.mark.process
-
 CODE = '''\
 def double(n):
     """Twice as much."""

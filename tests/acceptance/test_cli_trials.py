@@ -12,8 +12,6 @@ from flowctl.services.queues import queues
 from tests.cluster import Cluster, until
 from tests.command import Command
 
-pytestmark = pytest.mark.process
-
 SHOP = """\
 version: 1
 network: shop

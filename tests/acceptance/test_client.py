@@ -14,8 +14,6 @@ import pytest
 from flowctl import CallFailed, Flow, TimedOut
 from tests.cluster import TIMEOUT, Cluster, until
 
-pytestmark = pytest.mark.process
-
 SHOP = '''
 """A shop; it is marked up, and runs where flowctl is not installed."""
 import threading
@@ -66,7 +64,7 @@ class Shop:
 
 @pytest.fixture(
     scope="module",
-    params=["embedded", pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres])],
+    params=["embedded", "servers"],
 )
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory

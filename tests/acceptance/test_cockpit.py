@@ -13,9 +13,6 @@ from tests.cluster import Cluster, until
 from tests.network_driver import Stage, stage
 from tests.terminal import Tmux
 
-pytestmark = [
-    pytest.mark.process,
-]
 EDITOR = "sed -i 's/concurrency: 3/concurrency: 2/'"
 CODE = "def take(n): return n\n\ndef keep(n): return n"
 

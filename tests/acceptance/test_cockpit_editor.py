@@ -19,9 +19,6 @@ from flowctl.recipe.load.parse import parse
 from tests.cluster import Cluster
 from tests.terminal import Tmux
 
-pytestmark = [
-    pytest.mark.process,
-]
 EDITOR = "sh -c 'echo editing; cat > \"$0\"'"
 """The smallest editor: it writes the lines that are typed, until Ctrl-D."""
 MOST_KEYS = 40

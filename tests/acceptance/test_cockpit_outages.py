@@ -20,7 +20,6 @@ from tests.screen import Screen, StillClock
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.postgres, pytest.mark.rabbit, pytest.mark.slow]
 QUEUE = "shop.parse.do"
 
 

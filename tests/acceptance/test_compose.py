@@ -18,7 +18,6 @@ from tests.servers import standins
 from tests.servers.podman import Podman
 from tests.servers.ports import free_port
 
-pytestmark = pytest.mark.slow
 RECIPE = """
 version: 1
 network: shop

@@ -24,8 +24,6 @@ from tests.network_driver import Stage, stage
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres]
-
 ROLES = {"agentd": "agent", "schedulerd": "scheduler", "flowapi": "api"}
 CODE = """
 import os

@@ -17,8 +17,6 @@ from flowctl.services.calls import schedules
 from tests.cluster import Cluster, has_ended, until
 from tests.network_driver import STEPS, Stage, stage
 
-pytestmark = pytest.mark.process
-
 TICKS = """
 def tick(_payload, context=None):
     note(context.call_id)

@@ -22,8 +22,6 @@ from tests.cluster import Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
-
 CODE = (
     STEPS
     + """
@@ -50,7 +48,7 @@ class Tool:
     scope="module",
     params=[
         "embedded",
-        pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres]),
+        "servers",
     ],
 )
 def cluster(

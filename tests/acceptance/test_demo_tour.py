@@ -5,12 +5,9 @@ import sys
 from pathlib import Path
 
 import psutil
-import pytest
 
 from tests.cluster import until
 from tests.terminal import Tmux
-
-pytestmark = pytest.mark.process
 
 
 def processes_in(folder: Path) -> list[str]:

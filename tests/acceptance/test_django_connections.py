@@ -14,8 +14,6 @@ from tests.cluster import Cluster
 from tests.projects import write
 from tests.servers.postgres import PostgresServer
 
-pytestmark = [pytest.mark.process, pytest.mark.postgres]
-
 SETTINGS = """
 import os
 INSTALLED_APPS = ["orders"]

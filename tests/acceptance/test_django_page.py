@@ -7,14 +7,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from tests.cluster import TIMEOUT
 from tests.environments import added_packages
 from tests.pages import DOCS, FENCE
 from tests.projects import write
-
-pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 PACKAGES = "django==5.1.5\nasgiref==3.8.1\nsqlparse==0.5.3\npytest-django==4.11.1"
 SETTINGS = """

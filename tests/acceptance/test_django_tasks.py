@@ -21,8 +21,6 @@ from tests.needs import need
 from tests.projects import write
 from tests.servers.postgres import PostgresServer
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
-
 ROOT = BUILD.parent
 OWN_PACKAGES = (f"--requirements={ROOT}/pyproject.toml", "--extra=postgres")
 PACKAGES = {

@@ -11,8 +11,6 @@ from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
-pytestmark = pytest.mark.process
-
 CODE = f"""{STEPS}
 def work(n):
     try:

@@ -12,8 +12,6 @@ import pytest
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import Stage, stage
 
-pytestmark = pytest.mark.process
-
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:

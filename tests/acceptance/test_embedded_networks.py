@@ -13,8 +13,6 @@ from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
-pytestmark = pytest.mark.process
-
 COUNT = 200
 CODE = (
     STEPS
@@ -49,7 +47,7 @@ PLUGS = ["mail.step -> pay.take", "pay.take -> mail.receipt", "pay.take !> mail.
 
 @pytest.fixture(
     scope="module",
-    params=["embedded", pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres])],
+    params=["embedded", "servers"],
 )
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory

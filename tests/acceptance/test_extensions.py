@@ -10,8 +10,6 @@ import pytest
 from tests.cluster import Cluster, until
 from tests.extension_packages import from_guide, install_example
 
-pytestmark = pytest.mark.process
-
 CODE = """\
 import os, subprocess, sys
 

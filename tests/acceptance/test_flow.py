@@ -17,8 +17,6 @@ from tests.needs import SERVERS, need_program
 from tests.network_driver import STEPS, stage
 from tests.wheels import wheel
 
-pytestmark = pytest.mark.process
-
 JOINS = """
 def left(n): return n
 def right(n): return n * 10

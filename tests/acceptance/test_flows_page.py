@@ -16,8 +16,6 @@ from tests.cluster import TIMEOUT, Cluster
 from tests.pages import COMMAND, DOCS, FENCE, with_long_timeouts
 from tests.warm_cli import flowctl
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
-
 GUIDES = ("testing", "patterns", "routing", "data", "programs", "calls", "canvases", "subnetworks")
 PAGES = [DOCS / "guides" / f"{name}.md" for name in GUIDES]
 """Later pages use the files and networks of earlier ones."""

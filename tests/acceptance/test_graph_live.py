@@ -11,8 +11,6 @@ import pytest
 from tests.cluster import Cluster, until
 from tests.network_driver import stage
 
-pytestmark = pytest.mark.process
-
 QUICK = "def take(n): return n"
 SLOW = "import time\n\ndef score(n):\n    time.sleep(0.1)\n    return n\n"
 

@@ -29,7 +29,8 @@ from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import PASSWORD, RabbitServer
 
-pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow]
+pytestmark = pytest.mark.slow("ssh")
+
 
 USER = "keeper"
 

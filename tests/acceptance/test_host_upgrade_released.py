@@ -16,7 +16,7 @@ from tests.previous_release import FOLDERS, PREVIOUS, ROOT, extract
 from tests.remote_hosts import Load, RemoteHosts, flowctl, outcomes, running_workers
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow]
+pytestmark = pytest.mark.slow("ssh")
 
 
 @pytest.fixture

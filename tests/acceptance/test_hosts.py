@@ -19,7 +19,8 @@ from tests.servers.ports import free_port
 from tests.servers.rabbitmq import PASSWORD
 from tests.servers.sshd import SshServer
 
-pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres]
+pytestmark = pytest.mark.slow("ssh")
+
 
 ROOT = Path(__file__).parents[2]
 NOBODY = f"127.0.0.1:{free_port()}"
@@ -92,7 +93,6 @@ def upgrade(cluster: Cluster, checkout: Path, host: str) -> subprocess.Completed
     )  # fmt: skip
 
 
-@pytest.mark.slow
 def test_host_is_installed_serves_is_upgraded_and_uninstalled_cleanly(
     server: SshServer, cluster: Cluster, tmp_path: Path
 ) -> None:

@@ -20,8 +20,6 @@ from tests.cluster import Cluster, has_ended, until
 from tests.idle import IDLE, PIDS, until_idle, until_spare
 from tests.network_driver import STEPS, stage
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
-
 SLOW_START = STEPS + "\ntime.sleep(float(os.environ['START_SECONDS']))\n"
 
 
@@ -29,7 +27,7 @@ SLOW_START = STEPS + "\ntime.sleep(float(os.environ['START_SECONDS']))\n"
     scope="module",
     params=[
         "embedded",
-        pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres]),
+        "servers",
     ],
 )
 def cluster(

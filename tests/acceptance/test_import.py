@@ -13,8 +13,6 @@ from tests.cluster import Cluster
 from tests.needs import SERVERS, need_program
 from tests.network_driver import Stage
 
-pytestmark = pytest.mark.process
-
 STEPS = '''\
 """Functions in the convention of PYFI's processors."""
 

@@ -12,8 +12,6 @@ from tests.command import Command
 from tests.needs import need_program
 from tests.terminal import Tmux
 
-pytestmark = pytest.mark.process
-
 RECIPE = """\
 version: 1
 network: shop

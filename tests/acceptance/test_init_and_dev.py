@@ -59,8 +59,6 @@ def test_dev_needs_one_app_or_recipe(tmp_path: Path) -> None:
         projects.find(tmp_path)
 
 
-@pytest.mark.process
-@pytest.mark.slow
 def test_dev_follows_a_new_project(tmp_path: Path) -> None:
     root, home, log = tmp_path / "shop", tmp_path / "home", tmp_path / "log"
     write(home, {"config.toml": f'context = "live"\n[contexts.live]\nhome = "{tmp_path}/live"\n'})

@@ -16,8 +16,6 @@ from flowctl.services.values import collection
 from tests.api import Api
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """network: big
 processors:
   p:

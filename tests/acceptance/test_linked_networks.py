@@ -11,8 +11,6 @@ from flowctl.model.states import CallStatus
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
-pytestmark = pytest.mark.process
-
 COUNT = 200
 CODE = (
     STEPS
@@ -29,7 +27,7 @@ def brittle(n):
 
 @pytest.fixture(
     scope="module",
-    params=["embedded", pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres])],
+    params=["embedded", "servers"],
 )
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory

@@ -26,8 +26,6 @@ from tests.cluster import TIMEOUT, Cluster, until
 from tests.command import Command
 from tests.wheels import wheel
 
-pytestmark = pytest.mark.process
-
 RECIPES = Path(__file__).parents[2] / "recipes"
 
 SCATTER = """

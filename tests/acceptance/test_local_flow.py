@@ -213,7 +213,6 @@ def test_outcome_of_pytest_in_a_call_ends_the_test(tasks: Any) -> None:
         assert len(flow.failures()) == 1
 
 
-@pytest.mark.process
 @pytest.mark.parametrize(
     "order",
     [
@@ -263,7 +262,6 @@ def test_run_local_uses_mocks_but_not_another_module_of_that_name(project: Path)
             assert list(found.check().results.values()) == [[expected]]
 
 
-@pytest.mark.process
 def test_plugin_guards_and_reports(project: Path) -> None:
     (project / "test_it.py").write_text(
         "import sys, pytest\nfrom till_tasks import *\nfrom flowctl.portable import sending\n"

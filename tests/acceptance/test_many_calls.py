@@ -16,8 +16,6 @@ from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 APP = """
 import asyncio, contextvars, os, time
 from flowctl import App, Context

@@ -20,9 +20,8 @@ from tests.network_driver import STEPS, Stage, stage
 from tests.previous_release import PREVIOUS, PreviousRelease
 from tests.stores import NOON
 
-pytestmark = [
-    pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow,
-]  # fmt: skip
+pytestmark = pytest.mark.slow("releases")
+
 
 CODE = (
     STEPS

@@ -18,14 +18,12 @@ from flowctl.model.states import CallStatus
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import Stage, stage
 
-pytestmark = pytest.mark.process
-
 RECIPES = Path(__file__).parents[2] / "recipes"
 
 
 @pytest.fixture(
     scope="module",
-    params=["embedded", pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres])],
+    params=["embedded", "servers"],
 )
 def cluster(
     request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory

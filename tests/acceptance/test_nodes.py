@@ -17,8 +17,6 @@ from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
 from tests.network_driver import Stage, stage
 
-pytestmark = pytest.mark.process
-
 CODE = '''
 import sys
 try:

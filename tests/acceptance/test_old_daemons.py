@@ -14,7 +14,8 @@ from tests.cluster import Cluster, Daemon, until
 from tests.previous_release import PreviousRelease
 from tests.released.table import RELEASES
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
+pytestmark = pytest.mark.slow("releases")
+
 
 RELEASE = {release.version: release for release in RELEASES}
 RECIPE = """

@@ -12,8 +12,6 @@ from flowctl import Flow
 from flowctl.model.calls.held_calls import HeldQuery
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """network: crm
 processors:
   p:

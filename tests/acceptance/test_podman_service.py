@@ -5,10 +5,14 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.cluster import Cluster, until
 from tests.needs import need, need_root
 from tests.servers import podman
 from tests.servers.podman_service import PodmanService
+
+pytestmark = pytest.mark.slow("containers")
 
 CODE = """
 import os

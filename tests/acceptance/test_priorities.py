@@ -11,8 +11,6 @@ import pytest
 from flowctl import CallFailed, Flow
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """network: desk
 processors:
   p:

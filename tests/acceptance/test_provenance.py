@@ -19,8 +19,6 @@ from tests.cluster import Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 from tests.warm_cli import flowctl
 
-pytestmark = pytest.mark.process
-
 WORK = """
 def half(n):
     if n % 2:

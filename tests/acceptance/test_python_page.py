@@ -13,8 +13,6 @@ import pytest
 from tests.cluster import Cluster
 from tests.pages import with_long_timeouts
 
-pytestmark = pytest.mark.process
-
 GUIDES = Path(__file__).parents[2] / "docs" / "guides"
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 

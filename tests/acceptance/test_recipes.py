@@ -21,8 +21,6 @@ from flowctl.model.states import CallStatus
 from tests.cluster import TIMEOUT, Cluster, has_ended, until
 from tests.network_driver import STEPS, Stage
 
-pytestmark = pytest.mark.process
-
 RECIPES = Path(__file__).parents[2] / "recipes"
 
 
@@ -105,7 +103,6 @@ def test_weblog(home: Path) -> None:
     check_weblog(home, 6_000)
 
 
-@pytest.mark.slow
 def test_weblog_of_full_size(home: Path) -> None:
     check_weblog(home, 100_000)
 

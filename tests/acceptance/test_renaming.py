@@ -11,8 +11,6 @@ from flowctl.model.states import CallStatus, Desired
 from tests.cluster import Cluster, until
 from tests.network_driver import STEPS, Stage
 
-pytestmark = pytest.mark.process
-
 COUNT = 300
 PAIR = "def pair(left, right): return left + right"
 

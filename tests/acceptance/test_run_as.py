@@ -21,7 +21,10 @@ from flowctl.errors import Denied
 from tests.cluster import TIMEOUT, Cluster, Daemon, until
 from tests.needs import SERVERS, need_program
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user")
+pytestmark = [
+    pytest.mark.slow("systemd"),
+    pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user"),
+]
 ROOT = Path(__file__).parents[2]
 NOBODY = pwd.getpwnam("nobody")
 CODE = """

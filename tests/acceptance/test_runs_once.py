@@ -23,8 +23,6 @@ from flowctl.services.networks import sockets
 from tests.cluster import Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
-
 CODE = (
     STEPS
     + """
@@ -62,7 +60,7 @@ def slow(n):
     scope="module",
     params=[
         "embedded",
-        pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres]),
+        "servers",
     ],
 )
 def cluster(

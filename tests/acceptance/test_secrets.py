@@ -13,8 +13,6 @@ from tests.cluster import Cluster
 from tests.command import Command
 from tests.network_driver import Stage, stage
 
-pytestmark = pytest.mark.process
-
 CODE = '''
 import hashlib, logging, os, subprocess, sys
 

@@ -24,10 +24,6 @@ from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage, stage
 from tests.servers.rabbitmq import PASSWORD
 
-pytestmark = [
-    pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres, pytest.mark.slow,
-]  # fmt: skip
-
 PAIR = """
 def pair(a, b): return a + b
 def spread(n): yield from range(n)

@@ -21,14 +21,12 @@ from tests.released.listings import Rows, held_in, joins_in, queued_in
 from tests.released.table import RELEASES, Release
 from tests.released.work import NETWORK, is_since, merged, work_of
 
-pytestmark = pytest.mark.process
-
 every_release = pytest.mark.parametrize("release", RELEASES, ids=lambda release: release.version)
 with_backups = pytest.mark.parametrize(
     "release", list(filter(files.has_backups, RELEASES)), ids=lambda release: release.version
 )
-POSTGRES = pytest.param("postgres", marks=pytest.mark.postgres)
-SLOW_POSTGRES = pytest.param("postgres", marks=[pytest.mark.postgres, pytest.mark.slow])
+POSTGRES = "postgres"
+SLOW_POSTGRES = pytest.param("postgres", marks=[pytest.mark.slow])
 ALL_CALLS = CallFilter(limit=1000)
 
 

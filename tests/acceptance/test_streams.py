@@ -22,8 +22,6 @@ from tests.api import Api
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.network_driver import STEPS, Stage
 
-pytestmark = pytest.mark.process
-
 CODE = (
     STEPS
     + """

@@ -16,8 +16,6 @@ from flowctl.model.calls.call_queries import CallFilter
 from tests.api import Api
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """network: shop
 processors:
   p:

@@ -12,8 +12,6 @@ from flowctl.services.records import tags
 from tests.api import Api
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """network: shop
 processors:
   p:

@@ -15,8 +15,6 @@ from flowctl.model.calls.calls import Call
 from flowctl.model.states import CallStatus
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 APP = """
 import os, sys
 from flowctl import App

@@ -18,8 +18,6 @@ from flowctl.errors import InvalidArguments, NotFound
 from tests.cluster import Cluster
 from tests.pages import with_long_timeouts
 
-pytestmark = pytest.mark.process
-
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "tasks.md"
 BLOCK = re.compile(r"^```(python|console|pycon)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 LIMITS = """

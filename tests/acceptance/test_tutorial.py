@@ -16,8 +16,6 @@ from tests.cluster import TIMEOUT, until
 from tests.pages import COMMAND, DOCS, FENCE
 from tests.warm_cli import flowctl
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
-
 VARYING = re.compile(r"\b(?:[0-9a-f]{32}|[0-9a-f]{12}|[\d.]+m?s|myhost)\b|(?<= @)\d+")
 FILE = re.compile(r"# (\S+\.py)(, continued)?\n")
 

@@ -12,8 +12,6 @@ from flowctl.model.states import CallStatus, DeploymentStatus, ProcessorStatus
 from tests.cluster import Cluster, until
 from tests.network_driver import Stage, stage
 
-pytestmark = pytest.mark.process
-
 MISCHIEF = '''
 import asyncio, ctypes, math, os, sys, threading, time
 

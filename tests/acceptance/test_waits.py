@@ -14,8 +14,6 @@ from flowctl.client.local_flow import LocalFlow
 from flowctl.errors import CallFailed, InvalidInput
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 RECIPE = """
 version: 1
 network: shop

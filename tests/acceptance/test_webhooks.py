@@ -23,8 +23,6 @@ from tests.api import Api
 from tests.browser import CHROMIUM, open_page, start_browser
 from tests.cluster import Cluster
 
-pytestmark = pytest.mark.process
-
 RECIPE = """network: shop
 processors:
   inbox:

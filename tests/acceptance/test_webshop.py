@@ -19,8 +19,6 @@ from tests.cluster import TIMEOUT, Cluster, until
 from tests.environments import added_packages
 from tests.pages import ROOT
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
-
 SHOP = ROOT / "recipes" / "webshop"
 CUSTOMERS = """
 import uuid

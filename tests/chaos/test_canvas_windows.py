@@ -12,8 +12,6 @@ from tests.cluster import Cluster, until
 WINDOWS = ("worker.executed", "worker.committed", "worker.published")
 
 
-@pytest.mark.slow
-@pytest.mark.process
 def test_canvases_finish_correctly_whichever_process_is_killed(
     name: str, servers: Servers | None, tmp_path: Path
 ) -> None:
@@ -26,7 +24,6 @@ def test_canvases_finish_correctly_whichever_process_is_killed(
     assert verdict.accepted > 0
 
 
-@pytest.mark.process
 @pytest.mark.parametrize("point", WINDOWS)
 def test_a_crash_window_loses_no_branch(point: str, tmp_path: Path) -> None:
     """The worker that passes the window for the fifth time ends there, with canvases in its hands."""

@@ -2,8 +2,6 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.chaos.awaited import CALLS
 from tests.chaos.messages import MESSAGES
 from tests.chaos.pairs import Servers, pair
@@ -11,8 +9,6 @@ from tests.chaos.partitions import PARTITIONS
 from tests.chaos.runner import wreak
 
 
-@pytest.mark.slow
-@pytest.mark.process
 def test_nothing_is_lost_whichever_process_is_killed(
     name: str, servers: Servers | None, tmp_path: Path
 ) -> None:
@@ -27,8 +23,6 @@ def test_nothing_is_lost_whichever_process_is_killed(
     assert verdict.accepted > 0
 
 
-@pytest.mark.slow
-@pytest.mark.process
 def test_no_offered_call_is_lost_whichever_process_is_killed(tmp_path: Path) -> None:
     with pair("embedded", tmp_path) as (cluster, _):
         verdict = wreak(CALLS, cluster, seconds=300, kills=12, pause=0.7, seed=20261226)
@@ -36,8 +30,6 @@ def test_no_offered_call_is_lost_whichever_process_is_killed(tmp_path: Path) -> 
     assert verdict.accepted > 0
 
 
-@pytest.mark.slow
-@pytest.mark.process
 def test_limits_and_order_hold_whichever_process_is_killed(tmp_path: Path) -> None:
     with pair("embedded", tmp_path) as (cluster, _):
         verdict = wreak(PARTITIONS, cluster, seconds=300, kills=8, pause=0.5, rate=100, seed=3)

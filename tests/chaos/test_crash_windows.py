@@ -39,7 +39,6 @@ def send(cluster: Cluster) -> dict[str, int]:
     return numbers
 
 
-@pytest.mark.process
 @pytest.mark.parametrize("point", WINDOWS)
 def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path) -> None:
     mark = tmp_path / "killed"

@@ -17,8 +17,6 @@ from tests.chaos.pairs import pair
 from tests.cluster import Cluster, until
 from tests.inbox import depth
 
-pytestmark = pytest.mark.process
-
 CODE = """
 import os, time
 

@@ -2,15 +2,11 @@
 
 from pathlib import Path
 
-import pytest
-
 from tests.chaos.joins import JOINED
 from tests.chaos.pairs import Servers, pair
 from tests.chaos.runner import wreak
 
 
-@pytest.mark.slow
-@pytest.mark.process
 def test_values_are_joined_once_whichever_process_is_killed(
     name: str, servers: Servers | None, tmp_path: Path
 ) -> None:

@@ -12,7 +12,7 @@ from flowctl.broker.connect import open_broker
 from flowctl.model.ids import new_id
 
 
-@pytest.fixture(params=["embedded", pytest.param("rabbit", marks=pytest.mark.rabbit)])
+@pytest.fixture(params=["embedded", "rabbit"])
 def broker_url(request: pytest.FixtureRequest, tmp_path: Path) -> str:
     if request.param == "embedded":
         return f"embedded:///{tmp_path / 'broker.db'}"

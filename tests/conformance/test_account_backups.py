@@ -15,8 +15,6 @@ from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 from tests.stores import finished_commit, outgoing
 
-pytestmark = pytest.mark.postgres
-
 
 @pytest.fixture
 def team(shared_postgres: PostgresServer) -> Iterator[Team]:

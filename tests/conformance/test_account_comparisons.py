@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-import pytest
-
 from flowctl import exit_codes
 from flowctl.config.settings import load
 from flowctl.model.calls.messages import Payload
@@ -17,8 +15,6 @@ from flowctl.services.networks import recipes
 from tests.accounts import OWNER, Team
 from tests.command import Command
 from tests.servers.postgres import PostgresServer
-
-pytestmark = [pytest.mark.postgres, pytest.mark.process]
 
 
 def test_only_accounts_that_read_payloads_compare(

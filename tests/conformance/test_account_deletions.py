@@ -27,8 +27,6 @@ from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = pytest.mark.rabbit
-
 NETWORK = f"n{new_id()[-8:]}"
 SAVE = f"{NETWORK}.store.save"
 

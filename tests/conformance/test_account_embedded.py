@@ -22,8 +22,6 @@ from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
 from tests.stores import apply, processor
 
-pytestmark = pytest.mark.postgres
-
 PAY = ProcessorSpec(name="pay", source=no_source("pay"), network="billing", concurrency=0)
 
 

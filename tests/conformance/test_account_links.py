@@ -20,8 +20,6 @@ from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 from tests.stores import apply, call, processor, shop
 
-pytestmark = pytest.mark.postgres
-
 
 @pytest.fixture(scope="module")
 def team(shared_postgres: PostgresServer) -> Iterator[Team]:

@@ -19,8 +19,6 @@ from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
 from tests.stores import apply, processor
 
-pytestmark = pytest.mark.postgres
-
 
 def billing(timeout: float) -> NetworkSpec:
     return NetworkSpec(name="billing", processors=(processor("till", "charge", timeout=timeout),))

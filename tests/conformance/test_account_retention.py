@@ -18,8 +18,6 @@ from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
 
-pytestmark = pytest.mark.postgres
-
 
 @pytest.fixture
 def team(shared_postgres: PostgresServer) -> Iterator[Team]:

@@ -12,7 +12,6 @@ from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
-pytestmark = pytest.mark.postgres
 INSERT = (
     "INSERT INTO run_tag VALUES ('{}', 'order', '{}', '{}', 'shop', '{}', 0) ON CONFLICT DO NOTHING"
 )

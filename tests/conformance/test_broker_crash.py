@@ -14,8 +14,6 @@ from tests.broker_program import BATCH
 from tests.inbox import Inbox, consume_into_inbox, depth, publish, until, until_ready
 from tests.programs import Program
 
-pytestmark = pytest.mark.process
-
 Start = Callable[..., Program]
 
 

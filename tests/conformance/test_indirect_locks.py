@@ -46,7 +46,7 @@ plugs:
 """
 
 
-@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.postgres)])
+@pytest.fixture(params=["sqlite", "postgres"])
 def ana(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Control]:
     is_file = request.param == "sqlite"
     url = f"sqlite:///{tmp_path}/s.db" if is_file else request.getfixturevalue("postgres_empty_url")

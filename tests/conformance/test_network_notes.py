@@ -10,7 +10,7 @@ from flowctl.state.store import open_store
 from tests.stores import apply, shop
 
 
-@pytest.mark.parametrize("kind", ["sqlite", pytest.param("postgres", marks=pytest.mark.postgres)])
+@pytest.mark.parametrize("kind", ["sqlite", "postgres"])
 def test_a_network_without_notes_gets_them(
     kind: str, tmp_path: object, request: pytest.FixtureRequest
 ) -> None:

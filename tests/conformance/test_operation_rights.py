@@ -34,8 +34,6 @@ from tests import stores
 from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 
-pytestmark = pytest.mark.postgres
-
 ROLES = (Role.VIEWER, Role.OPERATOR, Role.DEVELOPER, Role.ADMIN)
 RECIPE = """
 version: 1

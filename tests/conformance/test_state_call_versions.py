@@ -130,7 +130,6 @@ def test_a_dump_of_schema_35_gets_the_numbers_of_its_processors(
         ]
 
 
-@pytest.mark.postgres
 def test_accounts_number_versions_and_replay_within_their_rights(
     postgres_server: PostgresServer, tmp_path: Path
 ) -> None:

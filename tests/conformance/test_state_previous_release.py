@@ -26,8 +26,6 @@ from tests.accounts import Team
 from tests.previous_release import PREVIOUS, PreviousRelease, PreviousStore
 from tests.servers.postgres import PostgresServer
 
-pytestmark = pytest.mark.process
-
 A, B, C = CallId("a"), CallId("b"), CallId("c")
 HOUR = 3600
 WORKER = "h1.example.shop.parse.worker.1"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from datetime import timedelta
 
-import pytest
 from msgspec import structs
 
 from flowctl.model.cluster.requests import FOR_AGENTS, Request, RequestKind
@@ -15,8 +14,6 @@ LATER = NOON + timedelta(seconds=30)
 LOGS = Request(
     id="r1", kind=RequestKind.LOGS, body='{"names": ["ü"]}', requester="here", expires_at=LATER
 )
-
-pytestmark = pytest.mark.process
 
 
 def test_a_request_is_open_while_it_is_renewed(store: Store) -> None:

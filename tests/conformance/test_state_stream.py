@@ -6,7 +6,6 @@ import threading
 from contextlib import closing
 
 import psycopg2
-import pytest
 from msgspec import structs
 
 from flowctl.model.calls.call_events import Mark, parse_mark
@@ -42,7 +41,6 @@ def test_commit_emits_three_events_per_call_that_listings_omit(store: Store) -> 
     assert parse_mark(str(before)) == before
 
 
-@pytest.mark.postgres
 def test_only_transactions_that_can_write_events_delay_the_stream(
     postgres_module_url: str, postgres_empty_url: str
 ) -> None:

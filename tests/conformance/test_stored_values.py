@@ -236,7 +236,6 @@ def test_a_backup_contains_the_values_of_all_stores(
     assert server.keys() == []
 
 
-@pytest.mark.rabbit
 def test_rabbitmq_queues_are_searched(control: Control, rabbit_url: str, tmp_path: Path) -> None:
     network = f"values{os.getpid()}"
     stores.apply(control.store, NetworkSpec(name=network, processors=(stores.processor("p", "f"),)))
@@ -249,7 +248,6 @@ def test_rabbitmq_queues_are_searched(control: Control, rabbit_url: str, tmp_pat
         assert collection.collect_now(rabbit) == 1
 
 
-@pytest.mark.postgres
 def test_accounts_read_only_the_values_of_their_networks(
     shared_postgres: PostgresServer, tmp_path: Path
 ) -> None:

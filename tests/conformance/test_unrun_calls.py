@@ -342,7 +342,6 @@ def test_waiting_values_follow_their_plug_and_others_are_not_used(store: Store) 
     ]
 
 
-@pytest.mark.postgres
 def test_accounts_have_the_rights_to_end_and_reopen_calls(
     shared_postgres: PostgresServer, tmp_path: Path
 ) -> None:

@@ -15,6 +15,8 @@ import pytest
 from tests.cluster import TIMEOUT, Cluster, until
 from tests.needs import need
 
+pytestmark = pytest.mark.slow("systemd")
+
 UNIT = Path(__file__).parents[2] / "systemd/flowctl-agentd.service"
 NAMESPACE = ["unshare", "--mount", "--propagation", "slave"]
 RECIPE = """

@@ -21,8 +21,6 @@ from flowctl.model.states import AgentStatus, DeploymentStatus, Desired
 from tests.hosts import DEPLOYMENT, SPEC, TIMEOUT, Host
 from tests.servers.ports import free_port
 
-pytestmark = pytest.mark.process
-
 
 @pytest.fixture
 def host(tmp_path: Path) -> Iterator[Host]:

@@ -12,8 +12,6 @@ import pytest
 from tests.hosts import Host
 from tests.servers.postgres import PostgresServer
 
-pytestmark = [pytest.mark.process, pytest.mark.postgres]
-
 
 @pytest.fixture
 def host(tmp_path: Path, postgres_server: PostgresServer) -> Iterator[Host]:

@@ -27,7 +27,6 @@ from tests.command import Command
 from tests.inbox import TIMEOUT, until
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.rabbit, pytest.mark.slow]
 FOR_EVER = 10 * TIMEOUT
 
 

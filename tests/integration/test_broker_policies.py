@@ -6,7 +6,6 @@ from contextlib import suppress
 from pathlib import Path
 from urllib.parse import quote, urlsplit
 
-import pytest
 import requests
 
 from flowctl.broker.rabbit.arguments import earlier_arguments
@@ -18,8 +17,6 @@ from flowctl.services.control import open_control
 from flowctl.services.queues import broker_policies, queues
 from tests.servers.rabbitmq import RabbitServer
 from tests.stores import apply, processor
-
-pytestmark = pytest.mark.rabbit
 
 
 def test_a_length_refuses_messages_and_older_queues_are_reported(

@@ -19,8 +19,6 @@ from tests.needs import SERVERS, need_program
 from tests.servers.ports import free_port
 from tests.servers.postgres import PostgresServer
 
-pytestmark = [pytest.mark.process, pytest.mark.postgres]
-
 
 def make(folder: Path, name: str, days: int) -> tuple[Path, Path]:
     """Make a certificate for this many days; return it and its key."""

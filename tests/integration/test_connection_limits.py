@@ -25,7 +25,6 @@ from tests.needs import need
 from tests.servers import pgbouncer
 from tests.servers.postgres import PostgresServer
 
-pytestmark = pytest.mark.postgres
 Connect = Callable[..., Store]
 
 
@@ -130,7 +129,6 @@ def test_a_plan_needs_one_connection_for_the_workers_of_each_agent(
     )
 
 
-@pytest.mark.process
 def test_a_cluster_at_the_limit_reports_it_and_can_be_operated(
     shared_postgres: PostgresServer, name: str, tmp_path: Path
 ) -> None:

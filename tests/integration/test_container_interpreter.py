@@ -21,6 +21,8 @@ from tests.agent_transcript import make_assignment
 from tests.needs import need_root
 from tests.servers.podman import Podman
 
+pytestmark = pytest.mark.slow("containers")
+
 SCRIPT = """
 import importlib, pathlib, platform, sys
 for path in sys.path:

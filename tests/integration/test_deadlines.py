@@ -44,7 +44,6 @@ def in_time(act: Callable[[], object]) -> None:
         pool.submit(run).result(TIMEOUT)
 
 
-@pytest.mark.postgres
 @pytest.mark.usefixtures("long_timeout")
 def test_hung_postgres_is_abandoned_at_the_deadline(shared_postgres: PostgresServer) -> None:
     store = open_store(shared_postgres.database())
@@ -62,7 +61,6 @@ def test_hung_postgres_is_abandoned_at_the_deadline(shared_postgres: PostgresSer
         store.close()
 
 
-@pytest.mark.postgres
 def test_a_read_only_postgres_is_noticed(shared_postgres: PostgresServer) -> None:
     url = shared_postgres.database()
     store = open_store(url)

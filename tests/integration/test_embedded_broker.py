@@ -126,7 +126,6 @@ def test_file_can_be_created_concurrently(path: Path, connect: Connect) -> None:
     assert brokers[0].queues() == ["q"]
 
 
-@pytest.mark.process
 def test_hung_consumer_loses_its_messages_and_its_tags_become_invalid(
     broker: EmbeddedBroker, path: Path, short_lease: str
 ) -> None:
@@ -150,7 +149,6 @@ def test_hung_consumer_loses_its_messages_and_its_tags_become_invalid(
         program.kill()
 
 
-@pytest.mark.process
 def test_pause_shorter_than_the_lease_loses_nothing(broker: EmbeddedBroker, path: Path) -> None:
     publish(broker, "q", 1)
     program = Program("hold", f"embedded:///{path}", "q", "10", LEASE="600")

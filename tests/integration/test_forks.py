@@ -91,9 +91,7 @@ def _run(code: str, *arguments: str) -> str:
     return stdout
 
 
-@pytest.fixture(
-    params=["embedded", pytest.param("servers", marks=[pytest.mark.rabbit, pytest.mark.postgres])]
-)
+@pytest.fixture(params=["embedded", "servers"])
 def store(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[Store]:

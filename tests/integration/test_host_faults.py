@@ -56,8 +56,6 @@ def control(
         yield opened
 
 
-@pytest.mark.postgres
-@pytest.mark.rabbit
 @pytest.mark.parametrize(("days", "word"), [(30, "ahead of"), (-30, "behind")])
 def test_a_host_uses_the_time_of_the_database(
     control: Control, monkeypatch: pytest.MonkeyPatch, days: int, word: str
@@ -77,8 +75,6 @@ def test_a_host_uses_the_time_of_the_database(
             assert abs(one.clock.now() - datetime.fromtimestamp(real(), UTC)) < timedelta(hours=1)
 
 
-@pytest.mark.postgres
-@pytest.mark.rabbit
 def test_a_worker_without_the_database_returns_messages_only_while_a_scheduler_leads(
     control: Control, proxy: Proxy, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -138,8 +134,6 @@ def test_workers_see_their_agent_on_a_full_disk(
     assert heartbeat.stat().st_mtime > 0
 
 
-@pytest.mark.postgres
-@pytest.mark.rabbit
 def test_a_database_without_space_is_reported_and_loses_no_agent(
     control: Control, shared_postgres: PostgresServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -12,8 +12,6 @@ import pytest
 
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.process
-
 
 @pytest.mark.parametrize("daemon", ["agentd", "schedulerd"])
 @pytest.mark.parametrize("is_journal", [True, False], ids=["journal", "inherited-variable"])

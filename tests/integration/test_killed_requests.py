@@ -15,8 +15,6 @@ from tests.cluster import Cluster
 from tests.inbox import publish
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.process, pytest.mark.rabbit, pytest.mark.postgres]
-
 SOURCE, TARGET = "killed.a.b", "killed.c.d"
 
 

@@ -32,7 +32,6 @@ def test_human_formatted_numbers_are_parsed(capsys: pytest.CaptureFixture[str]) 
     assert capsys.readouterr().out.endswith("not numbers: price, day\n")
 
 
-@pytest.mark.process
 def test_rows_of_a_file_are_charted(tmp_path: Path) -> None:
     flowctl = Command(tmp_path / "home")
     for name in ("csv-files", "chart"):

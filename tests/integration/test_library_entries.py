@@ -72,7 +72,6 @@ def postgres(postgres_empty_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterat
     module["_connection"].close()
 
 
-@pytest.mark.postgres
 def test_postgres_query(postgres: dict[str, Any]) -> None:
     query, driver = postgres["query"], postgres["psycopg2"]
     _check_queries(query, "%s")
@@ -86,7 +85,6 @@ def test_postgres_query(postgres: dict[str, Any]) -> None:
     assert len(query("SELECT * FROM item")) == 2, "a call that fails changes nothing"
 
 
-@pytest.mark.postgres
 def test_values_of_postgres(postgres: dict[str, Any]) -> None:
     query = postgres["query"]
     expected = {
@@ -116,7 +114,6 @@ def test_values_of_postgres(postgres: dict[str, Any]) -> None:
         query("SELECT 'tea' LIKE 't%', %s", [1])
 
 
-@pytest.mark.postgres
 def test_a_call_is_independent_of_earlier_ones(postgres: dict[str, Any]) -> None:
     query, select = postgres["query"], "SELECT timestamp '2024-01-02 03:04' AS at FROM item"
     query("CREATE TABLE item AS SELECT 1 AS id")
@@ -133,7 +130,6 @@ def test_a_call_is_independent_of_earlier_ones(postgres: dict[str, Any]) -> None
             )
 
 
-@pytest.mark.postgres
 def test_several_statements_lose_no_rows_and_are_one_transaction(postgres: dict[str, Any]) -> None:
     query = postgres["query"]
     assert query(
@@ -154,7 +150,6 @@ def test_several_statements_lose_no_rows_and_are_one_transaction(postgres: dict[
     assert len(query("TABLE item")) == 1
 
 
-@pytest.mark.postgres
 def test_a_commit_without_an_answer_is_not_repeated(postgres: dict[str, Any]) -> None:
     postgres["query"](
         "CREATE TABLE item (id int);"
@@ -272,7 +267,6 @@ def test_entries_load_with_only_the_standard_library() -> None:
     subprocess.run([sys.executable, "-I", "-S", "-c", program], input=codes, text=True, check=True)
 
 
-@pytest.mark.process
 @pytest.mark.parametrize("version", ["@1", ""])
 def test_inserted_entries_work_at_once(tmp_path: Path, version: str) -> None:
     """Rows of a CSV file are posted to a server and written as JSON Lines, without any installation."""
@@ -294,7 +288,6 @@ def test_inserted_entries_work_at_once(tmp_path: Path, version: str) -> None:
     assert sorted((json.loads(item.body) for item in server.requests), key=str) == expected
 
 
-@pytest.mark.process
 def test_a_retry_waits_as_long_as_the_server_requests(tmp_path: Path) -> None:
     times: list[float] = []
 

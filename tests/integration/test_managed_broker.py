@@ -28,7 +28,6 @@ from tests.cluster import until
 from tests.servers.authority import Authority
 from tests.servers.rabbitmq import PASSWORD, RabbitServer
 
-pytestmark = pytest.mark.rabbit
 QUORUM = {"x-queue-type": "quorum"}
 
 

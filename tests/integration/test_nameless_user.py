@@ -11,6 +11,8 @@ import pytest
 
 from tests.needs import need
 
+pytestmark = pytest.mark.slow("systemd")
+
 BIN = Path(sys.executable).parent
 PROGRAMS = {
     "flowctl": [str(BIN / "flowctl"), "info"],

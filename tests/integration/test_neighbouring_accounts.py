@@ -30,8 +30,6 @@ from tests.accounts import OWNER, Team
 from tests.servers.postgres import PostgresServer
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.rabbit, pytest.mark.postgres]
-
 NAME = "neighbour"
 
 

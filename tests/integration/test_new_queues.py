@@ -5,8 +5,6 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-import pytest
-
 from flowctl.config.settings import load
 from flowctl.model.networks.flow import NetworkSpec
 from flowctl.services.calls import calls
@@ -14,7 +12,6 @@ from flowctl.services.control import open_control
 from flowctl.services.queues import queues
 from tests.stores import apply, migrate, processor
 
-pytestmark = pytest.mark.rabbit
 SOCKETS = [f"s{number}" for number in range(20)]
 
 

@@ -29,8 +29,6 @@ from tests.servers.postgres import PostgresServer
 from tests.stores import NOON, empty, finished_commit, outgoing
 from tests.transactions import recorded_transactions
 
-pytestmark = pytest.mark.postgres
-
 
 @pytest.fixture
 def url(postgres_server: PostgresServer) -> str:

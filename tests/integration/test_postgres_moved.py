@@ -5,13 +5,10 @@ from __future__ import annotations
 from contextlib import closing
 
 import psycopg2
-import pytest
 
 from flowctl.model.calls.calls import Event
 from flowctl.state.store import Store, open_store
 from tests import stores
-
-pytestmark = pytest.mark.postgres
 
 
 def read_objects(store: Store, name: str) -> list[str]:

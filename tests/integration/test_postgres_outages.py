@@ -29,7 +29,6 @@ from tests.servers.postgres import PostgresServer
 from tests.servers.proxy import Proxy
 from tests.stores import apply, finished_commit, outgoing, shop
 
-pytestmark = pytest.mark.postgres
 LONG = 240.0
 
 

@@ -16,8 +16,6 @@ from agentd.host import processes
 from agentd.supervisor.preloaded_process import PreloadedProcess
 from tests.cluster import has_ended, until
 
-pytestmark = pytest.mark.process
-
 
 @pytest.fixture
 def preloaded(tmp_path: Path) -> Iterator[PreloadedProcess]:

@@ -19,8 +19,6 @@ from schedulerd.queues.queue_replacement import (
 )
 from tests.cluster import until
 
-pytestmark = [pytest.mark.rabbit, pytest.mark.slow]
-
 
 @pytest.fixture
 def broker(rabbit_url: str) -> Iterator[Broker]:

@@ -21,8 +21,6 @@ from tests.inbox import Inbox, outgoing, until, until_ready
 from tests.servers.ports import free_port
 from tests.servers.rabbitmq import PASSWORD
 
-pytestmark = pytest.mark.rabbit
-
 
 @pytest.fixture
 def broker(rabbit_url: str) -> Iterator[RabbitBroker]:

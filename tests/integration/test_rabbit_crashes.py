@@ -14,7 +14,6 @@ from flowctl.model.ids import new_id
 from tests.inbox import Inbox, consume_into_inbox, depth, outgoing, publish, until
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = [pytest.mark.rabbit, pytest.mark.slow]
 LONG = 300.0
 
 

@@ -13,7 +13,6 @@ from flowctl.model.ids import new_id
 from tests.inbox import consume_into_inbox, outgoing, publish, until
 from tests.servers.proxy import Proxy
 
-pytestmark = pytest.mark.rabbit
 LONG = 300.0
 
 

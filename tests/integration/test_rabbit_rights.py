@@ -19,8 +19,6 @@ from tests import stores
 from tests.inbox import Inbox, outgoing, until, until_ready
 from tests.servers.rabbitmq import RabbitServer
 
-pytestmark = pytest.mark.rabbit
-
 ALL = ".*"
 
 

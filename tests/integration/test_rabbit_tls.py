@@ -19,7 +19,6 @@ from flowctl.model.ids import new_id
 from tests.inbox import consume_into_inbox, depth, outgoing, until
 from tests.needs import SERVERS, need_program
 
-pytestmark = pytest.mark.rabbit
 LARGE = 3_000_000
 """Bytes of a message that takes many records of TLS and many frames."""
 

@@ -34,8 +34,6 @@ from tests.cluster import TIMEOUT, until
 from tests.fleets import SOURCE
 from tests.stores import migrate
 
-pytestmark = [pytest.mark.process, pytest.mark.slow]
-
 FAST = {"FLOWCTL_LEASE_TTL": "2", "FLOWCTL_LEASE_RENEW": "0.5"}
 LONG = {"FLOWCTL_LEASE_TTL": "600"}
 """For a leader that must not lose its lease where the machine stands still for a moment."""
@@ -80,7 +78,7 @@ class Schedulers:
             process.wait()
 
 
-@pytest.fixture(params=["sqlite", pytest.param("postgres", marks=pytest.mark.postgres)])
+@pytest.fixture(params=["sqlite", "postgres"])
 def env(request: pytest.FixtureRequest, tmp_path: Path) -> dict[str, str]:
     own = {k: v for k, v in os.environ.items() if not k.startswith("FLOWCTL_")}
     own |= {"FLOWCTL_HOME": str(tmp_path), **FAST, **LONG_TIMEOUTS}

@@ -51,7 +51,6 @@ def test_lists_are_settings_like_other_urls(tmp_path: Path) -> None:
     assert [is_local(url) for url in ("amqp://a:1,localhost:2/", urls[1])] == [True, False]
 
 
-@pytest.mark.rabbit
 def test_the_first_node_that_answers_is_used(
     rabbit_url: str, silent: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -72,7 +71,6 @@ def test_the_first_node_that_answers_is_used(
             broker.delete(queue, if_empty=False)
 
 
-@pytest.mark.rabbit
 def test_a_refusal_after_a_lost_connection_is_repeated_on_a_new_channel(
     rabbit_url: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -103,7 +101,6 @@ def test_a_refusal_after_a_lost_connection_is_repeated_on_a_new_channel(
         broker.delete(queue, if_empty=False)
 
 
-@pytest.mark.rabbit
 def test_a_wrong_password_is_reported_although_another_node_is_down(rabbit_url: str) -> None:
     url = listing(rabbit_url, urlsplit(rabbit_url).port, free_port()).replace(PASSWORD, "wrong")
     with closing(open_broker(url, connect_timeout=180)) as broker, pytest.raises(BrokerDenied):
@@ -119,7 +116,6 @@ def test_the_management_api_is_tried_on_each_node(monkeypatch: pytest.MonkeyPatc
         RabbitAccounts("amqp://me:x@127.0.0.1:1,127.0.0.2:2/").check()
 
 
-@pytest.mark.postgres
 def test_a_store_follows_the_primary_and_trusts_no_reused_transaction_number() -> None:
     with closing(PostgresServer()) as primary:
         primary.start()

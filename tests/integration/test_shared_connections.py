@@ -28,7 +28,6 @@ from tests import stores
 from tests.cluster import until
 from tests.servers.postgres import PostgresServer
 
-pytestmark = pytest.mark.postgres
 Open = Callable[[], Store]
 OTHER_WORKER = """
 import pathlib, sys
@@ -147,7 +146,6 @@ def test_a_lost_connection_is_replaced_once(worker: Open, shared_postgres: Postg
     assert len({backend(store) for store in workers}) == 1
 
 
-@pytest.mark.process
 @pytest.mark.parametrize("role", ["lender", "borrower"])
 @pytest.mark.parametrize("fate", [signal.SIGKILL, signal.SIGSTOP])
 def test_a_killed_or_suspended_worker_stops_no_other(

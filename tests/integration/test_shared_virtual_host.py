@@ -19,7 +19,6 @@ from tests.servers.rabbitmq import RabbitServer
 from tests.stores import apply, migrate, shop
 
 pytestmark = [
-    pytest.mark.rabbit, pytest.mark.postgres,
     pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated"),
 ]  # fmt: skip
 

@@ -21,7 +21,8 @@ from tests.needs import need
 from tests.servers import sshd
 from tests.servers.sshd import SshServer
 
-pytestmark = pytest.mark.process
+pytestmark = pytest.mark.slow("ssh")
+
 
 NODES = """\
 Host gate
@@ -173,7 +174,6 @@ def test_a_sent_file_is_complete_and_private(tmp_path: Path) -> None:
     assert [file.name for file in tmp_path.iterdir()] == ["a file"]
 
 
-@pytest.mark.slow
 def test_fifty_hosts_at_once_do_not_wait_for_one_that_hangs(
     config: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

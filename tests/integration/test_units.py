@@ -11,6 +11,8 @@ import pytest
 from agentd.daemon import HEARTBEAT_INTERVAL
 from tests.systemd import analyze, complaints
 
+pytestmark = pytest.mark.slow("systemd")
+
 UNITS = Path(__file__).parents[2] / "systemd"
 LIMITS = {
     "flowctl-agentd.service": 3.5,

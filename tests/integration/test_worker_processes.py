@@ -37,7 +37,6 @@ from tests.inbox import TIMEOUT, until
 STAND_IN = str(Path(__file__).parents[1] / "fake_worker.py")
 KEY = Key("shop", "parse.deploy1")
 NAME = "h1.shop.parse.worker.1"
-pytestmark = pytest.mark.process
 
 
 @pytest.fixture

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-import pytest
-
 from flowctl.graph.cursor import Item
 from flowctl.services.queues import queues
 from flowctl.tui.views.graph import Graph
@@ -53,7 +51,6 @@ async def open_graph(shown: Screen, card: str) -> Graph:
     return view
 
 
-@pytest.mark.process
 def test_a_trial_marks_the_card_of_a_network(home: Home) -> None:
     apply_tax(home)
     apply_shop(home)
@@ -78,7 +75,6 @@ def test_a_trial_marks_the_card_of_a_network(home: Home) -> None:
     home.play(play, size=(140, 30))
 
 
-@pytest.mark.process
 def test_a_network_is_tried_before_it_is_applied(home: Home) -> None:
     home.apply(
         {

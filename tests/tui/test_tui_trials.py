@@ -13,8 +13,6 @@ from tests.cluster import until
 from tests.editors import save_in_editor
 from tests.screen import Home, Screen, shop
 
-pytestmark = pytest.mark.process
-
 
 async def open_graph(shown: Screen) -> None:
     await shown.press("3")

@@ -20,8 +20,6 @@ from flowctl.model.networks.flow import Source, SourceKind
 from tests.needs import SERVERS, need_program
 from tests.unit.agentd.test_submodules import Repositories
 
-pytestmark = pytest.mark.process
-
 
 def test_a_submodule_from_elsewhere_is_refused_and_not_fetched(tmp_path: Path) -> None:
     made = Repositories(tmp_path / "made")

@@ -22,8 +22,6 @@ from flowctl.clock import SystemClock
 from flowctl.errors import BuildFailed
 from tests.inbox import TIMEOUT
 
-pytestmark = pytest.mark.process
-
 CLOCK = SystemClock()
 
 

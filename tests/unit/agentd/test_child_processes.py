@@ -7,8 +7,6 @@ from typing import Any
 
 import pytest
 
-pytestmark = pytest.mark.process
-
 CODE = """
 import inspect, multiprocessing, pickle, sys
 from concurrent.futures import ProcessPoolExecutor

@@ -29,8 +29,6 @@ from tests.needs import SERVERS, need_program
 from tests.repositories import Repository
 from tests.wheels import local_package, wheel
 
-pytestmark = pytest.mark.process
-
 AT = datetime(2026, 1, 1, tzinfo=UTC)
 
 

@@ -23,9 +23,6 @@ from agentd.system import linux
 from tests.executors import BASE, Bench, printed_text, read_all, yields
 from tests.inbox import TIMEOUT
 
-pytestmark = pytest.mark.process
-
-
 # The file
 
 

@@ -16,8 +16,6 @@ from schedulerd.monitoring.otlp import span_of
 from tests.executors import Bench, printed_text
 from tests.inbox import TIMEOUT
 
-pytestmark = pytest.mark.process
-
 HEAD = "import asyncio, logging, os\nfrom flowctl import App, Retry\napp = App('shop')\n"
 PLACE = {"network": "shop", "processor": "tasks", "home": "shop", "prefix": ""}
 HOOKS = """

@@ -9,8 +9,6 @@ import pytest
 
 from agentd.execution.frames import Kind
 
-pytestmark = pytest.mark.process
-
 CODE = """
 import locale, os, pickle, posix, signal, socket, sys, time
 

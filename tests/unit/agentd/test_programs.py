@@ -16,8 +16,6 @@ from agentd.system import linux
 from tests.executors import Bench, printed_text
 from tests.inbox import TIMEOUT
 
-pytestmark = pytest.mark.process
-
 ECHO = """
 import json, sys
 for line in sys.stdin:

@@ -48,7 +48,6 @@ def test_entry_points_of_the_project_are_found(tmp_path: Path) -> None:
     assert after.inputs != before.inputs
 
 
-@pytest.mark.process
 def test_a_relative_pythonpath_starts_in_the_code(benches: Any, tmp_path: Path) -> None:
     project = write(tmp_path / "project", {"lib/helper.py": "VALUE = 7"})
     code = "import helper\ndef f(x): return helper.VALUE"

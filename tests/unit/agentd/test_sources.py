@@ -17,8 +17,6 @@ from flowctl.model.networks.flow import Source, SourceKind
 from tests.needs import SERVERS, need_program
 from tests.servers.ports import free_port
 
-pytestmark = pytest.mark.process
-
 
 class Repository:
     """A repository with two commits on main, a tag on the first and a branch."""

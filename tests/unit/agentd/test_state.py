@@ -8,8 +8,6 @@ import pytest
 
 from tests.executors import printed_text
 
-pytestmark = pytest.mark.process
-
 SEES = """
 import decimal, io, locale, os, signal, socket, sys, tempfile, time
 

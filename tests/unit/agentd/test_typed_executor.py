@@ -11,8 +11,6 @@ import pytest
 from agentd.execution.frames import Kind
 from tests.executors import yields
 
-pytestmark = pytest.mark.process
-
 APP = """
 from __future__ import annotations
 from dataclasses import dataclass

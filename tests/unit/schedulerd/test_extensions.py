@@ -23,8 +23,6 @@ from schedulerd.snapshot import SnapshotReader
 from tests.cluster import until
 from tests.extension_packages import install
 
-pytestmark = pytest.mark.process
-
 CODE = """
 import ctypes, os, pathlib, resource, sys
 

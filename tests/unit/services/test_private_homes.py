@@ -12,8 +12,6 @@ import pytest
 
 from flowctl.services.local.run_recipe import private_home
 
-pytestmark = pytest.mark.process
-
 KILLED = """
 import os
 from flowctl.services.local.run_recipe import private_home

@@ -19,8 +19,6 @@ from flowctl.services.local import local
 from flowctl.services.networks import recipes
 from tests.command import Command
 
-pytestmark = pytest.mark.process
-
 CODE = """
 import os, time, uuid
 

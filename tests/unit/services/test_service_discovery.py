@@ -21,8 +21,6 @@ from flowctl.services.networks import applying, python_flows, recipes
 from tests.projects import write
 from tests.unit.agentd.test_environments import assignment
 
-pytestmark = pytest.mark.process
-
 SHOP = {
     "requirements.txt": "celery\n",
     ".gitignore": ".env\n",

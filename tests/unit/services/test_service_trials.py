@@ -24,8 +24,6 @@ from tests import screen
 from tests.cluster import until
 from tests.screen import Home
 
-pytestmark = pytest.mark.process
-
 SHOP = """\
 version: 1
 network: shop

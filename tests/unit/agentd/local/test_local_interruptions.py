@@ -5,11 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-import pytest
-
 from tests.command import Command
-
-pytestmark = pytest.mark.process
 
 SLOW = """
 import asyncio, os, pathlib, time

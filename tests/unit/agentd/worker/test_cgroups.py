@@ -38,7 +38,6 @@ def parent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-@pytest.mark.process
 @pytest.mark.parametrize(
     ("events", "kind", "message"),
     [
@@ -63,7 +62,6 @@ def test_call_reports_why_the_kernel_killed_its_executor(
     assert others == [executor for executor in (first, second) if executor is not busy]
 
 
-@pytest.mark.process
 def test_code_that_reaches_the_limit_when_it_is_loaded_is_refused(
     tmp_path: Path, parent: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -16,8 +16,6 @@ from flowctl.model.states import CallStatus
 from tests.executors import BASE, Bench
 from tests.flows import NOW, item, message, route
 
-pytestmark = pytest.mark.process
-
 CODE = """
 import json, socket, sys, types
 lib = types.ModuleType("lib.errors")

@@ -45,7 +45,6 @@ def spare(identity: Identity) -> Iterator[psutil.Process]:
     assert spare_executor.take(ProcessOptions(sys.executable)) is None
 
 
-@pytest.mark.process
 def test_the_spare_executor_serves_once_and_in_the_folder_of_its_worker(
     identity: Identity, spare: psutil.Process
 ) -> None:
@@ -62,7 +61,6 @@ def test_the_spare_executor_serves_once_and_in_the_folder_of_its_worker(
         second.close()
 
 
-@pytest.mark.process
 @pytest.mark.parametrize("reason", ["variables", "memory", "interpreter", "ended"])
 def test_another_executor_starts_if_the_spare_does_not_suit(
     identity: Identity, spare: psutil.Process, reason: str

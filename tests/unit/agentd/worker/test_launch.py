@@ -14,8 +14,6 @@ from agentd.execution.launch import Launched, clean_environment, find_group, kil
 from agentd.system import linux
 from tests.inbox import TIMEOUT, until
 
-pytestmark = pytest.mark.process
-
 BASE = getattr(sys, "_base_executable", sys.executable)
 
 

@@ -14,8 +14,6 @@ from flowctl.model.states import CallStatus
 from tests import executor_harness
 from tests.flows import NOW, item, message, route
 
-pytestmark = pytest.mark.process
-
 MIB = 1 << 20
 CODE = """
 import ctypes, mmap, os, subprocess, sys, threading, time

@@ -31,7 +31,6 @@ from flowctl.errors import Denied
 from flowctl.process.hardening import keep_capabilities
 from tests.inbox import TIMEOUT
 
-pytestmark = pytest.mark.process
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user")
 NOBODY = "nobody"
 ROOT = Path(__file__).parents[4]
