@@ -188,6 +188,7 @@ def test_a_link_decides_once_and_is_on_no_record(office: Office) -> None:
     assert place[-32:] not in dump
 
 
+@pytest.mark.slow("browser")
 @pytest.mark.parametrize("office", ["embedded"], indirect=True)
 def test_a_browser_shows_the_value_as_text_and_decides(office: Office, tmp_path: Path) -> None:
     link = office.submit("ferry<b>")["link"].replace(

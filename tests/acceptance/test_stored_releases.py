@@ -25,8 +25,8 @@ every_release = pytest.mark.parametrize("release", RELEASES, ids=lambda release:
 with_backups = pytest.mark.parametrize(
     "release", list(filter(files.has_backups, RELEASES)), ids=lambda release: release.version
 )
-POSTGRES = "postgres"
-SLOW_POSTGRES = pytest.param("postgres", marks=[pytest.mark.slow])
+pytestmark = pytest.mark.quick
+SLOW_POSTGRES = pytest.param("postgres", marks=pytest.mark.slow)
 ALL_CALLS = CallFilter(limit=1000)
 
 
@@ -55,7 +55,7 @@ def migrated(release: Release, cluster: Cluster, postgres_state: str) -> Cluster
 
 
 @every_release
-@pytest.mark.parametrize("database", ["sqlite", POSTGRES])
+@pytest.mark.parametrize("database", ["sqlite", "postgres"])
 def test_migrated_work_is_listed(release: Release, migrated: Cluster) -> None:
     check_records(release, migrated)
     assert queued_in(listing(migrated, "queues")) == merged(release, "queued")
@@ -70,7 +70,7 @@ def test_migrated_work_completes(release: Release, migrated: Cluster) -> None:
 
 
 @with_backups
-@pytest.mark.parametrize("database", [POSTGRES])
+@pytest.mark.parametrize("database", ["postgres"])
 def test_a_dump_is_restored(release: Release, cluster: Cluster) -> None:
     cluster.flowctl("recover", str(files.folder_of(release) / "dump.gz"))
     check_records(release, cluster)

@@ -138,6 +138,7 @@ def test_slack_verifies_the_address_and_sends_commands(api: Api) -> None:
     assert len({result(api, post(b'{"event_id": "E1", "n": %d}' % n))["run"] for n in (1, 2)}) == 1
 
 
+@pytest.mark.slow("browser")
 @pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")
 def test_only_pages_of_an_allowed_origin_use_the_api(api: Api, site: int, tmp_path: Path) -> None:
     token = api.cluster.flowctl("token", "add", "page", "--role", "operator").strip()

@@ -36,6 +36,7 @@ def count(store: Store) -> None:
     store.call_totals.forget(store.call_totals.read(), [GONE])
 
 
+@pytest.mark.quick
 def test_a_scheduler_learns_sends_and_a_viewer_only_reads_them(team: Team) -> None:
     with team.store("metrics_scheduler") as store:
         store.learned_sends.record({("a", "b"): 1, ("a", "c"): 1}, ())
@@ -48,6 +49,7 @@ def test_a_scheduler_learns_sends_and_a_viewer_only_reads_them(team: Team) -> No
         assert store.learned_sends.read() == {("a", "b"): 2}
 
 
+@pytest.mark.quick
 def test_a_scheduler_counts_and_the_api_reads(team: Team) -> None:
     with team.store("metrics_scheduler") as store:
         count(store)

@@ -31,6 +31,7 @@ def team(shared_postgres: PostgresServer) -> Iterator[Team]:
     made.close()
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize(
     ("name", "tags"),
     [

@@ -66,6 +66,7 @@ def test_a_waiting_consumer_takes_over_from_a_killed_one(
     assert {one.redelivered for one in inbox.all} == {True}
 
 
+@pytest.mark.quick
 def test_messages_of_a_killed_consumer_become_ready_without_another_consumer(
     broker: Broker, queue: str, start: Start
 ) -> None:
@@ -94,6 +95,7 @@ def test_confirmed_messages_of_a_killed_publisher_exist_exactly_once(
     assert set(found.values()) == {1}
 
 
+@pytest.mark.slow
 def test_nothing_is_lost_while_workers_are_killed_all_the_time(
     broker: Broker, queue: str, start: Start, tmp_path: Path
 ) -> None:

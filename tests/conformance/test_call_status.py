@@ -86,6 +86,7 @@ def record(control: Control, call_id: CallId, status: CallStatus) -> None:
     )
 
 
+@pytest.mark.quick
 def test_a_repeated_key_does_not_overtake_its_delayed_call(
     control: Control, socket: Socket
 ) -> None:
@@ -99,6 +100,7 @@ def test_a_repeated_key_does_not_overtake_its_delayed_call(
     ] == [(second, b"2", False), (first, b"1", True)]
 
 
+@pytest.mark.quick
 def test_the_key_of_a_finished_call_sets_no_timer(control: Control, socket: Socket) -> None:
     (call_id,) = calls.send(control, socket, ONE, SendOptions(key="k"))
     record(control, call_id, CallStatus.FINISHED)
@@ -145,6 +147,7 @@ def test_polling_over_http_ends_when_no_result_can_come(
             get_result(call_id)
 
 
+@pytest.mark.quick
 def test_a_call_between_attempts_is_not_described_as_being_on_a_worker(
     control: Control, socket: Socket
 ) -> None:

@@ -92,6 +92,7 @@ def many(key: str, numbers: Iterable[int]) -> str:
     return " ".join(f"{key}{number}" for number in numbers)
 
 
+@pytest.mark.quick
 def test_a_busy_partition_keeps_its_order_and_blocks_no_other(store: Store) -> None:
     line = Line(store, limit=ONE)
     line.send("a1 a2 a3 b1")
@@ -103,6 +104,7 @@ def test_a_busy_partition_keeps_its_order_and_blocks_no_other(store: Store) -> N
     assert store.dump()["held_call"] == []
 
 
+@pytest.mark.quick
 def test_running_calls_are_counted_whatever_comes_before_them(store: Store) -> None:
     line = Line(store, limit=PartitionLimit(by="key", concurrency=2))
     line.send("a1 a2 a3")
@@ -128,6 +130,7 @@ def test_a_new_partition_goes_next_and_then_takes_turns(
     assert line.run(5) == "b1 a4 b2 a5 a6"
 
 
+@pytest.mark.quick
 def test_a_stream_of_new_partitions_starves_no_other(store: Store) -> None:
     line = Line(store, fair=Fairness(by="key"))
     line.send(many("a", range(1, 30)))

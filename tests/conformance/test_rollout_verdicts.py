@@ -83,6 +83,7 @@ def failing(kind: str = "ValueError") -> dict[str, Any]:
     return {"status": CallStatus.RETRYING, "failure": Failure(type=kind, message="no")}
 
 
+@pytest.mark.quick
 def test_each_call_counts_once_until_the_canary_is_withdrawn(
     release: Release, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -103,6 +104,7 @@ def test_each_call_counts_once_until_the_canary_is_withdrawn(
     assert (entry.who, entry.action, entry.command) == ("scheduler", "withdraw", "")
 
 
+@pytest.mark.quick
 def test_no_retry_is_suggested_if_no_call_of_the_canary_failed(release: Release) -> None:
     release.record(5)
     release.look(5)

@@ -24,6 +24,7 @@ def decision(call: str, verdict: Verdict = Verdict.APPROVED) -> Decision:
     return Decision(call_id=call, verdict=verdict, who="ana", comment="", at=datetime.now(UTC))
 
 
+@pytest.mark.quick
 def test_a_repeated_message_requests_nothing_and_a_released_one_gets_its_decision(
     store: Store,
 ) -> None:
@@ -42,6 +43,7 @@ def test_a_repeated_message_requests_nothing_and_a_released_one_gets_its_decisio
     assert approvals.arrive([first]).decided["c1"][0].verdict is Verdict.APPROVED
 
 
+@pytest.mark.quick
 def test_a_decision_does_not_count_for_a_later_call_with_the_id(store: Store) -> None:
     stores.apply(store, stores.shop())
     approvals, later = store.traffic.approvals, request("c1", b"2")
@@ -53,6 +55,7 @@ def test_a_decision_does_not_count_for_a_later_call_with_the_id(store: Store) ->
     assert not approvals.decisions(["c1"])
 
 
+@pytest.mark.quick
 def test_only_calls_past_their_timeout_are_late(store: Store) -> None:
     made = [request("late"), request("open"), request("endless")]
     store.traffic.approvals.arrive(
@@ -67,6 +70,7 @@ def test_only_calls_past_their_timeout_are_late(store: Store) -> None:
     assert store.traffic.approvals.late([SOCKET]) == ["late"]
 
 
+@pytest.mark.quick
 def test_a_limited_user_finds_a_call_that_arrived_before_a_renaming(store: Store) -> None:
     stores.apply(store, stores.shop())
     made = request("a1" * 16)

@@ -42,6 +42,7 @@ def cancelled(store: Store) -> int:
     return store.traffic.cancels.last_cancellation()
 
 
+@pytest.mark.quick
 def test_a_worker_is_awaited_from_its_first_confirmation_on(store: Store, cancelled: int) -> None:
     assert store.worker_reports.unconfirmed_workers(cancelled) == []
     confirm(store, 0)  # its agent has not reported it yet
@@ -54,6 +55,7 @@ def test_a_worker_is_awaited_from_its_first_confirmation_on(store: Store, cancel
     ]
 
 
+@pytest.mark.quick
 def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
     store: Store, cancelled: int
 ) -> None:
@@ -62,6 +64,7 @@ def test_a_worker_is_awaited_until_it_learns_that_its_network_was_renamed(
     assert store.worker_reports.unconfirmed_workers(cancelled) == [WORKER]
 
 
+@pytest.mark.quick
 def test_a_worker_that_has_ended_is_not_awaited(store: Store, cancelled: int) -> None:
     report(store, pid=9)
     confirm(store, 0)

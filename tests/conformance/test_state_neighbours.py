@@ -105,6 +105,7 @@ def test_a_table_with_a_name_of_a_later_version_is_kept(url: str, shared: Store)
     assert objects(url) == {"token", "account"}
 
 
+@pytest.mark.slow
 def test_backup_restore_and_drop_leave_other_tables_and_nothing_else(
     url: str, shared: Store, dump: list[str]
 ) -> None:
@@ -155,6 +156,7 @@ def test_an_installation_later_in_the_search_path_is_kept(shared_postgres: Postg
         assert objects(url) == before
 
 
+@pytest.mark.quick
 def test_a_schema_without_the_right_to_create_has_a_remedy(shared_postgres: PostgresServer) -> None:
     name = shared_postgres.database().rpartition("/")[2]
     shared_postgres.query(

@@ -32,6 +32,7 @@ def test_every_table_is_limited_or_shared() -> None:
     assert SHARED.isdisjoint(CONDITIONS)
 
 
+@pytest.mark.quick
 def test_reading_finds_only_these_networks(both: Store) -> None:
     limited = both.limit_to(["shop"])
     assert list(names(both.flows.networks())) == ["mail", "shop"]
@@ -48,6 +49,7 @@ def test_reading_finds_only_these_networks(both: Store) -> None:
         limited.flows.spec("mail")
 
 
+@pytest.mark.quick
 def test_calls_and_results_of_other_networks_are_not_found(both: Store) -> None:
     limited = both.limit_to(["shop"])
     found, total = limited.traffic.calls.page(CallFilter(since=NOON - timedelta(days=1)))
@@ -63,6 +65,7 @@ def test_calls_and_results_of_other_networks_are_not_found(both: Store) -> None:
             read("mail-call")
 
 
+@pytest.mark.quick
 def test_several_networks_are_found_together_and_can_be_changed(both: Store) -> None:
     apply(both, shop(name="secret"))
     limited = both.limit_to(["mail", "shop"])
@@ -74,6 +77,7 @@ def test_several_networks_are_found_together_and_can_be_changed(both: Store) -> 
         limited.flows.request("secret", "parse", Desired.STOPPED)
 
 
+@pytest.mark.quick
 def test_one_store_serves_all_readers_of_the_same_networks(both: Store) -> None:
     assert both.limit_to(["shop", "mail"]) is both.limit_to(["mail", "shop"])
     assert both.limit_to(["shop"]) is not both.limit_to(["mail"])

@@ -112,6 +112,7 @@ def check_every_kind(store: Store) -> None:
     assert store.requests.take("r") == ["1", "2"]
 
 
+@pytest.mark.slow("releases")
 @pytest.mark.parametrize("system", ["sqlite", "postgres"])
 def test_its_database_and_its_dump_open_whole(
     interpreter: subprocess.Popen[str], system: str, tmp_path: Path, request: pytest.FixtureRequest
@@ -138,6 +139,7 @@ def test_its_database_and_its_dump_open_whole(
             assert old_claims(old) == {B: "w1", C: ""}
 
 
+@pytest.mark.slow("releases")
 @pytest.mark.parametrize("system", ["sqlite", "postgres"])
 def test_its_database_is_dropped_whole(
     interpreter: subprocess.Popen[str], system: str, tmp_path: Path, request: pytest.FixtureRequest
@@ -153,11 +155,13 @@ def test_its_database_is_dropped_whole(
         assert copies(store) == []
 
 
+@pytest.mark.slow("releases")
 def test_its_rows_are_found_after_the_migration_too(store: Store, old: PreviousStore) -> None:
     write_every_kind(old)
     check_every_kind(store)
 
 
+@pytest.mark.slow("releases")
 def test_a_call_has_one_owner(store: Store, old: PreviousStore) -> None:
     owners = store.traffic.owners
     assert owners.lease("new", [A], HOUR) == {A}
@@ -172,6 +176,7 @@ def test_a_call_has_one_owner(store: Store, old: PreviousStore) -> None:
     assert old("store.traffic.owners.lease('old', ['a', 'b'], 9)") == []
 
 
+@pytest.mark.slow("releases")
 def test_a_call_has_one_owner_if_both_lease_it_at_once(store: Store, old: PreviousStore) -> None:
     ids = [CallId(f"c{number}") for number in range(300)]
     with ThreadPoolExecutor(1) as thread:
@@ -183,6 +188,7 @@ def test_a_call_has_one_owner_if_both_lease_it_at_once(store: Store, old: Previo
     assert sorted(won) == sorted(ids)
 
 
+@pytest.mark.slow("releases")
 def test_either_scheduler_returns_the_claims_of_either_worker(
     store: Store, old: PreviousStore
 ) -> None:
@@ -203,6 +209,7 @@ def test_either_scheduler_returns_the_claims_of_either_worker(
     assert old(f"len(store.traffic.outbox.list_unsent(after({HOUR}), 9))") == 2
 
 
+@pytest.mark.slow("releases")
 def test_either_release_sees_the_reports_of_workers(store: Store, old: PreviousStore) -> None:
     mine = Confirmation(worker=WORKER, pid=8, network="shop", deployment="parse@h1", position=2)
     old(f"store.worker_reports.confirm(Confirmation({PROCESS}, pid=7, position=1), {HOUR})")
@@ -220,6 +227,7 @@ def test_either_release_sees_the_reports_of_workers(store: Store, old: PreviousS
     assert old("store.worker_reports.processes()") == []
 
 
+@pytest.mark.slow("releases")
 def test_its_agents_respond_to_new_requests(store: Store, old: PreviousStore) -> None:
     body = json.encode(CodeQuery("shop")).decode()
     request = Request(id="r", kind=RequestKind.EDITED_CODE, body=body, expires_at=after(60))
@@ -231,6 +239,7 @@ def test_its_agents_respond_to_new_requests(store: Store, old: PreviousStore) ->
     assert store.requests.take("r") == ["1", "2", "1"]
 
 
+@pytest.mark.slow("releases")
 def test_new_agents_respond_to_its_requests(store: Store, old: PreviousStore) -> None:
     old("store.requests.add(request('r', 'logs', '{}'), after(0))")
     old(f"store.requests.renew('r', after({HOUR}))")
@@ -243,6 +252,7 @@ def test_new_agents_respond_to_its_requests(store: Store, old: PreviousStore) ->
     assert not store.requests.respond("r", ["3"])
 
 
+@pytest.mark.slow("releases")
 def test_either_scheduler_carries_out_a_request_once(
     team: Team, interpreter: subprocess.Popen[str]
 ) -> None:
@@ -266,6 +276,7 @@ def test_either_scheduler_carries_out_a_request_once(
         assert new_person.requests.take("r") == ['{"count":2}']
 
 
+@pytest.mark.slow("releases")
 def test_accounts_of_its_agents_keep_their_hosts_and_rights(
     shared_postgres: PostgresServer, interpreter: subprocess.Popen[str]
 ) -> None:

@@ -47,6 +47,7 @@ def released(released_url: str) -> Iterator[Store]:
         yield store
 
 
+@pytest.mark.quick
 def test_database_of_the_released_version_opens_intact(released: Store) -> None:
     released.check_schema()
     (network,) = released.flows.networks()
@@ -67,6 +68,7 @@ def test_database_of_the_released_version_opens_intact(released: Store) -> None:
     assert {(worker.generation, worker.requested_restarts) for worker in workers} == {(-1, -1)}
 
 
+@pytest.mark.quick
 def test_a_change_made_with_the_release_can_be_undone(
     released: Store, released_url: str, tmp_path: Path
 ) -> None:

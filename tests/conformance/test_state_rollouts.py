@@ -79,6 +79,7 @@ def report(control: Control, rollout: Rollout, error: str = "") -> None:
     control.store.fleet.beat_worker(beat)
 
 
+@pytest.mark.quick
 def test_a_promotion_makes_the_canary_the_next_generation(me: Control) -> None:
     rollout = apply(me, NEW, 10)
     assert (rollout.version, rollout.previous, rollout.share) == (2, {"p": 1}, 10)
@@ -91,6 +92,7 @@ def test_a_promotion_makes_the_canary_the_next_generation(me: Control) -> None:
     assert (ended.state, ended.reason, ended.is_active) == (RolloutState.PROMOTED, "as good", False)
 
 
+@pytest.mark.quick
 def test_a_withdrawal_restores_only_the_code_and_needs_no_new_executors(me: Control) -> None:
     rollout = apply(me, NEW, 10, env={"A": "1"}, timeout="5s")
     me.store.journal.lock(

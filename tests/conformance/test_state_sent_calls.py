@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 from datetime import timedelta
 
+import pytest
 from msgspec.structs import replace
 
 from agentd.worker.call.sent_calls import Send, sent_calls
@@ -38,6 +39,7 @@ def outcome(call_id: str, *keys: str, delay: float = 0.0, record: bool = True) -
     return Finished(call=call, sent=sent, outgoing=outgoing, record=record)
 
 
+@pytest.mark.quick
 def test_a_key_is_sent_and_counted_once(store: Store) -> None:
     store.timers.add(outcome("client", "delayed", delay=60).outgoing)
     batch = [outcome("a", "", "k", "k"), outcome("b", "k", "", "delayed")]
@@ -49,6 +51,7 @@ def test_a_key_is_sent_and_counted_once(store: Store) -> None:
     assert sorted(store.traffic.outbox.unsent_owners(QUEUES.values()).values()) == ["a", "a", "b"]
 
 
+@pytest.mark.quick
 def test_a_call_that_runs_again_does_not_send_again(store: Store) -> None:
     store.traffic.recorder.commit([outcome("a", ""), outcome("untracked", "", record=False)])
     again = [outcome("a", "", "other"), outcome("untracked", "", record=False)]
@@ -56,6 +59,7 @@ def test_a_call_that_runs_again_does_not_send_again(store: Store) -> None:
     assert (len(store.traffic.calls.run("a")), again[1].outgoing) == (2, ())
 
 
+@pytest.mark.quick
 def test_a_delayed_call_is_listed_at_the_time_of_its_start(store: Store) -> None:
     store.traffic.recorder.commit([sender := outcome("a", "", delay=86400)])
     later = SystemClock().now() + timedelta(days=1)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.commits import Yielded
 from flowctl.model.calls.values import BYTES, Value
@@ -29,6 +31,7 @@ def test_values_are_read_in_limited_pages_and_deleted_with_their_call(store: Sto
     assert streams.lengths([ID]) == {"a": 0}
 
 
+@pytest.mark.quick
 def test_unrecorded_stream_keeps_only_its_position(store: Store) -> None:
     streams = store.traffic.streams
     for start in (0, 2):

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from datetime import timedelta
 
+import pytest
+
 from flowctl.model.cluster.placement import Create
 from flowctl.model.cluster.reports import WorkerBeat
 from flowctl.model.ids import CallId
@@ -25,6 +27,7 @@ def still_running(store: Store, *names: str) -> list[str]:
     ]
 
 
+@pytest.mark.quick
 def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Store) -> None:
     begin(store, "ended", "other")
     store.traffic.owners.lease("ended", [CallId("ended")], 60.0)
@@ -35,6 +38,7 @@ def test_the_end_of_a_worker_resets_its_calls_so_that_they_run_again(store: Stor
     assert known is None or not known.covers(1)
 
 
+@pytest.mark.quick
 def test_calls_without_a_worker_heartbeat_are_reset(store: Store) -> None:
     apply(store, shop())
     beat(store, "host")

@@ -167,6 +167,7 @@ def test_a_sender_without_the_directory_uses_the_database(control: Control, tmp_
     assert [path.name for path in shared.iterdir()] == [value_stores.SIGN]
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("url", ["bucket", "ftp://host/a", "s3://a?user=b", "s3://a:b@c", "s3://"])
 def test_an_invalid_store_changes_nothing(control: Control, url: str) -> None:
     with pytest.raises(InvalidInput):
@@ -174,6 +175,7 @@ def test_an_invalid_store_changes_nothing(control: Control, url: str) -> None:
     assert control.store.values.settings() == []
 
 
+@pytest.mark.quick
 def test_the_error_of_a_full_disk_names_store_and_remedy(control: Control) -> None:
     with pytest.raises(Unavailable) as raised, value_stores.store_errors(control, "/mnt/values"):
         raise OSError(errno.ENOSPC, "No space left on device")
@@ -188,6 +190,7 @@ def test_what_a_crash_left_is_deleted(control: Control) -> None:
     assert control.store.values.chunk("0" * 32, 0) == b""
 
 
+@pytest.mark.slow
 def test_a_bucket_holds_values_and_its_credentials_are_a_secret(
     control: Control, server: minio.MinioServer, tmp_path: Path
 ) -> None:
@@ -210,6 +213,7 @@ def test_a_bucket_holds_values_and_its_credentials_are_a_secret(
     assert server.keys() == []
 
 
+@pytest.mark.slow
 def test_wrong_credentials_change_nothing(
     control: Control, server: minio.MinioServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -220,6 +224,7 @@ def test_wrong_credentials_change_nothing(
     assert control.store.values.settings() == []
 
 
+@pytest.mark.slow
 def test_a_backup_contains_the_values_of_all_stores(
     control: Control, save: Socket, server: minio.MinioServer, tmp_path: Path
 ) -> None:

@@ -75,6 +75,7 @@ def until_due(store: Store) -> None:
     until(lambda: store.timers.seconds_left() <= 0)
 
 
+@pytest.mark.quick
 def test_due_messages_are_published_in_order_and_others_wait(
     control: Control, broker: Broker, queue: str
 ) -> None:

@@ -79,6 +79,7 @@ def waiting_messages(control: Control, queue: str) -> list[Message]:
     return [replace(item, again=False) for item in queues.peek(control, queue, limit=MANY)]
 
 
+@pytest.mark.slow
 def test_ten_thousand_messages_are_restored_unchanged(
     control: Control, home: dict[str, str]
 ) -> None:
@@ -122,6 +123,7 @@ def test_moved_messages_can_be_moved_back_while_still_queued(
         undo.undo(me(control))
 
 
+@pytest.mark.quick
 def test_interrupted_move_can_be_undone(control: Control, home: dict[str, str]) -> None:
     queue, other = queue_of(home), f"{queue_of(home)}.dead"
     before = fill(control, queue, 4)
@@ -165,6 +167,7 @@ def test_trash_is_emptied_after_its_retention(control: Control, home: dict[str, 
         undo.undo(me(control))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("point", ["trash.recorded", "trash.moved", "trash.returned"])
 def test_kill_during_the_operation_loses_nothing(
     control: Control, home: dict[str, str], point: str

@@ -29,6 +29,7 @@ def control(store: Store, state_url: str, tmp_path: Path) -> Iterator[Control]:
         yield person
 
 
+@pytest.mark.quick
 def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     # `announce` is the last step before the transaction.
     monkeypatch.setattr(
@@ -39,6 +40,7 @@ def test_another_object_is_not_reverted(control: Control, monkeypatch: pytest.Mo
     assert processors.find(control, "store").requested_status is Desired.PAUSED
 
 
+@pytest.mark.quick
 def test_the_same_object_is_a_conflict(control: Control, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(
         renamed_queues, "announce", lambda *_: processors.scale(control, "parse", "5")

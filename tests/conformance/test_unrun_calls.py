@@ -112,6 +112,7 @@ def arrive(control: Control, message: Message) -> list[Slot] | None:
     )[message.id]
 
 
+@pytest.mark.quick
 def test_an_expired_message_fails_once_and_again_after_a_retry(control: Control) -> None:
     socket = set_up(control, network(ERRORS, ttl=0.01))
     pending, leader = Requester(control).send(socket, ONE), scheduler(control)

@@ -4,6 +4,8 @@ import ast
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 ROOMS = ("flowctl", "agentd", "schedulerd")
 VAGUE = {"utils", "util", "common", "manager", "helper", "helpers", "misc"}
@@ -26,6 +28,7 @@ def test_files_stay_within_the_line_limit() -> None:
     assert {name: lines for name, lines in sizes.items() if lines > 600} == {}
 
 
+@pytest.mark.slow
 def test_functions_stay_within_the_line_limit() -> None:
     functions = {
         f"{place(path)}:{node.lineno} {node.name}": (node.end_lineno or 0) - node.lineno + 1

@@ -5,6 +5,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 PACKAGES = ("flowctl", "agentd", "schedulerd", "tests")
 BETTER_TERMS = {
@@ -58,6 +60,7 @@ def test_avoided_words_are_found_as_whole_words_of_a_name() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_no_identifier_contains_an_avoided_word() -> None:
     found = [
         f"{path.relative_to(ROOT)}:{complaint}"

@@ -77,6 +77,7 @@ def test_help_imports_neither_state_nor_broker(tmp_path: Path, words: tuple[str,
     assert [name for name in (*HEAVY, *STATE) if name in found] == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("module", "slow"),
     [("agentd.worker.worker", {"asyncio", "pika", "requests"}), ("schedulerd.daemon", {"pika", "requests"})],

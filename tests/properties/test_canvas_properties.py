@@ -40,6 +40,7 @@ def store(tmp_path_factory: pytest.TempPathFactory) -> Store:
     return made
 
 
+@pytest.mark.slow
 @settings(max_examples=60, deadline=None)
 @given(tree=trees, seed=st.integers(0, 2**16), most=st.integers(1, 9))
 def test_any_canvas_tree_gives_the_same_result_as_plain_python(

@@ -18,6 +18,7 @@ from tests.properties.test_recipe_roundtrip import networks
 from tests.stores import processor, shop
 
 
+@pytest.mark.slow
 @settings(max_examples=50, deadline=None)
 @given(networks())
 def test_a_valid_network_is_returned_as_its_text_would_be_read(spec: NetworkSpec) -> None:

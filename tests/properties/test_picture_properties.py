@@ -1,5 +1,6 @@
 """Whatever the graph: its picture, read back cell by cell, is the graph again."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -38,6 +39,7 @@ options = st.builds(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(graphs(), options)
 def test_picture_matches_its_graph(drawn, options):

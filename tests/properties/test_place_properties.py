@@ -6,6 +6,7 @@ import random
 from collections import Counter, defaultdict
 
 import msgspec
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -204,6 +205,7 @@ def test_concurrency_is_unmet_only_when_no_slots_are_free(snapshot):
         assert lack.reason
 
 
+@pytest.mark.slow
 @given(fleets(), st.randoms(use_true_random=False))
 def test_the_order_of_the_rows_does_not_matter(snapshot, luck: random.Random):
     def shuffle(rows):

@@ -291,6 +291,7 @@ def _plugs(draw: st.DrawFn, ends: dict[str, tuple[ProcessorSpec, SocketSpec]]) -
     )
 
 
+@pytest.mark.slow
 @unhurried
 @given(networks())
 def test_a_dumped_recipe_is_read_back_as_the_same_values(spec: NetworkSpec) -> None:
@@ -303,6 +304,7 @@ def test_a_dumped_recipe_is_read_back_as_the_same_values(spec: NetworkSpec) -> N
     assert dump(found) == text
 
 
+@pytest.mark.slow
 @unhurried
 @given(networks(), networks())
 def test_applying_a_diff_gives_the_desired_network(a: NetworkSpec, b: NetworkSpec) -> None:
@@ -313,6 +315,7 @@ def test_applying_a_diff_gives_the_desired_network(a: NetworkSpec, b: NetworkSpe
         assert revert(old, changed, again=True) == new
 
 
+@pytest.mark.slow
 @unhurried
 @given(networks())
 def test_diff_of_identical_networks_is_empty(spec: NetworkSpec) -> None:
@@ -320,6 +323,7 @@ def test_diff_of_identical_networks_is_empty(spec: NetworkSpec) -> None:
     assert diff(spec, parse(dump(spec))).is_empty
 
 
+@pytest.mark.slow
 @unhurried
 @given(networks(), st.data())
 def test_only_startup_settings_restart_executors(spec: NetworkSpec, data: st.DataObject) -> None:

@@ -121,6 +121,7 @@ def observe(control: Control) -> tuple[DesiredState | None, str, str]:
     return standing, text, control.store.fleet.agent("h1").requested_status
 
 
+@pytest.mark.slow
 @settings(max_examples=15, deadline=None)
 @given(acts=ACTS)
 def test_every_change_can_be_undone_and_redone(base: Control, acts: Sequence[Act]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -37,6 +38,7 @@ def note(control: Control, seen: list[NetworkSpec | None]) -> None:
     assert present(control) == seen[-1]
 
 
+@pytest.mark.slow
 @settings(max_examples=25, deadline=None)
 @given(acts=ACTS, chosen=st.integers(0, 20))
 def test_versions_match_past_states(base: Control, acts: Sequence[Act], chosen: int) -> None:

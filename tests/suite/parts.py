@@ -5,9 +5,10 @@ Each test is in exactly one part. The first rule that applies decides:
 1. its closest mark `quick` or `slow("PART")`;
 2. a fixture in `_BY_FIXTURE`;
 3. its folder, in `_BY_FOLDER`;
-4. otherwise it is quick.
+4. `servers`, if it uses RabbitMQ or Postgres;
+5. otherwise it is quick.
 
-A plain mark `slow` takes the part from rules 2 and 3, or else is in `long`.
+A plain mark `slow` takes the part from rules 2 to 4, or else is in `long`.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ SLOW_PARTS = {
     "releases": "daemons of earlier releases",
     "browser": "pages in Chromium",
     "systemd": "units, users and namespaces",
-    "daemons": "the other tests with real daemons or servers",
+    "daemons": "the other tests with real daemons",
+    "servers": "the other tests on RabbitMQ or Postgres",
     "long": "the other tests that take long or need a further program",
 }
 """In the order in which they run: short tests come last, so that parallel processes end together."""
@@ -86,7 +88,11 @@ def part_of(item: pytest.Item) -> str:
         if fixture in item.fixturenames:
             return part
     folder = item.path.relative_to(_TESTS).parts[0]
-    return _BY_FOLDER.get(folder, QUICK if mark is None else "long")
+    if folder in _BY_FOLDER:
+        return _BY_FOLDER[folder]
+    if _uses_servers(item):
+        return "servers"
+    return QUICK if mark is None else "long"
 
 
 def _requested_parts(config: pytest.Config) -> set[str]:

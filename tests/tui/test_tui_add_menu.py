@@ -28,6 +28,7 @@ def empty(tmp_path: Path) -> Iterator[Home]:
         yield made
 
 
+@pytest.mark.slow
 def test_an_entry_of_the_library_goes_into_the_draft(home: Home) -> None:
     library.add(home.control, "rows", ["shop/parse", "shop/store"], "Parse and store rows.")
 
@@ -73,6 +74,7 @@ def test_the_first_network_can_begin_with_the_library(empty: Home) -> None:
     assert [network.name for network in empty.control.store.flows.networks()] == ["web"]
 
 
+@pytest.mark.slow
 def test_a_processor_without_code_begins_with_its_settings(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -93,6 +95,7 @@ def test_a_processor_without_code_begins_with_its_settings(home: Home) -> None:
     assert both.type is ProcessorType.FUNNEL
 
 
+@pytest.mark.slow
 def test_a_program_is_added_with_its_sockets(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -118,6 +121,7 @@ def test_a_program_is_added_with_its_sockets(home: Home) -> None:
     assert [socket.name for socket in found.sockets] == ["names", "rows"]
 
 
+@pytest.mark.slow
 def test_another_network_is_used_as_a_processor(home: Home) -> None:
     code = {"source": {"code": "def total(x): return x"}, "sockets": {"total": "total"}}
     home.apply({"version": 1, "network": "billing", "processors": {"invoice": code}})
@@ -142,6 +146,7 @@ def test_another_network_is_used_as_a_processor(home: Home) -> None:
     assert found.network == "billing"
 
 
+@pytest.mark.slow
 def test_the_first_name_is_kept_while_the_network_gets_one(empty: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

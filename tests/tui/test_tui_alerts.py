@@ -1,5 +1,6 @@
 """Alerts: counted wherever one is, the news once, the overview, and a way to what they are about."""
 
+import pytest
 from msgspec.structs import replace
 
 from flowctl.model.cluster.alerts import Alert
@@ -69,6 +70,7 @@ def test_overview_shows_alerts_not_covered_by_other_findings(home: Home) -> None
     home.play(play)
 
 
+@pytest.mark.slow
 def test_alert_without_an_object_opens_its_own_description(home: Home) -> None:
     deaf = Alert(
         rule="adaptor-failing", kind="adaptor", network="", object="file:///events", severity="warning",
@@ -87,6 +89,7 @@ def test_alert_without_an_object_opens_its_own_description(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_header_counts_the_problems_of_the_overview_in_every_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
         before = screen.main_screen.view.reading.value.failures

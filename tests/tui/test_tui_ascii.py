@@ -50,6 +50,7 @@ def test_gauges_are_ascii_and_read_only_users_are_offered_no_changes(home: Home)
     home.play(play, size=(80, 24), wishes=CockpitOptions(ascii=True, readonly=True))
 
 
+@pytest.mark.slow
 def test_overview_shows_problems_first_and_truncates_no_number(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.until_shows("6 problems,")

@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+import pytest
 from textual import events
 
 from flowctl.render.basics.lines import line
@@ -38,6 +39,7 @@ def test_escape_goes_back_and_never_offers_to_quit(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_help_begins_with_the_views_and_scrolls(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("question_mark")
@@ -53,6 +55,7 @@ def test_help_begins_with_the_views_and_scrolls(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_former_names_of_views_and_actions_work(home: Home) -> None:
     files = {
         "keymap.toml": '[keys]\n"view.flows" = "f2"\n"view.pulse" = "f3"\n"flows.versions" = "f4"',
@@ -80,6 +83,7 @@ def test_former_names_of_views_and_actions_work(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_flows_can_be_entered_and_left(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("2")
@@ -94,6 +98,7 @@ def test_flows_can_be_entered_and_left(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_concurrency_is_staged_applied_on_enter_and_undone(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -125,6 +130,7 @@ def test_confirmation_dialog_defaults_to_no(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_answered_dialog_ignores_further_keys(home: Home) -> None:
     async def play(screen: Screen) -> None:
         done: list[str] = []

@@ -78,6 +78,7 @@ def test_calls_are_listed_filtered_and_opened(ran: Home) -> None:
     ran.play(play, size=(100, 50))
 
 
+@pytest.mark.slow
 def test_failure_shows_its_traceback_and_can_be_retried(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("calls")
@@ -96,6 +97,7 @@ def test_failure_shows_its_traceback_and_can_be_retried(ran: Home) -> None:
     assert [message.body for message in waiting] == [b'{"to": ""}', b'{"to": ""}']
 
 
+@pytest.mark.slow
 def test_the_input_is_changed_before_it_runs_again(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("calls")
@@ -115,6 +117,7 @@ def test_the_input_is_changed_before_it_runs_again(ran: Home) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_failure_is_deleted_after_confirmation(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("calls")
@@ -128,6 +131,7 @@ def test_failure_is_deleted_after_confirmation(ran: Home) -> None:
     assert not replays.failures(ran.control, replays.Choice())
 
 
+@pytest.mark.slow
 def test_run_is_shown_as_a_live_timeline_and_on_the_graph(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("runs")
@@ -164,6 +168,7 @@ def test_run_is_shown_as_a_live_timeline_and_on_the_graph(ran: Home) -> None:
     ran.play(play)
 
 
+@pytest.mark.slow
 def test_older_calls_are_loaded_on_scroll_or_filter(home: Home) -> None:
     now = home.clock.now()
     home.control.store.traffic.recorder.commit(
@@ -194,6 +199,7 @@ def test_older_calls_are_loaded_on_scroll_or_filter(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_tick_while_a_filtered_list_is_reopened_does_not_end_the_cockpit(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("9", "\\")
@@ -208,6 +214,7 @@ def test_a_tick_while_a_filtered_list_is_reopened_does_not_end_the_cockpit(ran: 
     ran.play(play)
 
 
+@pytest.mark.slow
 def test_tags_and_versions_select_calls_runs_and_errors(ran: Home) -> None:
     failure = Failure(type="ValueError", message="other")
     other = stores.finished_commit(

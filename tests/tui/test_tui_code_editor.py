@@ -45,6 +45,7 @@ def test_new_code_starts_from_a_template(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("terminal")
 def test_code_that_is_only_read_is_not_changed(home: Home) -> None:
     async def play(shown: Screen) -> None:
@@ -60,6 +61,7 @@ def test_code_that_is_only_read_is_not_changed(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_code_is_typed_in_the_editor_of_the_user(
     home: Home, terminal: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

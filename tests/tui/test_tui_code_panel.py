@@ -28,6 +28,7 @@ def test_typed_lines_are_indented_and_joined(home: Home) -> None:
     assert texts == ["def f(x):\n    if x: return x + 1\n    Y = 2"]
 
 
+@pytest.mark.slow
 def test_a_second_function_begins_at_the_margin(home: Home) -> None:
     texts: list[str] = []
     rows = ("def f(x):", "if x:", "raise Stop", "", "return (", "1)")
@@ -73,6 +74,7 @@ def test_code_is_highlighted() -> None:
     assert "\n".join(row.text for row in rows) == code
 
 
+@pytest.mark.slow
 def test_edits_are_undone_and_control_characters_are_not_sent(home: Home) -> None:
     texts, code = list[str](), "A = '\x1b[2J'\r\nB = 2\r\n"
 
@@ -112,6 +114,7 @@ def test_escape_goes_back_and_loses_changes_only_on_purpose(
     assert texts == [expected]
 
 
+@pytest.mark.slow
 def test_the_mouse_moves_the_cursor_and_presses_keys(home: Home) -> None:
     texts: list[str] = []
 

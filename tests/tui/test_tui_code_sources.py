@@ -74,6 +74,7 @@ def test_other_addresses_are_refused(url: str, ref: str, reason: str) -> None:
         Repository(Source(kind=SourceKind.GIT, url=url, ref=ref))
 
 
+@pytest.mark.slow
 def test_functions_of_a_repository_are_chosen(home: Home, repository: str) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

@@ -101,6 +101,7 @@ def test_lines_are_completed_with_words_and_names() -> None:
     assert list(complete("scale d", WORDS, names)) == []
 
 
+@pytest.mark.slow
 def test_a_command_opens_a_view_with_its_filter(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":queues /mail ready>=0")
@@ -113,6 +114,7 @@ def test_a_command_opens_a_view_with_its_filter(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_tab_completes_and_up_recalls(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":sca")
@@ -130,6 +132,7 @@ def test_tab_completes_and_up_recalls(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_any_cli_command_shows_its_output(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":version")

@@ -8,6 +8,7 @@ from pathlib import Path
 from queue import Queue
 
 import aiohttp
+import pytest
 
 from flowctl.cli.command_list import COMMANDS
 from flowctl.render.basics.tones import Tone
@@ -41,6 +42,7 @@ async def output_again(screen: Screen, expected: str) -> None:
     await screen.until_shows(expected)
 
 
+@pytest.mark.slow
 def test_navigating_back_never_reruns_a_command(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await enter(screen, "send parse.do 5")
@@ -73,6 +75,7 @@ def test_navigating_back_never_reruns_a_command(home: Home) -> None:
     home.play(play, wishes=SHELL)
 
 
+@pytest.mark.slow
 def test_command_runs_even_if_the_view_is_left_immediately(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":send parse.do 5")
@@ -85,6 +88,7 @@ def test_command_runs_even_if_the_view_is_left_immediately(home: Home) -> None:
     home.play(play, wishes=SHELL)
 
 
+@pytest.mark.slow
 def test_a_call_is_made_instead_of_opening_a_list(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await enter(screen, "call parse.do 5 --timeout 0.1s")
@@ -112,6 +116,7 @@ def test_the_program_of_a_plugin_runs_once(home: Home, tmp_path: Path) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_page_that_is_loaded_again_repeats_no_command(home: Home) -> None:
     async def visit(link: str) -> None:
         base = link.partition("/?")[0]

@@ -33,6 +33,7 @@ def named(home: Home, tmp_path: Path) -> Home:
     return home
 
 
+@pytest.mark.slow
 def test_user_switches_to_another_cluster_and_back(named: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -78,6 +79,7 @@ def test_user_switches_to_another_cluster_and_back(named: Home) -> None:
     named.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_unreachable_cluster_is_reported_and_can_be_left(named: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -133,6 +135,7 @@ def test_copied_commands_name_their_target_cluster(named: Home) -> None:
     assert in_shell("less notes", prod) == "less notes"
 
 
+@pytest.mark.slow
 def test_all_clusters_are_listed_and_an_unreachable_one_blocks_no_other(named: Home) -> None:
     async def play(screen: Screen) -> None:
         def row(name: str) -> str:

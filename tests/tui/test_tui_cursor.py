@@ -46,6 +46,7 @@ def test_each_overview_line_keeps_the_cursor_on_refresh(busy: Home) -> None:
     busy.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 def test_the_cursor_stays_on_a_host_that_becomes_a_problem(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await outline(screen)
@@ -62,6 +63,7 @@ def test_the_cursor_stays_on_a_host_that_becomes_a_problem(busy: Home) -> None:
     busy.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["1", "3", "5"])
 def test_a_view_that_is_left_before_it_is_drawn_keeps_its_cursor(busy: Home, key: str) -> None:
     async def play(screen: Screen) -> None:
@@ -79,6 +81,7 @@ def test_a_view_that_is_left_before_it_is_drawn_keeps_its_cursor(busy: Home, key
     busy.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 def test_text_view_keeps_its_scroll_position(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

@@ -58,6 +58,7 @@ def test_focus_tabs_and_enlarging(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_no_scroll_bar_remains_when_a_panel_shrinks_with_its_content(home: Home) -> None:
     async def play(screen: Screen) -> None:
         view = Three(ViewPlace("three"))
@@ -93,6 +94,7 @@ def failing(home: Home) -> Home:
     return home
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("size", "keys"), [((120, 40), ()), ((80, 24), ("m",)), ((80, 24), ("enter",))]
 )
@@ -112,6 +114,7 @@ def test_failing_card_shows_its_cause_and_one_key_retries(
     assert not queues.count_waiting(failing.control, [DEAD])
 
 
+@pytest.mark.slow
 def test_the_graph_returns_after_the_terminal_was_tiny(failing: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("3")
@@ -125,6 +128,7 @@ def test_the_graph_returns_after_the_terminal_was_tiny(failing: Home) -> None:
     failing.play(play, size=(120, 40))
 
 
+@pytest.mark.slow
 def test_page_of_a_dead_letter_shows_its_traceback(failing: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(f":peek q/{DEAD}")

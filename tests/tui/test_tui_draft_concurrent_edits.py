@@ -46,6 +46,7 @@ def test_the_graph_stays_with_its_network_and_shows_new_names(home: Home) -> Non
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_plug_to_a_processor_that_another_user_renames_is_reported(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -62,6 +63,7 @@ def test_a_plug_to_a_processor_that_another_user_renames_is_reported(home: Home)
     home.play(play, size=(160, 30))
 
 
+@pytest.mark.slow
 def test_escape_does_not_discard_the_newer_draft_of_another_cockpit(home: Home) -> None:
     store: list[DraftStore] = []
 
@@ -81,6 +83,7 @@ def test_escape_does_not_discard_the_newer_draft_of_another_cockpit(home: Home) 
     assert len(store[0].all()["shop"].steps) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["escape", "u"])
 def test_draft_discarded_during_planning_is_not_applied(
     home: Home, monkeypatch: pytest.MonkeyPatch, key: str
@@ -115,6 +118,7 @@ def change_parse(home: Home, **settings: Any) -> None:
     home.apply(values)
 
 
+@pytest.mark.slow
 def test_a_choice_of_sockets_keeps_what_another_user_changed(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -135,6 +139,7 @@ def test_a_choice_of_sockets_keeps_what_another_user_changed(home: Home) -> None
     assert (found.timeout, found.source.code) == (60, TWO)
 
 
+@pytest.mark.slow
 def test_code_that_another_user_changed_is_replaced_only_on_purpose(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -158,6 +163,7 @@ def test_code_that_another_user_changed_is_replaced_only_on_purpose(home: Home) 
     assert code == "async def do(x): return x\n"
 
 
+@pytest.mark.slow
 def test_a_draft_is_not_restored_over_the_one_of_another_cockpit(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

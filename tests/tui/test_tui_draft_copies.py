@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from flowctl.graph.cursor import Item
 from flowctl.services.networks import recipes
 from flowctl.tui.views.graph import Graph
@@ -52,6 +54,7 @@ def test_copy_is_added_to_the_draft_and_undone(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_marked_processors_are_copied_with_the_plugs_between_them(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await begin_draft(shown)
@@ -78,6 +81,7 @@ def test_marked_processors_are_copied_with_the_plugs_between_them(home: Home) ->
     home.play(play)
 
 
+@pytest.mark.slow
 def test_marked_processors_are_deleted_together(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await begin_draft(shown)
@@ -93,6 +97,7 @@ def test_marked_processors_are_deleted_together(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_copy_into_another_network_begins_its_draft(home: Home) -> None:
     home.apply(screen.shop(("price",)) | {"network": "billing"})
 
@@ -113,6 +118,7 @@ def test_a_copy_into_another_network_begins_its_draft(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_network_used_as_a_processor_is_copied_and_renamed(home: Home) -> None:
     home.apply(screen.shop(("price",)) | {"network": "billing"})
     shop = screen.shop()

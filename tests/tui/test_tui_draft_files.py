@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from flowctl.graph.cursor import Item
 from flowctl.services.cluster import processors
 from flowctl.services.networks import recipes
@@ -44,6 +46,7 @@ def test_the_draft_is_saved_in_the_file_of_the_network(home: Home, tmp_path: Pat
     home.play(play, size=(160, 40))
 
 
+@pytest.mark.slow
 def test_a_processor_is_renamed_in_the_draft(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

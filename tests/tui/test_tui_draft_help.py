@@ -53,6 +53,7 @@ async def choose(shown: Screen, socket: str, keys: Sequence[str], text: str) -> 
     await shown.press("enter")
 
 
+@pytest.mark.slow
 def test_a_join_is_by_run_and_names_what_it_still_needs(home: Home) -> None:
     home.apply(order())
 
@@ -103,6 +104,7 @@ def test_undo_after_a_discarded_draft_restores_it(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_undo_after_a_live_change_does_not_restore_a_draft(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -121,6 +123,7 @@ def requested_status(home: Home) -> str:
     return str(processors.find(home.control, "shop/parse").requested_status)
 
 
+@pytest.mark.slow
 def test_names_stay_readable_in_a_draft_of_many_levels(home: Home) -> None:
     names = ["receive", "validate", "calculate", "deliver", "archive"]
     home.apply(screens.shop(names[:1]))
@@ -140,6 +143,7 @@ def test_names_stay_readable_in_a_draft_of_many_levels(home: Home) -> None:
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_a_message_is_sent_from_the_graph(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -163,6 +167,7 @@ def test_a_message_is_sent_from_the_graph(home: Home) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_message_for_a_join_names_its_arguments(home: Home) -> None:
     home.apply(order())
 
@@ -180,6 +185,7 @@ def test_a_message_for_a_join_names_its_arguments(home: Home) -> None:
     assert message.content_type == "application/x-flowctl-arguments"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["2", "3"])
 def test_failures_are_one_key_away(home: Home, key: str) -> None:
     socket = "shop.parse.do.dead"

@@ -56,6 +56,7 @@ def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
     managed.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home) -> None:
     async def play(shown: Screen) -> None:
         await opened_sales(shown)
@@ -73,6 +74,7 @@ def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home
     managed.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_a_change_of_another_user_is_shown_when_it_is_merged(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -98,6 +100,7 @@ def test_a_change_of_another_user_is_shown_when_it_is_merged(home: Home) -> None
     assert processors.find(home.control, "shop/store").spec.timeout == 60
 
 
+@pytest.mark.slow
 def test_a_version_has_the_edits_of_its_draft_as_comment(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

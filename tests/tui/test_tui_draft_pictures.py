@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from flowctl.graph.build import VertexKind
@@ -54,6 +55,7 @@ def check(view: DraftedView) -> None:
     assert widget.lines == shown
 
 
+@pytest.mark.slow
 def test_no_key_leaves_an_outdated_picture(home: Home) -> None:
     home.apply(screen.shop([f"p{number:02}" for number in range(40)]))
     keys = random.Random(7)
@@ -76,6 +78,7 @@ def test_no_key_leaves_an_outdated_picture(home: Home) -> None:
     home.play(play, size=(100, 24))
 
 
+@pytest.mark.slow
 def test_no_size_and_no_change_by_others_leaves_an_outdated_picture(home: Home) -> None:
     names = [f"p{number:02}" for number in range(30)]
     home.apply(screen.shop(names))

@@ -1,5 +1,7 @@
 """`e`: the text of an object in an editor, its plan, a yes, and z."""
 
+import pytest
+
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.code_panel import CodePanel
 from tests.screen import Home, Screen
@@ -44,6 +46,7 @@ def test_an_edit_shows_its_plan_and_is_applied_by_y(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -59,6 +62,7 @@ def test_invalid_edit_is_reported_and_reopened(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_editing_without_a_terminal_is_reported(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

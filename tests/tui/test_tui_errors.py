@@ -50,6 +50,7 @@ def test_failures_are_grouped_and_opened(failed: Home) -> None:
     failed.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")
@@ -67,6 +68,7 @@ def test_all_failures_of_a_group_are_retried(failed: Home) -> None:
     assert len(queues.peek(failed.control, "shop.mail.do")) == 1
 
 
+@pytest.mark.slow
 def test_calls_of_cancelled_runs_are_not_retried_with_their_group(failed: Home) -> None:
     cancellations.cancel_run(failed.control, f"{1:032x}")
 
@@ -81,6 +83,7 @@ def test_calls_of_cancelled_runs_are_not_retried_with_their_group(failed: Home) 
     assert bodies == {b"[0]", b"[2]"}
 
 
+@pytest.mark.slow
 def test_deleting_failures_requires_typing_the_name(failed: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("errors")

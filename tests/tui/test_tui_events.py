@@ -53,6 +53,7 @@ def test_newest_event_is_first_and_followed(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
+@pytest.mark.slow
 def test_events_are_filtered_and_lead_to_their_object(busy: Home) -> None:
     processors.scale(busy.control, "orders/enrich", "5")
 
@@ -72,6 +73,7 @@ def test_events_are_filtered_and_lead_to_their_object(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
+@pytest.mark.slow
 def test_events_of_one_object(busy: Home) -> None:
     processors.scale(busy.control, "orders/enrich", "5")
 
@@ -91,6 +93,7 @@ async def at_history(screen: Screen) -> None:
     await screen.until(lambda: feed(screen).grid.rows, "changes")
 
 
+@pytest.mark.slow
 def test_journal_shows_user_change_and_command(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_history(screen)
@@ -111,6 +114,7 @@ def test_journal_shows_user_change_and_command(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
+@pytest.mark.slow
 def test_change_is_undone_and_redone_from_the_journal(busy: Home) -> None:
     acting = busy.control.for_user("cli", "flowctl scale orders/enrich=7")
     processors.scale(acting, "orders/enrich", "7")
@@ -136,6 +140,7 @@ def test_change_is_undone_and_redone_from_the_journal(busy: Home) -> None:
     busy.play(play, size=(140, 24))
 
 
+@pytest.mark.slow
 def test_read_only_mode_cannot_undo(busy: Home) -> None:
     processors.scale(busy.control.for_user("cli", "flowctl scale shop/parse=3"), "shop/parse", "3")
 

@@ -5,6 +5,8 @@ import json
 import stat
 from pathlib import Path
 
+import pytest
+
 from flowctl.tui.commands.clipboard import hand_over, native
 from flowctl.tui.core.input_history import MOST, InputHistory
 from tests.screen import Home, Screen
@@ -41,6 +43,7 @@ def test_view_is_exported_in_every_format(home: Home, tmp_path: Path) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_export_failure_is_reported_and_nothing_is_overwritten(home: Home, tmp_path: Path) -> None:
     taken = tmp_path / "taken.txt"
     taken.write_text("mine")
@@ -71,6 +74,7 @@ def test_export_failure_is_reported_and_nothing_is_overwritten(home: Home, tmp_p
     home.play(play, size=(140, 30))
 
 
+@pytest.mark.slow
 def test_command_history_persists_across_sessions(home: Home) -> None:
     async def first(screen: Screen) -> None:
         await screen.type(":queues /dead")

@@ -86,6 +86,7 @@ def test_key_3_opens_the_graph_and_arrows_follow_the_plugs(home: Home) -> None:
     play(home, act)
 
 
+@pytest.mark.slow
 def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await screen.press("5")
@@ -99,6 +100,7 @@ def test_key_3_on_a_processor_opens_its_card(home: Home) -> None:
     play(home, act)
 
 
+@pytest.mark.slow
 def test_concurrency_is_staged_on_the_card_and_applied(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await open_graph(screen)
@@ -113,6 +115,7 @@ def test_concurrency_is_staged_on_the_card_and_applied(home: Home) -> None:
     play(home, act)
 
 
+@pytest.mark.slow
 def test_queued_messages_of_a_plug_are_purged_from_the_graph(home: Home) -> None:
     plug = networks.topology(home.control, "shop").plugs[0]
     message = Message(id=new_id(), run_id=new_id(), body=b"1", plug=plug.name)
@@ -132,6 +135,7 @@ def test_queued_messages_of_a_plug_are_purged_from_the_graph(home: Home) -> None
     assert not queues.count_waiting(home.control, [plug.queue])
 
 
+@pytest.mark.slow
 def test_enter_shows_the_state_of_a_processor_with_one_socket(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         await open_graph(screen, "ref")
@@ -145,6 +149,7 @@ def test_enter_shows_the_state_of_a_processor_with_one_socket(ref: Home) -> None
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_enter_goes_into_a_processor_and_escape_out(ref: Home) -> None:
     recipe = reference()
     merge = recipe["processors"]["merge"]
@@ -174,6 +179,7 @@ def test_enter_goes_into_a_processor_and_escape_out(ref: Home) -> None:
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_zoom_goes_from_the_map_to_the_sockets(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
@@ -192,6 +198,7 @@ def test_zoom_goes_from_the_map_to_the_sockets(ref: Home) -> None:
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_around_shows_neighbours_and_then_the_whole_graph(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
@@ -210,6 +217,7 @@ def test_around_shows_neighbours_and_then_the_whole_graph(ref: Home) -> None:
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_graph_orientation_can_be_switched(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
@@ -222,6 +230,7 @@ def test_graph_orientation_can_be_switched(ref: Home) -> None:
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_keys_jump_to_problems_and_the_bottleneck(ref: Home) -> None:
     plug = next(p for p in networks.topology(ref.control, "ref").plugs if "score" in p.spec.target)
     queues.ensure(ref.control, [plug.queue])
@@ -249,6 +258,7 @@ def test_keys_jump_to_problems_and_the_bottleneck(ref: Home) -> None:
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_graph_without_bottleneck_or_problem(home: Home) -> None:
     async def act(screen: Screen) -> None:
         await open_graph(screen)
@@ -260,6 +270,7 @@ def test_graph_without_bottleneck_or_problem(home: Home) -> None:
     play(home, act)
 
 
+@pytest.mark.slow
 def test_search_highlights_matches_and_wraps_around(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
@@ -275,6 +286,7 @@ def test_search_highlights_matches_and_wraps_around(ref: Home) -> None:
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_large_graph_scrolls_with_the_cursor_and_has_a_minimap(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
@@ -294,6 +306,7 @@ def test_large_graph_scrolls_with_the_cursor_and_has_a_minimap(ref: Home) -> Non
     play(ref, act, size=(60, 20))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(63, 27), (80, 24), (200, 50)], ids=str)
 @pytest.mark.parametrize("plain", [False, True], ids=["unicode", "ascii"])
 def test_rendered_screen_parses_back_to_the_graph(
@@ -331,6 +344,7 @@ def read_back(screen: Screen, plain: bool) -> None:
     assert seen == Counter((edge.source, edge.target) for edge in drawing.graph.edges)
 
 
+@pytest.mark.slow
 def test_walking_reaches_every_card(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
@@ -350,6 +364,7 @@ def test_walking_reaches_every_card(ref: Home) -> None:
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_a_new_processor_leaves_the_others_where_they_are(ref: Home) -> None:
     async def act(screen: Screen) -> None:
         shown = await open_graph(screen, "ref")
@@ -374,6 +389,7 @@ def test_a_new_processor_leaves_the_others_where_they_are(ref: Home) -> None:
     play(ref, act)
 
 
+@pytest.mark.slow
 def test_the_path_of_a_run_follows_its_hops(home: Home) -> None:
     begun = home.clock.now() - timedelta(seconds=30)
     sent = [

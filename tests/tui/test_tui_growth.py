@@ -29,6 +29,7 @@ def unfrozen() -> Iterator[None]:
     gc.freeze()
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("unfrozen")
 def test_memory_does_not_grow_over_time(home: Home) -> None:
     afternoon, counted = Afternoon(home), list[Counter[str]]()

@@ -36,6 +36,7 @@ def test_gauges_and_the_last_sentence_fit_into_80_columns(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_slots_of_a_gone_host_are_not_counted(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
@@ -47,6 +48,7 @@ def test_slots_of_a_gone_host_are_not_counted(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_enter_shows_the_workers_of_a_host(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
@@ -63,6 +65,7 @@ def test_enter_shows_the_workers_of_a_host(busy: Home) -> None:
     busy.play(play, size=(140, 24))
 
 
+@pytest.mark.slow
 def test_a_host_is_drained_and_resumed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
@@ -85,6 +88,7 @@ def test_a_host_is_drained_and_resumed(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("word", ["hosts", "agents", "nodes", "top", "host", "ag"])
 def test_every_alias_opens_the_hosts_view(busy: Home, word: str) -> None:
     async def play(screen: Screen) -> None:
@@ -94,6 +98,7 @@ def test_every_alias_opens_the_hosts_view(busy: Home, word: str) -> None:
     busy.play(play)
 
 
+@pytest.mark.slow
 def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_hosts(screen)
@@ -113,6 +118,7 @@ def test_charts_have_axes_and_go_back_in_time(busy: Home) -> None:
     busy.play(play, size=(80, 40))
 
 
+@pytest.mark.slow
 def test_charts_without_unicode_and_without_data(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(":stats agent/h1")

@@ -257,6 +257,7 @@ def workable(action: Action, twin: Opened) -> Target:
     raise AssertionError(f"{action.id} fits nothing: {reasons}")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("action", DEEDS, ids=lambda action: action.id)
 def test_a_key_and_its_command_do_the_same_and_undo_leads_back(
     action: Action,

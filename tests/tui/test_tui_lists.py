@@ -47,6 +47,7 @@ def test_the_cursor_moves(busy: Home) -> None:
     busy.play(play, size=(100, 16))
 
 
+@pytest.mark.slow
 def test_rows_are_sorted_filtered_and_widened(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -71,6 +72,7 @@ def test_rows_are_sorted_filtered_and_widened(busy: Home) -> None:
     busy.play(play, size=(160, 30))
 
 
+@pytest.mark.slow
 def test_marks_apply_to_visible_rows_and_hidden_marks_are_reported(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -98,6 +100,7 @@ def test_marks_apply_to_visible_rows_and_hidden_marks_are_reported(busy: Home) -
     busy.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_bulk_is_one_change_that_is_undone_at_once(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -121,6 +124,7 @@ def test_bulk_is_one_change_that_is_undone_at_once(busy: Home) -> None:
     busy.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_scaling_to_zero_prompts_and_escape_discards(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -140,6 +144,7 @@ def test_scaling_to_zero_prompts_and_escape_discards(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_destructive_action_requires_typing_the_name(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -157,6 +162,7 @@ def test_destructive_action_requires_typing_the_name(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_history_goes_back_forward_and_to_the_last(home: Home) -> None:
     async def play(screen: Screen) -> None:
         def word() -> str:
@@ -175,6 +181,7 @@ def test_history_goes_back_forward_and_to_the_last(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -206,6 +213,7 @@ def test_an_object_is_described_and_its_text_searched(home: Home, tmp_path: Path
     home.play(play, size=(120, 20))
 
 
+@pytest.mark.slow
 def test_dialogs_open_scroll_and_close(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("question_mark")
@@ -238,6 +246,7 @@ def test_dialogs_open_scroll_and_close(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_help_is_searched(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -269,6 +278,7 @@ def test_ctrl_c_twice_quits(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("ends", "leaves"), [(":quit", False), (":q!", True)])
 def test_staged_changes_are_not_discarded_without_confirmation(
     home: Home, ends: str, leaves: bool
@@ -297,6 +307,7 @@ def test_read_only_user_cannot_stage_changes(home: Home) -> None:
     home.play(play, wishes=CockpitOptions(readonly=True))
 
 
+@pytest.mark.slow
 def test_inactive_key_shows_the_reason(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -315,6 +326,7 @@ def test_inactive_key_shows_the_reason(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_filter_fills_the_page_from_above(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("4")
@@ -331,6 +343,7 @@ def test_a_filter_fills_the_page_from_above(busy: Home) -> None:
     busy.play(play, size=(120, 40))
 
 
+@pytest.mark.slow
 def test_empty_list_shows_the_reason(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -347,6 +360,7 @@ def test_empty_list_shows_the_reason(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_the_mouse_may_be_used(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -358,6 +372,7 @@ def test_the_mouse_may_be_used(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_theme_is_applied(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.type(":theme light")
@@ -370,6 +385,7 @@ def test_theme_is_applied(home: Home) -> None:
     home.play(play, wishes=CockpitOptions(theme="dark"))
 
 
+@pytest.mark.slow
 def test_filter_persists_after_returning_to_a_view(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5", "/", *"name=mail", "enter")

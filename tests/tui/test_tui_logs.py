@@ -57,6 +57,7 @@ def test_all_logs_are_merged_by_time_and_followed(talk: Home) -> None:
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
@@ -79,6 +80,7 @@ def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> Non
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
@@ -108,6 +110,7 @@ def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_levels_times_json_wrapping_and_marks(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
@@ -136,6 +139,7 @@ def test_levels_times_json_wrapping_and_marks(talk: Home) -> None:
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_since_is_selected_and_visible_lines_are_copied_and_saved(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("7")
@@ -157,6 +161,7 @@ def test_since_is_selected_and_visible_lines_are_copied_and_saved(talk: Home) ->
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_logs_of_one_object(talk: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")
@@ -174,6 +179,7 @@ def test_logs_of_one_object(talk: Home) -> None:
     talk.play(play)
 
 
+@pytest.mark.slow
 def test_a_flood_is_dropped_and_counted_and_keys_still_work(talk: Home) -> None:
     lines = [record(talk, 1000 + n, text=f"flood {n} {'x' * 60}") for n in range(20_000)]
 
@@ -222,6 +228,7 @@ def test_a_tail_counts_every_line_once_and_leaves_half_a_line(home: Home) -> Non
     assert len(piece.lines) + piece.dropped == 10_000
 
 
+@pytest.mark.slow
 def test_p_jumps_to_the_worker_start_and_the_previous_instance(home: Home) -> None:
     name = "h1.shop.parse.worker.1"
     for life in range(3):
@@ -250,6 +257,7 @@ def test_p_jumps_to_the_worker_start_and_the_previous_instance(home: Home) -> No
     home.play(play)
 
 
+@pytest.mark.slow
 def test_p_on_a_worker_opens_its_previous_instance(home: Home) -> None:
     sample_cluster.fill(home.control)
     name = "h1.shop.parse.worker.1"
@@ -271,6 +279,7 @@ def test_p_on_a_worker_opens_its_previous_instance(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_log_view_opened_before_layout_shows_earlier_lines(home: Home) -> None:
     sample_cluster.fill(home.control)
     write(home, "agentd-h1", *(record(home, n, text=f"line {n}") for n in range(200)))

@@ -1,5 +1,7 @@
 """The menu: everything one can go to, themes that are tried on, and whether anything may be changed."""
 
+import pytest
+
 from flowctl.tui.app import CockpitOptions
 from flowctl.tui.widgets.themes import THEMES
 from tests.screen import Home, Screen
@@ -28,6 +30,7 @@ def test_menu_leads_to_every_view_and_to_dead_letters(home: Home) -> None:
     home.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 def test_themes_are_previewed_during_selection(home: Home) -> None:
     async def play(screen: Screen) -> None:
         names, cockpit = list(THEMES), screen.main_screen.cockpit
@@ -50,6 +53,7 @@ def test_themes_are_previewed_during_selection(home: Home) -> None:
     home.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 def test_read_only_mode_is_shown_and_can_be_enabled(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_menu(screen, "read-only")
@@ -62,6 +66,7 @@ def test_read_only_mode_is_shown_and_can_be_enabled(home: Home) -> None:
     home.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 def test_commands_begin_in_the_menu(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_menu(screen, "plan")

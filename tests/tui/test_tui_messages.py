@@ -54,6 +54,7 @@ def test_messages_are_read_without_being_consumed(waits: Home) -> None:
     assert waiting_ids(waits) == ["0", "1", "2"]
 
 
+@pytest.mark.slow
 def test_message_is_deleted_restored_and_moved(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("peek q/shop.parse.do")
@@ -77,6 +78,7 @@ def test_message_is_deleted_restored_and_moved(waits: Home) -> None:
     assert len(waiting_ids(waits, "shop.store.do")) == 1
 
 
+@pytest.mark.slow
 def test_dead_letters_are_marked_and_sent_back(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run(f"peek q/{DEAD}")
@@ -91,6 +93,7 @@ def test_dead_letters_are_marked_and_sent_back(waits: Home) -> None:
     assert waiting_ids(waits, "shop.mail.do") == ["8", "9"]
 
 
+@pytest.mark.slow
 def test_missing_message_and_unknown_run_are_reported(waits: Home) -> None:
     async def play(screen: Screen) -> None:
         screen.main_screen.command_line.run("peek q/shop.parse.do")

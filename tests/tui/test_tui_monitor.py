@@ -1,10 +1,13 @@
 """The charts of a whole network, and pages of pinned charts."""
 
+import pytest
+
 from flowctl.services.networks import pages
 from tests import sample_cluster
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_charts_are_pinned_to_pages_that_can_be_renamed_and_deleted(home: Home) -> None:
     sample_cluster.fill(home.control)
 

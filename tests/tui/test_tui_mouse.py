@@ -42,6 +42,7 @@ def test_clicking_a_header_sorts_and_clicking_again_reverses(busy: Home) -> None
     busy.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_clicking_a_bar_item_runs_its_action(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -60,6 +61,7 @@ def test_clicking_a_bar_item_runs_its_action(busy: Home) -> None:
     busy.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_dialogs_capture_clicks(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -78,6 +80,7 @@ def test_dialogs_capture_clicks(busy: Home) -> None:
     busy.play(play, size=(120, 40))
 
 
+@pytest.mark.slow
 def test_prompt_is_answered_only_by_clicking_its_labels(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from flowctl.graph.cursor import Item
 from flowctl.services.queues import queues
 from flowctl.tui.views.graph import Graph
@@ -51,6 +53,7 @@ async def open_graph(shown: Screen, card: str) -> Graph:
     return view
 
 
+@pytest.mark.slow
 def test_a_trial_marks_the_card_of_a_network(home: Home) -> None:
     apply_tax(home)
     apply_shop(home)
@@ -75,6 +78,7 @@ def test_a_trial_marks_the_card_of_a_network(home: Home) -> None:
     home.play(play, size=(140, 30))
 
 
+@pytest.mark.slow
 def test_a_network_is_tried_before_it_is_applied(home: Home) -> None:
     home.apply(
         {
@@ -125,6 +129,7 @@ def test_a_message_is_sent_to_an_entry_of_a_network(home: Home) -> None:
     assert queues.count_waiting(home.control, [queue]) == {queue: 1}
 
 
+@pytest.mark.slow
 def test_a_network_without_an_entry_is_refused(home: Home) -> None:
     wheel = function("def turn(x): return x", "turn")
     plugs = [

@@ -97,6 +97,7 @@ def test_a_flow_is_built_from_nothing_and_applied(empty: Home) -> None:
     empty.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_differences_are_marked_and_undone_step_by_step(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -128,6 +129,7 @@ def test_differences_are_marked_and_undone_step_by_step(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_concurrency_is_changed_in_the_draft(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -142,6 +144,7 @@ def test_concurrency_is_changed_in_the_draft(home: Home) -> None:
     assert processors.find(home.control, "shop/parse").spec.concurrency == 4
 
 
+@pytest.mark.slow
 def test_a_conflict_is_explained_and_can_be_stepped_back(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -164,6 +167,7 @@ def test_a_conflict_is_explained_and_can_be_stepped_back(home: Home) -> None:
     assert processors.find(home.control, "shop/parse").spec.concurrency == 9
 
 
+@pytest.mark.slow
 def test_removal_requires_confirmation(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -184,6 +188,7 @@ def test_removal_requires_confirmation(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_discarding_several_edits_requires_confirmation(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -202,6 +207,7 @@ def test_discarding_several_edits_requires_confirmation(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_discarding_typed_code_requires_confirmation(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -225,6 +231,7 @@ def test_search_ranks_words_in_order_first() -> None:
     assert filter_options(options, "argument price")[0][0].text == lines[0]
 
 
+@pytest.mark.slow
 def test_draft_is_restored_in_the_next_cockpit_session(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -244,6 +251,7 @@ def test_draft_is_restored_in_the_next_cockpit_session(home: Home) -> None:
     assert processors.find(home.control, "shop/store").spec.concurrency == 9
 
 
+@pytest.mark.slow
 def test_code_with_errors_is_edited_again(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -261,6 +269,7 @@ def test_code_with_errors_is_edited_again(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_data_keeps_its_sockets_and_a_gate_has_no_code(home: Home) -> None:
     data = {"type": "data", "source": {"code": "EURO = 1.1"}, "sockets": {"euro": "EURO"}}
     gate = {"type": "gate", "sockets": {"in": {}}}
@@ -289,6 +298,7 @@ def test_data_keeps_its_sockets_and_a_gate_has_no_code(home: Home) -> None:
     assert [socket.name for socket in found.sockets] == ["euro"]
 
 
+@pytest.mark.slow
 def test_functions_of_a_file_are_chosen_as_sockets(home: Home, tmp_path: Path) -> None:
     file = tmp_path / "money.py"
     file.write_text("def total(order): 'Add it up.'\ndef refund(order): pass\n")
@@ -326,6 +336,7 @@ def test_read_only_user_cannot_edit_a_draft(home: Home) -> None:
     home.play(play, wishes=CockpitOptions(readonly=True))
 
 
+@pytest.mark.slow
 def test_another_person_in_a_browser_types_code_but_uses_no_files(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -356,6 +367,7 @@ def test_another_person_in_a_browser_types_code_but_uses_no_files(home: Home) ->
     assert not (home.settings.paths.data / "drafts").exists()
 
 
+@pytest.mark.slow
 def test_a_repository_that_cannot_be_read_here_is_described_by_hand(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -382,6 +394,7 @@ def test_a_repository_that_cannot_be_read_here_is_described_by_hand(home: Home) 
     assert [socket.task for socket in found.sockets] == ["refund", "total"]
 
 
+@pytest.mark.slow
 def test_every_setting_is_changed_in_a_form(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -407,6 +420,7 @@ def test_every_setting_is_changed_in_a_form(home: Home) -> None:
     assert processors.find(home.control, "shop/mail").spec.timeout == 45
 
 
+@pytest.mark.slow
 def test_added_object_is_shown_from_within_a_processor_too(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -422,6 +436,7 @@ def test_added_object_is_shown_from_within_a_processor_too(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_the_mouse_edits_a_draft_too(home: Home) -> None:
     async def click(shown: Screen, text: str, times: int = 1) -> None:
         row = next(number for number, line in enumerate(shown.lines()) if text in line)
@@ -446,6 +461,7 @@ def test_the_mouse_edits_a_draft_too(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_login_needs_the_right_to_develop(home: Home) -> None:
     token = Token(
         name="ana", role=Role.OPERATOR, networks=(), created_by="bo", created_at=NOON,

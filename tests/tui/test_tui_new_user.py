@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from flowctl.graph.cursor import Item
 from flowctl.model.networks.naming import plug_name
 from tests.screen import Home, Screen
@@ -40,6 +42,7 @@ def test_plug_shows_the_arguments_it_leaves_without_a_value(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_the_cursor_stays_near_a_deleted_plug(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

@@ -40,6 +40,7 @@ def test_denied_actions_exist(home: Home) -> None:
     assert not denied_actions(home.control)
 
 
+@pytest.mark.slow
 def test_the_chosen_network_replaces_the_one_that_is_shown(home: Home) -> None:
     home.apply(screen.shop(["other"]) | {"network": "work"})
 
@@ -53,6 +54,7 @@ def test_the_chosen_network_replaces_the_one_that_is_shown(home: Home) -> None:
     home.play(play, size=(120, 40))
 
 
+@pytest.mark.slow
 def test_the_split_view_opens_in_a_process_that_stalls(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:

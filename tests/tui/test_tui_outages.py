@@ -97,6 +97,7 @@ def test_unreadable_logs_are_not_labelled_live(home: Home) -> None:
     home.play(play, opener=nobody, ready=False)
 
 
+@pytest.mark.slow
 def test_a_database_that_hangs_freezes_nothing(home: Home) -> None:
     line = Line(home)
 
@@ -118,6 +119,7 @@ def test_a_database_that_hangs_freezes_nothing(home: Home) -> None:
     home.play(play, opener=line.open)
 
 
+@pytest.mark.slow
 def test_pending_change_is_shown_until_it_completes(home: Home) -> None:
     line = Line(home)
 
@@ -146,6 +148,7 @@ def test_pending_change_is_shown_until_it_completes(home: Home) -> None:
     home.play(play, opener=line.open)
 
 
+@pytest.mark.slow
 def test_returning_to_a_view_shows_cached_data_first(home: Home) -> None:
     line = Line(home)
 
@@ -165,6 +168,7 @@ def test_returning_to_a_view_shows_cached_data_first(home: Home) -> None:
     home.play(play, opener=line.open)
 
 
+@pytest.mark.slow
 def test_change_during_an_outage_reports_its_outcome(home: Home) -> None:
     line = Line(home)
 

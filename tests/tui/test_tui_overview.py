@@ -58,6 +58,7 @@ def test_problems_come_first_with_their_reason(busy: Home) -> None:
     busy.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("readonly", [False, True])
 def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool) -> None:
     async def play(screen: Screen) -> None:
@@ -75,6 +76,7 @@ def test_repair_key_is_shown_where_it_is_available(busy: Home, *, readonly: bool
     busy.play(play, size=(120, 50), wishes=CockpitOptions(readonly=readonly))
 
 
+@pytest.mark.slow
 def test_overflow_is_indicated(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
@@ -85,6 +87,7 @@ def test_overflow_is_indicated(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_n_jumps_to_the_next_problem_and_b_to_the_bottleneck(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
@@ -107,6 +110,7 @@ def test_n_jumps_to_the_next_problem_and_b_to_the_bottleneck(busy: Home) -> None
     busy.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
@@ -120,6 +124,7 @@ def test_all_sections_are_shown_with_sparklines(busy: Home) -> None:
     busy.play(play, size=(120, 50))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("key", "word"),
     [
@@ -141,6 +146,7 @@ def test_every_line_opens_a_view_and_returns(busy: Home, key: str, word: str) ->
     busy.play(play, size=(120, 40))
 
 
+@pytest.mark.slow
 def test_moving_filtering_and_staging(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)
@@ -166,6 +172,7 @@ def test_moving_filtering_and_staging(busy: Home) -> None:
     busy.play(play, size=(100, 24))
 
 
+@pytest.mark.slow
 def test_staged_changes_are_applied_in_the_overview(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_overview(screen)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+import pytest
+
 from flowctl.services import operations
 from flowctl.services.cluster import processors
 from flowctl.text.formatting import clock_time
@@ -48,6 +50,7 @@ def _format_time(timestamp: float) -> str:
     return clock_time(datetime.fromtimestamp(timestamp, UTC), "seconds")
 
 
+@pytest.mark.slow
 def test_nothing_can_be_changed_in_the_past(home: Home) -> None:
     deleted_an_hour_ago(home)
 
@@ -75,6 +78,7 @@ def test_nothing_can_be_changed_in_the_past(home: Home) -> None:
     home.play(play, size=(120, 40))
 
 
+@pytest.mark.slow
 def test_an_impossible_time_is_explained(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await open_graph(screen)

@@ -108,6 +108,7 @@ PICTURED = [
 ]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("width", "height"), SIZES)
 def test_every_view_matches_its_snapshot(filled: Home, width: int, height: int) -> None:
     async def play(shown: Screen) -> None:
@@ -118,6 +119,7 @@ def test_every_view_matches_its_snapshot(filled: Home, width: int, height: int) 
     filled.play(play, size=(width, height))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("look", LOOKS)
 def test_light_theme_and_ascii_match_their_snapshots(filled: Home, look: str) -> None:
     async def play(shown: Screen) -> None:
@@ -165,6 +167,7 @@ def test_dialogs_and_chips_match_their_snapshots(filled: Home, name: str) -> Non
     filled.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
     """The first flow of README.md, before it is applied."""
     code = ["def total(order): ...\n", "def receipt(order): ...\n"]
@@ -188,6 +191,7 @@ def test_draft_and_form_match_their_snapshots(tmp_path: Path) -> None:
         made.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "wishes", [CockpitOptions(ascii=True), CockpitOptions(theme="mono")], ids=["ascii", "mono"]
 )

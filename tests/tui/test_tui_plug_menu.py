@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from flowctl.graph.cursor import Item
 from flowctl.services.networks import recipes
 from tests.editors import confirm_draft
@@ -9,6 +11,7 @@ from tests.screen import Home, Screen, shop
 from tests.tui.test_tui_network_editor import view
 
 
+@pytest.mark.slow
 def test_a_network_is_connected_like_a_processor(home: Home) -> None:
     billing = shop(["price", "book"])
     home.apply({**billing, "network": "billing", "plugs": ["price.do -> book.do"]})

@@ -21,6 +21,7 @@ def test_plain_preset_has_no_key_that_a_terminal_could_intercept() -> None:
     assert [key for key in bound if "+" in key[:-1] or keymap.is_function_key(key)] == []
 
 
+@pytest.mark.slow
 def test_k9s_deletes_with_ctrl_d_after_confirmation_and_goes_back_with_minus(home: Home) -> None:
     sample_cluster.fill(home.control)
 
@@ -41,6 +42,7 @@ def test_k9s_deletes_with_ctrl_d_after_confirmation_and_goes_back_with_minus(hom
     home.play(play, wishes=CockpitOptions(keymap="k9s"))
 
 
+@pytest.mark.slow
 def test_vim_walks_by_h_and_l_and_has_logs_on_L(home: Home) -> None:
     sample_cluster.fill(home.control)
 
@@ -86,6 +88,7 @@ def test_b_in_a_list_reports_that_there_is_no_bottleneck(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_i_switches_the_metrics_shown_on_edges(home: Home) -> None:
     sample_cluster.fill(home.control)
 

@@ -55,6 +55,7 @@ def test_failing_code_is_repaired(home: Home, view: str) -> None:
     )
 
 
+@pytest.mark.slow
 def test_a_file_is_repaired_and_keeps_its_encoding(home: Home, tmp_path: Path) -> None:
     file, text = tmp_path / "price.py", CODE.replace("\n", "\r\n")
     file.write_bytes(text.encode("utf-8-sig"))

@@ -2,6 +2,8 @@
 
 from pathlib import Path
 
+import pytest
+
 from flowctl.services.maintenance import incident_reports, opened_reports
 from flowctl.services.maintenance.incident_reports import ReportRequest
 from flowctl.tui.app import CockpitOptions
@@ -9,6 +11,7 @@ from tests import stores
 from tests.screen import Home, Screen, StillClock
 
 
+@pytest.mark.slow
 def test_a_report_is_shown_and_cannot_be_left(home: Home, tmp_path: Path) -> None:
     stores.beat(home.control.store, "h1")
     at = home.clock.now()

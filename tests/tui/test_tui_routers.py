@@ -45,6 +45,7 @@ def test_a_condition_is_added_and_connected(home: Home) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_a_trial_ends_with_its_draft_if_the_graph_shows_the_new_network_first(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -73,6 +74,7 @@ def test_a_trial_ends_with_its_draft_if_the_graph_shows_the_new_network_first(
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_gather_is_offered_behind_a_generator(home: Home) -> None:
     steps = {
         name: {"source": {"code": code}, "sockets": {name: name}}

@@ -44,6 +44,7 @@ def test_next_runs_and_paused_schedules_are_shown(busy: Home) -> None:
     busy.play(play, size=(160, 24))
 
 
+@pytest.mark.slow
 def test_schedule_is_paused_and_resumed(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_schedules(screen)
@@ -75,6 +76,7 @@ def test_firing_a_schedule_requires_confirmation(busy: Home) -> None:
     busy.play(play, size=(120, 24))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "expected", "command"),
     [

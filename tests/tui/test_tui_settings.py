@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
+
 from flowctl.graph.cursor import Item
 from flowctl.model.networks.flow import NetworkSpec, SourceKind
 from flowctl.services.networks import recipes
@@ -55,6 +57,7 @@ def spec(home: Home) -> NetworkSpec:
     return found
 
 
+@pytest.mark.slow
 def test_the_network_has_a_form_with_agents_and_deployments(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")
@@ -102,6 +105,7 @@ def test_the_network_has_a_form_if_nothing_is_selected(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_a_source_is_replaced_once_it_is_complete(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")
@@ -139,6 +143,7 @@ def test_incomplete_settings_are_discarded_only_with_a_second_key(home: Home) ->
     home.play(play)
 
 
+@pytest.mark.slow
 def test_an_invalid_text_stays_in_its_field_with_the_reason(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")
@@ -154,6 +159,7 @@ def test_an_invalid_text_stays_in_its_field_with_the_reason(home: Home) -> None:
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_a_plug_keeps_its_form_and_the_selection_with_a_new_name(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "parse.do-store.do", is_edge=True)
@@ -175,6 +181,7 @@ def test_a_plug_keeps_its_form_and_the_selection_with_a_new_name(home: Home) -> 
     assert (plug.source, plug.target, plug.argument) == ("parse.do", "store.do", "x")
 
 
+@pytest.mark.slow
 def test_tab_goes_through_the_possible_values(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "parse.do-store.do", is_edge=True)
@@ -190,6 +197,7 @@ def test_tab_goes_through_the_possible_values(home: Home) -> None:
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_variables_and_sockets_are_added_and_deleted(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")
@@ -226,6 +234,7 @@ def test_variables_and_sockets_are_added_and_deleted(home: Home) -> None:
     assert mail.sockets[0].schedule is not None
 
 
+@pytest.mark.slow
 def test_code_is_edited_in_an_editor_from_its_field(home: Home) -> None:
     async def play(shown: Screen) -> None:
         pages = editor(shown, "def do(x):\n    return [x]\n")
@@ -245,6 +254,7 @@ def test_code_is_edited_in_an_editor_from_its_field(home: Home) -> None:
     assert source.code == "def do(x):\n    return [x]"
 
 
+@pytest.mark.slow
 def test_other_persons_in_a_browser_use_no_folders_of_this_machine(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")
@@ -259,6 +269,7 @@ def test_other_persons_in_a_browser_use_no_folders_of_this_machine(home: Home) -
     home.play(play, wishes=CockpitOptions(is_remote=True))
 
 
+@pytest.mark.slow
 def test_forms_are_used_with_the_mouse(home: Home) -> None:
     async def click(shown: Screen, text: str) -> None:
         row = next(number for number, line in enumerate(shown.lines()) if text in line)
@@ -281,6 +292,7 @@ def test_forms_are_used_with_the_mouse(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_an_editor_keeps_the_quotes_within_a_list(home: Home) -> None:
     both = "[parse.do, mail.do]"
     values = shop()
@@ -301,6 +313,7 @@ def test_an_editor_keeps_the_quotes_within_a_list(home: Home) -> None:
     assert spec(home) == before
 
 
+@pytest.mark.slow
 def test_an_emptied_entry_is_not_deleted(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")
@@ -332,6 +345,7 @@ def test_an_emptied_entry_is_not_deleted(home: Home) -> None:
     assert [socket.name for socket in mail.sockets] == ["do"]
 
 
+@pytest.mark.slow
 def test_orphaning_messages_of_a_plug_requires_confirmation(home: Home) -> None:
     values = shop()
     values["plugs"] = [{"from": "parse.do", "to": "store.do", "name": "rows"}]

@@ -113,6 +113,7 @@ def test_only_a_token_opens_a_cockpit(two: Home) -> None:
         asyncio.run(visit(base))
 
 
+@pytest.mark.slow
 def test_each_user_has_the_rights_of_the_token(two: Home) -> None:
     ana, bo = token(two, "ana", Role.VIEWER, "shop"), token(two, "bo", Role.OPERATOR)
 
@@ -144,6 +145,7 @@ def test_each_user_has_the_rights_of_the_token(two: Home) -> None:
         asyncio.run(visit(base))
 
 
+@pytest.mark.slow
 def test_a_deleted_token_ends_its_windows(two: Home) -> None:
     ana, bo = token(two, "ana", Role.VIEWER), token(two, "bo", Role.VIEWER)
 
@@ -172,6 +174,7 @@ def test_other_hosts_need_tls(home: Home) -> None:
     assert "--certificate" in done.stderr
 
 
+@pytest.mark.slow("browser")
 def test_a_browser_logs_in_and_shows_the_cockpit(two: Home, tmp_path: Path) -> None:
     need(browser.CHROMIUM is not None, "Chromium")
     secret = token(two, "ana", Role.VIEWER, "shop")

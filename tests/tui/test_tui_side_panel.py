@@ -27,6 +27,7 @@ async def at_processors(screen: Screen) -> None:
     await screen.until_shows("6 processors")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [(160, 40), (80, 24)])
 def test_side_panel_follows_the_cursor_and_cycles_details_logs_and_charts(
     busy: Home, size: tuple[int, int]
@@ -74,6 +75,7 @@ def test_side_panel_scrolls_and_opens(busy: Home) -> None:
     busy.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_lists_have_details_below_them_on_a_tall_screen(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await at_processors(screen)
@@ -87,6 +89,7 @@ def test_lists_have_details_below_them_on_a_tall_screen(busy: Home) -> None:
     busy.play(play, size=(200, 50))
 
 
+@pytest.mark.slow
 def test_calls_and_messages_have_their_own_side_panel_pages(busy: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("9", "|")

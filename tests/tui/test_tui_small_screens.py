@@ -94,6 +94,7 @@ def test_a_drawing_loses_no_detail_in_the_rows_that_it_needs(width: int, most: i
     )
 
 
+@pytest.mark.slow
 def test_seven_processors_in_a_chain_show_their_state(home: Home) -> None:
     names = [*STEPS, "report"]
     plugs = [f"{one}.do -> {two}.do" for one, two in pairwise(names)]

@@ -17,6 +17,7 @@ from tests.screen import Home, Screen
 from tests.tui.test_tui_network_editor import open_graph
 
 
+@pytest.mark.slow
 def test_a_tag_is_read_and_chosen_to_run(home: Home, tmp_path: Path) -> None:
     repository = Repository(tmp_path / "repository")
     tagged = repository.commit(tax="def do(x):\n    return 'old'\n")
@@ -84,6 +85,7 @@ def test_hosts_with_different_commits_are_named() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_an_entry_is_read_and_added_to_the_draft(home: Home) -> None:
     async def play(shown: Screen) -> None:
         shown.main_screen.run_command("library")

@@ -20,6 +20,7 @@ STYLES = st.sampled_from(
 WORDS = st.text(st.sampled_from(" &<>\"';]ax0─▲⣿日本é\u00a0"), min_size=1, max_size=9)
 
 
+@pytest.mark.slow
 @given(st.lists(st.lists(st.builds(Segment, WORDS, STYLES)), min_size=1, max_size=4))
 def test_text_round_trips(rows: list[list[Segment]]) -> None:
     texts = ["".join(part.text for part in row) for row in rows]

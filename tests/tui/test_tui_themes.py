@@ -66,6 +66,7 @@ def test_cells_with_a_background_keep_their_colours_in_a_highlighted_row(
     assert (there.color, there.bgcolor) == (plain.color, plain.bgcolor)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["light", "contrast"])
 def test_theme_with_a_background_paints_it_everywhere(home: Home, name: str) -> None:
     async def play(shown: Screen) -> None:

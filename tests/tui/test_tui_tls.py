@@ -35,6 +35,7 @@ def files(tmp_path: Path) -> tuple[str, str]:
     return certificate, key
 
 
+@pytest.mark.slow
 def test_the_cockpit_uses_secure_cookies_and_websockets(home: Home, files: tuple[str, str]) -> None:
     certificate, key = files
     secret = token(home, "ana", Role.VIEWER)
@@ -57,6 +58,7 @@ def test_the_cockpit_uses_secure_cookies_and_websockets(home: Home, files: tuple
         asyncio.run(visit(base))
 
 
+@pytest.mark.slow
 def test_the_api_uses_a_certificate(home: Home, files: tuple[str, str]) -> None:
     certificate, key = files
     env = {**os.environ, "FLOWCTL_HOME": str(home.folder)}

@@ -2,6 +2,8 @@
 
 from datetime import timedelta
 
+import pytest
+
 from flowctl.model.cluster.reports import Sample
 from tests import sample_cluster
 from tests.screen import Home, Screen
@@ -42,6 +44,7 @@ def test_a_tree_folds_and_unfolds(home: Home) -> None:
     home.play(play, size=(110, 30))
 
 
+@pytest.mark.slow
 def test_folded_nodes_stay_folded_after_returning(home: Home) -> None:
     sample_cluster.fill(home.control)
 
@@ -58,6 +61,7 @@ def test_folded_nodes_stay_folded_after_returning(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_processors_are_scaled_and_queues_purged_in_the_tree(home: Home) -> None:
     sample_cluster.fill(home.control)
 
@@ -79,6 +83,7 @@ def test_processors_are_scaled_and_queues_purged_in_the_tree(home: Home) -> None
     home.play(play)
 
 
+@pytest.mark.slow
 def test_used_by_traces_back_to_the_source(home: Home) -> None:
     sample_cluster.fill(home.control)
 
@@ -95,6 +100,7 @@ def test_used_by_traces_back_to_the_source(home: Home) -> None:
     home.play(play)
 
 
+@pytest.mark.slow
 def test_s_on_a_plug_shows_incoming_and_processed_messages(home: Home) -> None:
     sample_cluster.fill(home.control)
     now = home.control.clock.now()

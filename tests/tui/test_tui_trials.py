@@ -24,6 +24,7 @@ def edit(shown: Screen, code: str) -> None:
     save_in_editor(shown, lambda _text: code)
 
 
+@pytest.mark.slow
 def test_a_failure_is_repaired_in_the_draft_and_tried_with_the_same_input(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -64,6 +65,7 @@ def test_a_failure_is_repaired_in_the_draft_and_tried_with_the_same_input(home: 
     )
 
 
+@pytest.mark.slow
 def test_the_last_run_is_repeated_from_any_card(home: Home) -> None:
     recipe = shop()
     recipe["processors"]["parse"]["sockets"]["also"] = "do"
@@ -91,6 +93,7 @@ def test_the_last_run_is_repeated_from_any_card(home: Home) -> None:
     home.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_the_picture_follows_the_run(home: Home, tmp_path: Path) -> None:
     go = tmp_path / "go"
     slow = f"import pathlib, time\ndef do(x):\n    while not pathlib.Path({str(go)!r}).exists(): time.sleep(0.01)\n"
@@ -113,6 +116,7 @@ def test_the_picture_follows_the_run(home: Home, tmp_path: Path) -> None:
     home.play(play, size=(120, 30))
 
 
+@pytest.mark.slow
 def test_an_input_is_typed_again_or_taken_from_a_waiting_message(home: Home) -> None:
     socket = sockets.find(home.control, "shop/mail.do")
     calls.send(home.control, socket, [calls.json_payload('"from the queue"')])
@@ -135,6 +139,7 @@ def test_an_input_is_typed_again_or_taken_from_a_waiting_message(home: Home) -> 
     assert queues.count_waiting(home.control, [socket.queue]) == {socket.queue: 1}
 
 
+@pytest.mark.slow
 def test_a_run_can_be_cancelled(home: Home) -> None:
     source = {"code": "import time\ndef do(x): time.sleep(600)"}
     home.apply({"version": 1, "network": "shop", "processors": {
@@ -175,6 +180,7 @@ def test_functions_do_not_run_for_everyone(
     home.play(play, wishes=options)
 
 
+@pytest.mark.slow
 def test_a_run_ends_with_the_cockpit(
     home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -197,6 +203,7 @@ def test_a_run_ends_with_the_cockpit(
     until(lambda: not list(folder.iterdir()), "its home is deleted")
 
 
+@pytest.mark.slow
 def test_enter_does_not_apply_a_draft_that_failed(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)
@@ -218,6 +225,7 @@ def test_enter_does_not_apply_a_draft_that_failed(home: Home) -> None:
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_a_draft_is_compared_with_recorded_calls(home: Home) -> None:
     recipe = shop()
     recipe["processors"]["parse"]["sockets"]["do"] = {"pure": True}

@@ -80,6 +80,7 @@ def test_the_cursor_moves_and_a_change_is_for_the_row_it_reaches(
     play(act)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("typed", "shown"),
     [("describe", "processor shop/mail describe"), ("stop", "$ flowctl stop shop/mail")],
@@ -120,6 +121,7 @@ def test_buffered_keys_are_shown_and_escape_discards_them(
     play(act)
 
 
+@pytest.mark.slow
 def test_opening_another_view_does_not_wait_for_buffered_keys(
     play: Callable[[Play], None], store: Slow
 ) -> None:
@@ -149,6 +151,7 @@ def test_typeahead_does_not_answer_an_unseen_prompt(
     play(act)
 
 
+@pytest.mark.slow
 def test_keys_are_ignored_with_a_message_where_the_data_cannot_be_read(
     play: Callable[[Play], None], store: Slow
 ) -> None:
@@ -165,6 +168,7 @@ def test_keys_are_ignored_with_a_message_where_the_data_cannot_be_read(
     play(act)
 
 
+@pytest.mark.slow
 def test_search_typed_before_the_graph_loads_is_applied(
     play: Callable[[Play], None], store: Slow
 ) -> None:
@@ -182,6 +186,7 @@ def test_search_typed_before_the_graph_loads_is_applied(
     play(act)
 
 
+@pytest.mark.slow
 def test_page_size_is_known_at_the_first_key_press(home: Home) -> None:
     sample_cluster.fill(home.control)
 

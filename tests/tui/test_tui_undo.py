@@ -1,5 +1,7 @@
 """`z` is harmless elsewhere: only what was just done here is taken back unasked."""
 
+import pytest
+
 from flowctl.services.cluster import processors
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
@@ -36,6 +38,7 @@ def test_undoing_a_change_made_elsewhere_requires_confirmation(home: Home) -> No
     home.play(play)
 
 
+@pytest.mark.slow
 def test_undo_past_an_irreversible_change_requires_confirmation(home: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

@@ -88,6 +88,7 @@ def test_invalid_configuration_is_reported_with_its_line(
     assert expected in complaint(tmp_path)
 
 
+@pytest.mark.slow
 def test_keys_are_bound_by_ids_that_the_cockpit_lists(home: Home) -> None:
     file = Path(home.settings.paths.config).parent / "keymap.toml"
     file.write_text('[keys]\n"processor.restart" = ["R", "f5"]\n"look.logs" = "T"\n')
@@ -146,6 +147,7 @@ background = true
 """
 
 
+@pytest.mark.slow
 def test_plugins_run_commands_and_programs_on_the_selected_object(home: Home) -> None:
     file = home.folder / "touched"
     (home.folder / "plugins.toml").write_text(PLUGINS.replace("FILE", str(file)))
@@ -172,6 +174,7 @@ def test_plugins_run_commands_and_programs_on_the_selected_object(home: Home) ->
     home.play(play)
 
 
+@pytest.mark.slow
 def test_plugins_are_explained_and_found(home: Home) -> None:
     (home.folder / "plugins.toml").write_text(PLUGINS)
 

@@ -54,6 +54,7 @@ def test_a_version_is_compared_and_restored(home: Home) -> None:
     home.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_the_versions_of_a_processor(home: Home) -> None:
     change(home)
     processors.scale(home.control.for_user("cli", "flowctl scale shop/store=9"), "shop/store", "9")

@@ -11,6 +11,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 import aiohttp
+import pytest
 
 from tests import browser
 from tests.needs import need
@@ -44,6 +45,7 @@ async def read_until(line: aiohttp.ClientWebSocketResponse, text: str) -> str:
     return seen
 
 
+@pytest.mark.slow
 def test_link_works_once_and_opens_the_cockpit(home: Home) -> None:
     async def visit(link: str) -> None:
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+/\?token=\S{32}", link)
@@ -75,6 +77,7 @@ def test_link_works_once_and_opens_the_cockpit(home: Home) -> None:
         asyncio.run(visit(link))
 
 
+@pytest.mark.slow("browser")
 def test_browser_shows_the_cockpit_without_external_requests(home: Home, tmp_path: Path) -> None:
     need(browser.CHROMIUM is not None, "Chromium")
 

@@ -74,6 +74,7 @@ def some(rng: random.Random, least: int, most: int) -> Any:
     )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("zone", ZONES)
 def test_crontabs_are_due_when_celery_finds_them_due(zone: str) -> None:
     app, rng, compared = application(timezone=zone), random.Random(zone), 0

@@ -90,6 +90,7 @@ def test_standalone_installation_uses_embedded_servers(tmp_path: Path) -> None:
     assert load(environ).embedded
 
 
+@pytest.mark.slow("systemd")
 @pytest.mark.parametrize(
     "name", ["flowctl-agentd.service", "flowctl-schedulerd.service", "flowctl-api.service"]
 )

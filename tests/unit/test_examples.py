@@ -37,6 +37,7 @@ def modules() -> Iterator[ModuleType]:
                 yield importlib.import_module(walk_package.name)
 
 
+@pytest.mark.slow
 def test_docstring_examples_pass() -> None:
     runner = doctest.DocTestRunner(verbose=False)
     for module in modules():

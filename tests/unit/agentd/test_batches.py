@@ -55,6 +55,7 @@ def keep(context: Context, run: str) -> bool:
     return context.run_id == run
 
 
+@pytest.mark.slow
 def test_a_typed_task_takes_single_values_and_halves_a_batch_that_raises() -> None:
     runs.clear()
     with LocalFlow() as flow:

@@ -59,6 +59,7 @@ def bench(request: pytest.FixtureRequest, load: Any, tmp_path: Path) -> Any:
     return load("", *tasks, kind="path", module="shop", paths=[str(tmp_path)])
 
 
+@pytest.mark.slow
 def test_processes_of_each_method_can_import_the_code(bench: Any) -> None:
     for method in METHODS:
         assert bench.result("maps", method) == [0, 2, 4], method

@@ -205,6 +205,7 @@ def g(x): return Route({"r": x}, plugs=["small"])
 # Results
 
 
+@pytest.mark.slow
 def test_results_are_json_or_bytes_and_nothing_else(load: Any) -> None:
     code = """
 def f(x):
@@ -532,6 +533,7 @@ def test_output_line_is_sent_before_the_call_ends(load: Any) -> None:
     assert bench.next().body == b"now\n"
 
 
+@pytest.mark.slow
 def test_endless_output_costs_little_and_keeps_head_and_tail(load: Any) -> None:
     code = """
 def f(n):
@@ -551,6 +553,7 @@ def f(n):
     assert len(frames) < 200
 
 
+@pytest.mark.slow
 def test_a_signal_handler_may_raise_while_something_is_printed(load: Any) -> None:
     code = """
 import signal
@@ -684,6 +687,7 @@ def test_programs_of_the_environment_can_be_run_by_name(tmp_path: Path) -> None:
     bench.close()
 
 
+@pytest.mark.slow
 def test_executor_exits_on_stop_and_on_worker_exit(load: Any) -> None:
     code = "import threading\nthreading.Thread(target=threading.Event().wait).start()\ndef f(x): return x\n"
     stopped = load("def f(x): return x\n", "f")

@@ -113,6 +113,7 @@ def in_child():
 """
 
 
+@pytest.mark.slow
 def test_waiting_and_sends_beyond_the_limits_are_refused(load: Any) -> None:
     bench = load(HEAD + SENDS, "run", place=PLACE)
     for code, expected in {
@@ -152,6 +153,7 @@ def test_records_are_shown_once_with_their_level(load: Any, setup: str, expected
     assert [(frame.head["stream"], frame.body.decode()) for frame in frames] == expected
 
 
+@pytest.mark.slow
 def test_sentry_receives_failures_but_no_retries(load: Any) -> None:
     events: list[dict[str, Any]] = []
 

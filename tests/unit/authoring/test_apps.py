@@ -174,6 +174,7 @@ def test_a_task_is_pickled_by_its_name() -> None:
     assert pickle.loads(pickle.dumps(total)) is total
 
 
+@pytest.mark.slow
 def test_the_client_loads_nothing_of_cockpit_command_line_or_ssh() -> None:
     code = "from flowctl import *; import flowctl.client.tasks, sys; print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", code], text=True).split()

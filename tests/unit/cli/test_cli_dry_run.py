@@ -94,6 +94,7 @@ def test_every_command_with_a_dry_run_is_tried() -> None:
     assert set(dry()) - {"host passwd", "recover"} == EXAMPLES.keys()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("command", "arguments"),
     [(name, example) for name, examples in EXAMPLES.items() for example in examples],

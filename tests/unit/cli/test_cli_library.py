@@ -19,6 +19,7 @@ def flowctl(tmp_path: Path) -> Command:
     return Command(tmp_path / "home")
 
 
+@pytest.mark.slow
 def test_an_entry_is_saved_inserted_and_updated(flowctl: Command) -> None:
     flowctl.ok("library", "add", "chain", "parse", "store", "--description", "two steps")
     assert "two steps" in flowctl.ok("library", "search", "steps").out

@@ -57,6 +57,7 @@ def test_versions_are_listed_newest_first(flowctl: Command) -> None:
     assert flowctl("versions", "nope").code == 4
 
 
+@pytest.mark.slow
 def test_versions_are_compared(flowctl: Command, tmp_path: Path) -> None:
     since = flowctl.ok("diff", "shop@2").out
     assert "--- shop@2 processor/price\n+++ current processor/price\n" in since
@@ -83,12 +84,14 @@ def test_a_file_takes_precedence_over_a_version(flowctl: Command, tmp_path: Path
     assert flowctl("diff", name, "shop@2").code == 2
 
 
+@pytest.mark.slow
 def test_a_version_is_exported(flowctl: Command) -> None:
     assert concurrency(flowctl, "shop@1") == {"price": 1, "till": 1}
     assert concurrency(flowctl, "shop@2") == {"price": 2, "till": 5}
     assert concurrency(flowctl, "shop/till@2") == {"till": 5}
 
 
+@pytest.mark.slow
 def test_a_network_is_restored(flowctl: Command) -> None:
     plan = flowctl.ok("restore", "shop@1", "--dry-run").out
     assert "concurrency: 5 -> 1" in plan
@@ -103,6 +106,7 @@ def test_a_network_is_restored(flowctl: Command) -> None:
     assert concurrency(flowctl, "shop") == {"price": 1, "till": 1}
 
 
+@pytest.mark.slow
 def test_a_processor_is_restored_alone(flowctl: Command) -> None:
     flowctl.ok("restore", "shop/price@1")
     assert concurrency(flowctl, "shop") == {"price": 1, "till": 5}
@@ -111,6 +115,7 @@ def test_a_processor_is_restored_alone(flowctl: Command) -> None:
     assert concurrency(flowctl, "shop") == {"price": 1, "till": 1}
 
 
+@pytest.mark.slow
 def test_a_deleted_network_is_restored(flowctl: Command) -> None:
     flowctl.ok("delete", "network", "shop", "-y")
     assert flowctl("restore", "shop@4").code == 5
@@ -118,6 +123,7 @@ def test_a_deleted_network_is_restored(flowctl: Command) -> None:
     assert concurrency(flowctl, "shop") == {"price": 3, "till": 5}
 
 
+@pytest.mark.slow
 def test_wrong_versions_are_explained(flowctl: Command) -> None:
     assert "flowctl versions shop" in flowctl("restore", "shop@9").err
     assert flowctl("restore", "shop@9").code == 4

@@ -89,6 +89,7 @@ def test_filters_limit_both_sides_and_python_gets_the_same(command: Command) -> 
     assert command("errors", "explain", "nope").code == 4
 
 
+@pytest.mark.slow
 def test_the_written_test_fails_until_the_code_is_repaired(command: Command) -> None:
     (file := command.home / "tests" / "test_ch.py").parent.mkdir()
     command.ok("errors", "explain", "--test", str(file))
@@ -107,6 +108,7 @@ def test_the_written_test_fails_until_the_code_is_repaired(command: Command) -> 
     assert (after := run()).returncode == 0, after.stdout
 
 
+@pytest.mark.slow
 def test_the_test_of_a_crash_does_not_end_pytest(command: Command, tmp_path: Path) -> None:
     with Flow("shop", state=load({"FLOWCTL_HOME": str(command.home)}).state) as flow:
         found = replace(flow.explain_errors()[0], type="killed")

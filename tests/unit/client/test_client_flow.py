@@ -78,6 +78,7 @@ def count_waiting(shop: Flow, queue: str) -> int:
     return found[queue].ready if queue in found else 0
 
 
+@pytest.mark.slow
 def test_examples_in_the_docs_run(home: Path) -> None:
     assert doctest.testmod(flow).failed == 0
 
@@ -193,6 +194,7 @@ class Eager(list[Any]):
             yield item
 
 
+@pytest.mark.slow
 def test_map_limits_calls_in_flight(shop: Flow) -> None:
     source = Eager(40)
     results = shop.price.total.map(source, ahead=10, timeout=TIMEOUT)

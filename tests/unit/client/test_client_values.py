@@ -29,6 +29,7 @@ def test_examples_in_the_docs_run() -> None:
     assert doctest.testmod(values).failed == 0
 
 
+@pytest.mark.slow
 @given(JSON)
 def test_json_values_round_trip(value: object) -> None:
     back = there_and_back(value)

@@ -36,6 +36,7 @@ def test_dot_escapes_special_characters() -> None:
     ]
 
 
+@pytest.mark.slow
 def test_graphviz_parses_the_dot_output() -> None:
     need_program("dot")
     for item in (ODD, graph(*R1)):

@@ -35,6 +35,7 @@ def test_a_planted_cause_is_found_among_noise(name: str) -> None:
     assert subjects(trial(1, 600, 0.01, PLANTED[name])) == [PLANTED[name].about]
 
 
+@pytest.mark.slow
 def test_random_failures_have_no_cause() -> None:
     found = [trial(seed, 250, (0.03, 0.2, 0.5)[seed % 3]).summary for seed in range(15)]
     assert set(found) == {"nothing stands out in input, version, host or time"}

@@ -29,6 +29,7 @@ def observed(runs: int, old: Version = SOUND, new: Version = SOUND) -> Evidence:
     return evidence
 
 
+@pytest.mark.slow
 def test_equal_code_is_promoted_within_ten_minutes() -> None:
     assert actions(Code(), Code(), 600, seeds=15) == {Action.PROMOTE: 15}
 
@@ -63,6 +64,7 @@ def test_little_traffic_is_never_enough() -> None:
     assert decision == (Action.WAIT, "too few runs of price to compare the versions")
 
 
+@pytest.mark.slow
 def test_much_traffic_is_watched_for_half_a_minute() -> None:
     decision, seconds = release(traffic(1, SOUND, SOUND, rate=400))
     assert (decision.action, seconds) == (Action.PROMOTE, 32)
@@ -132,6 +134,7 @@ def with_outage(code: Code, until: float) -> Version:
     return lambda random, run, at: (Code(1) if 5 < at < until else code)(random, run, at)
 
 
+@pytest.mark.slow
 def test_an_outage_of_both_sides_decides_nothing() -> None:
     down = with_outage(Code(), 1e9)
     assert release(traffic(1, down, down), 120)[0] == (
@@ -166,6 +169,7 @@ def with_second(socket: str, part: float, code: Code) -> Version:
     return version
 
 
+@pytest.mark.slow
 def test_sockets_are_compared_separately() -> None:
     slow, quick = (with_second("price.report", 0.2, Code(0, median)) for median in (3.0, 0.005))
     assert actions(slow, slow, 200) == {Action.PROMOTE: 2}
@@ -178,6 +182,7 @@ def test_a_busy_socket_does_not_hide_a_rare_one_that_fails() -> None:
     assert actions(old, new, 900) == {Action.WITHDRAW: 2}
 
 
+@pytest.mark.slow
 def test_many_sockets_share_their_evidence() -> None:
     def spread(random: Random, run: str, at: float) -> list[Attempt]:
         return with_second(f"price.s{random.randrange(20)}", 1, Code())(random, run, at)

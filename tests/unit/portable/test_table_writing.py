@@ -58,6 +58,7 @@ def test_header_is_not_written_as_a_formula() -> None:
 TEXTS = st.text('ab1 ,;|\t"\r\n=', min_size=1).filter(str.strip)
 
 
+@pytest.mark.slow
 @given(st.lists(TEXTS, min_size=1, max_size=3, unique=True), st.sampled_from(",;\t"), st.data())
 def test_tables_round_trip(keys: list[str], mark: str, data: st.DataObject) -> None:
     items = data.draw(st.lists(st.fixed_dictionaries(dict.fromkeys(keys, TEXTS)), min_size=1))

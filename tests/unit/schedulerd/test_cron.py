@@ -155,6 +155,7 @@ def test_new_leader_keeps_the_alignment_after_a_payload_change(
     assert third.fire(clock.now()) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("queue")
 def test_long_outage_is_caught_up_in_batches(control, clock, declare, cron):
     declare(parse={"sockets": tick(every=1, catchup=Catchup.ALL)})

@@ -74,6 +74,7 @@ def test_times_skipped_by_catchup_skip_make_one_event_across_leaders(control, cl
     assert len(notes(control)) == 1
 
 
+@pytest.mark.slow
 def test_catchup_all_skips_nothing(control, clock, declare, lead):
     declare(parse={"sockets": tick(every=1, catchup=Catchup.ALL)})
     lead().fire(clock.now())

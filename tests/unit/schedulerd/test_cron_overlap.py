@@ -211,6 +211,7 @@ def test_a_backfill_does_not_repeat_a_due_time_that_was_sent_meanwhile(plain):
     assert plain.after(1) == 0
 
 
+@pytest.mark.slow
 def test_a_long_backfill_is_sent_in_parts(plain):
     plain.schedule(cron="* * * * *")
     plain.backfill("2026-03-09", "2026-03-09")

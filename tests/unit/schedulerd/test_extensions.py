@@ -94,6 +94,7 @@ def test_a_check_may_name_a_file_that_is_not_utf8(site):
     assert extension.call() == "cannot read ?.log"
 
 
+@pytest.mark.slow
 def test_a_process_that_ends_or_hangs_is_replaced(site, monkeypatch):
     extension = ExtensionProcess(POLICY, "evaluate")
     for expression, cause in (
@@ -165,6 +166,7 @@ def test_a_strategy_decides_and_may_leave_executors_pending(site, control, decla
     assert (placed(control), problems(control)) == ({"h2": 1}, [SHADOWED])
 
 
+@pytest.mark.slow
 def test_a_faulty_strategy_is_replaced_and_reported_until_it_works(
     site, control, clock, declare, beat, term
 ):

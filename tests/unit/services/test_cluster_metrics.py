@@ -174,11 +174,13 @@ def promtool(*words: str, text: str = "") -> str:
     return "" if done.returncode == 0 and not done.stderr else done.stdout + done.stderr
 
 
+@pytest.mark.slow
 def test_promtool_accepts_names_and_format(cluster: Control) -> None:
     text = generate_latest(ClusterMetrics(cluster)).decode()
     assert promtool("check", "metrics", text=text) == ""
 
 
+@pytest.mark.slow
 def test_promtool_accepts_the_rules_and_the_queries_of_the_dashboard(tmp_path: Path) -> None:
     rules = [
         {"record": f"query:number{number}", "expr": expression}
@@ -190,6 +192,7 @@ def test_promtool_accepts_the_rules_and_the_queries_of_the_dashboard(tmp_path: P
         assert promtool("check", "rules", str(file)) == ""
 
 
+@pytest.mark.slow
 def test_single_failure_raises_no_alert_if_only_failures_are_counted(tmp_path: Path) -> None:
     counted = {"parse": {"finished": 9, "failed": 1}, "quiet": {"failed": 1, "cancelled": 0}}
     series = [

@@ -79,6 +79,7 @@ def test_commands_and_alerts_use_the_same_words(home: Home) -> None:
     assert not missing_texts(OF_SCHEDULER, flowctl.ok("alerts").out)
 
 
+@pytest.mark.slow
 def test_the_cockpit_uses_the_same_words(home: Home) -> None:
     async def play(shown: Screen) -> None:
         for command, texts in (

@@ -142,11 +142,13 @@ def test_a_report_contains_no_secret_and_no_payload(cluster: Home, tmp_path: Pat
     assert about["packages"]["msgspec"]
 
 
+@pytest.mark.slow
 def test_payloads_are_included_on_request(cluster: Home, tmp_path: Path) -> None:
     members, _ = write_report(cluster.control, tmp_path / "report.zip", payloads=True)
     assert leaked_places(members) == PAYLOADS
 
 
+@pytest.mark.slow
 def test_a_report_opens_as_the_cluster_was(cluster: Home, tmp_path: Path) -> None:
     write_report(cluster.control, tmp_path / "report.zip")
     with opened_reports.open_report(
@@ -165,6 +167,7 @@ def test_a_report_opens_as_the_cluster_was(cluster: Home, tmp_path: Path) -> Non
     assert not folder.exists()
 
 
+@pytest.mark.slow
 def test_without_the_broker_the_rest_is_reported(cluster: Home, tmp_path: Path) -> None:
     def away() -> None:
         raise BrokerUnavailable("mq does not respond")
@@ -177,6 +180,7 @@ def test_without_the_broker_the_rest_is_reported(cluster: Home, tmp_path: Path) 
     assert {"state.dump", "status.json", "recipes/shop.yaml"} <= members.keys()
 
 
+@pytest.mark.slow
 def test_without_the_database_the_rest_is_reported(tmp_path: Path) -> None:
     settings = load({"FLOWCTL_HOME": str(tmp_path / "home")})
     settings.paths.make()

@@ -60,6 +60,7 @@ def send(control: Control, *ids: str, body: bytes = b"1") -> None:
     )
 
 
+@pytest.mark.slow
 def test_messages_are_read_moved_and_removed(control: Control, queues: RequestedQueues) -> None:
     source, target = QUEUES
     send(control, "1", "2", "3", "4", body=b"\x00\xff")
@@ -112,6 +113,7 @@ def test_a_missing_queue_is_named(queues: RequestedQueues) -> None:
     assert error.value.name == "shop.none.x"
 
 
+@pytest.mark.slow
 def test_large_messages_come_in_several_answers(control: Control, queues: RequestedQueues) -> None:
     send(control, "1", "2", "3", body=b"x" * (model.MOST_BYTES // 2 + 1))
     assert [len(page) for page in queues.browse(QUEUES[0])] == [1, 1, 1]

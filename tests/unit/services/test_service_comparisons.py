@@ -91,6 +91,7 @@ def counts(socket: dict[str, Any]) -> dict[str, int]:
     return {key: socket[key] for key in keys if socket[key]}
 
 
+@pytest.mark.slow
 def test_new_code_runs_beside_the_applied_one(
     control: Control, flowctl: Command, tmp_path: Path
 ) -> None:
@@ -122,6 +123,7 @@ def test_new_code_runs_beside_the_applied_one(
     assert after == before
 
 
+@pytest.mark.slow
 def test_files_edited_in_place_are_compared_with_records(
     control: Control, flowctl: Command, tmp_path: Path
 ) -> None:
@@ -144,6 +146,7 @@ def test_files_edited_in_place_are_compared_with_records(
     assert "the new code cannot be loaded: ModuleNotFoundError" in done.out
 
 
+@pytest.mark.slow
 def test_another_error_of_a_failed_call_is_listed(
     control: Control, flowctl: Command, tmp_path: Path
 ) -> None:
@@ -156,6 +159,7 @@ def test_another_error_of_a_failed_call_is_listed(
     assert "; only a hint, from 1 call" in done.out
 
 
+@pytest.mark.slow
 def test_a_tick_of_the_clock_between_the_versions_is_no_change(
     control: Control, flowctl: Command, tmp_path: Path
 ) -> None:

@@ -119,6 +119,7 @@ def test_queues_tasks_and_variables_are_found(
         applying.plan(control, python_flows.read("--celery shop.celery:app"))
 
 
+@pytest.mark.slow
 def test_a_recipe_with_env_file_takes_nothing_from_the_shell(
     project: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -131,6 +132,7 @@ def test_a_recipe_with_env_file_takes_nothing_from_the_shell(
     assert any("do not get: " in warning and "R" in warning for warning in found.warnings)
 
 
+@pytest.mark.slow
 def test_a_django_project_keeps_its_sqlite_database(project: Path) -> None:
     settings = "INSTALLED_APPS = ['polls']\nDATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3', 'NAME': 'db.sqlite3'}}"
     app = "import os, celery\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'settings')\napp = celery.Celery('site')\napp.autodiscover_tasks()"
@@ -145,6 +147,7 @@ def test_a_django_project_keeps_its_sqlite_database(project: Path) -> None:
     assert "the database db.sqlite3 is a file of the project" in str(raised.value.problems[0])
 
 
+@pytest.mark.slow
 def test_tasks_in_their_directory_run_on_the_interpreter_of_the_import(
     project: Path, control: Control, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -185,6 +188,7 @@ def test_a_python_without_the_packages_is_refused(project: Path, keys: str, mess
         python_flows.read("r.yaml")
 
 
+@pytest.mark.slow
 def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
     project: Path,
 ) -> None:
@@ -193,6 +197,7 @@ def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
     assert (processor.source.kind, processor.python) == ("path", sys.executable)
 
 
+@pytest.mark.slow
 def test_groups_and_extras_that_the_code_imports_are_installed(project: Path) -> None:
     pyproject = """
 [project]
@@ -215,6 +220,7 @@ unused = ["django"]
     ]
 
 
+@pytest.mark.slow
 def test_a_form_may_name_an_application(project: Path, control: Control) -> None:
     write(project, {"tasks.py": SMALL})
     text = (

@@ -96,6 +96,7 @@ def test_internal_error_is_not_a_host_failure() -> None:
         host_install.on_each([FAR], lambda _host: HostOutcome("", str(1 // 0)), lambda *_: None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("about", ["METADATA", "PKG-INFO"])
 def test_an_installation_is_packed_the_same_every_time(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, about: str

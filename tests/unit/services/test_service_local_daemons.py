@@ -120,6 +120,7 @@ def test_start_timeout_suggests_doctor(sleeper: local_daemons.Member, tmp_path: 
     assert late.value.remedy.startswith("flowctl doctor")
 
 
+@pytest.mark.slow
 def test_the_daemons_import_nothing_of_the_folder_that_they_are_started_in(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -45,6 +45,7 @@ def test_the_agent_uses_the_socket_of_podman(units: Path) -> None:
     assert f"Environment=CONTAINER_HOST=unix://{listens[1]}" in (units / DROP_IN).read_text()
 
 
+@pytest.mark.slow("systemd")
 def test_systemd_accepts_the_units_and_restricts_nothing(units: Path) -> None:
     install(units, "podman")
     service = units / "flowctl-podman.service"

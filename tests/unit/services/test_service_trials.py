@@ -89,6 +89,7 @@ def test_each_call_has_its_input_output_and_result(home: Home) -> None:
     assert trial.stopped == ""
 
 
+@pytest.mark.slow
 def test_a_failure_has_its_traceback(home: Home) -> None:
     trial = run_trial(home, SHOP, "price.total", '{"item": "pot"}')
     (records,) = trial.calls
@@ -98,6 +99,7 @@ def test_a_failure_has_its_traceback(home: Home) -> None:
     assert records.call.output.startswith("pricing pot\n")
 
 
+@pytest.mark.slow
 def test_an_endless_loop_ends_after_a_number_of_calls(
     home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -112,6 +114,7 @@ def test_an_endless_loop_ends_after_a_number_of_calls(
     assert trial.stopped == "stopped after 5 calls, the limit of a run"
 
 
+@pytest.mark.slow
 def test_hung_call_shows_its_location(home: Home) -> None:
     endless = code_recipe("def f(n):\n    while True:\n        n += 1")
     trial = run_trial(home, endless, "a.f", "0", seconds=2.0)
@@ -122,6 +125,7 @@ def test_hung_call_shows_its_location(home: Home) -> None:
     assert "processor_runner" not in records.call.failure.traceback
 
 
+@pytest.mark.slow
 def test_a_run_is_cancelled_with_the_programs_that_it_started(home: Home, tmp_path: Path) -> None:
     file = tmp_path / "pid"
     code = (
@@ -151,6 +155,7 @@ def _is_alive(pid: int) -> bool:
         return False
 
 
+@pytest.mark.slow
 def test_a_function_that_ends_its_process_is_named(home: Home) -> None:
     trial = run_trial(home, code_recipe("import os\ndef f(_): os._exit(3)"), "a.f", "0")
     assert trial.stopped == "the code of the flow ended the process with exit code 3"
@@ -159,12 +164,14 @@ def test_a_function_that_ends_its_process_is_named(home: Home) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_code_that_cannot_be_loaded_is_explained(home: Home) -> None:
     with pytest.raises(Refused, match="No module named 'nothing_like_it'") as caught:
         run_trial(home, code_recipe("import nothing_like_it\ndef f(_): pass"), "a.f", "0")
     assert "line 1, in <module>" in caught.value.message
 
 
+@pytest.mark.slow
 def test_a_run_is_shown_while_it_lasts(home: Home, tmp_path: Path) -> None:
     code = (
         "import pathlib, time\n"
@@ -187,11 +194,13 @@ def test_a_run_is_shown_while_it_lasts(home: Home, tmp_path: Path) -> None:
     assert [records.call.status for records in trial.calls] == [CallStatus.FINISHED] * 2
 
 
+@pytest.mark.slow
 def test_a_join_takes_an_object_with_its_arguments(home: Home) -> None:
     trial = run_trial(home, code_recipe("def f(left, right, more=1): return left + right"), "a.f", '{"left": 1, "right": 2}')  # fmt: skip
     assert [records.result.body for records in trial.calls if records.result] == [b"3"]
 
 
+@pytest.mark.slow
 def test_a_value_within_a_scatter_is_gathered_alone(home: Home) -> None:
     code = "def f(n): yield from range(n)\ndef g(n): return n * 2\ndef h(found): return found"
     plugs = "[a.f -> a.g, {from: a.g, to: a.h, gather: a.f}]"
@@ -231,6 +240,7 @@ def test_a_private_home_ignores_credentials_of_a_service(tmp_path: Path) -> None
         assert settings.state.startswith("sqlite:")
 
 
+@pytest.mark.slow
 def test_nothing_is_left_in_the_temporary_folder(
     home: Home, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

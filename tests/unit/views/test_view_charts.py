@@ -5,6 +5,7 @@ from __future__ import annotations
 import doctest
 from datetime import timedelta
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -26,6 +27,7 @@ def chart_of(*values: charts.Values, unit: Unit = Unit.NUMBER, name: str = "wait
     return Chart(name=name, unit=unit, begin=NOON, end=NOON + timedelta(minutes=2), series=series)
 
 
+@pytest.mark.slow
 @given(
     values=st.lists(st.lists(st.none() | st.floats(-1e299, 1e299), max_size=20), max_size=3),
     unit=st.sampled_from(Unit), width=st.integers(0, 60), height=st.integers(0, 14),

@@ -1,5 +1,6 @@
 """YAML that is written here is read by YAML as the same value."""
 
+import pytest
 import yaml
 from hypothesis import given
 from hypothesis import strategies as st
@@ -19,6 +20,7 @@ values = st.recursive(
 )
 
 
+@pytest.mark.slow
 @given(values)
 def test_yaml_round_trips(value: object) -> None:
     assert yaml.safe_load(to_yaml(value)) == value

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
+import pytest
+
 from tests.command import Command
 
 SLOW = """
@@ -18,6 +20,7 @@ async def awaiting(n):
 """
 
 
+@pytest.mark.slow
 def test_timeouts_clean_up_and_quote_the_lines_of_their_processor(tmp_path: Path) -> None:
     slow = {"source": {"code": SLOW}, "timeout": "0.2s", "env": {"OUT": str(tmp_path)}}
     processors = {

@@ -19,6 +19,7 @@ FRAMES = st.lists(
 )
 
 
+@pytest.mark.slow
 @given(FRAMES, st.integers(1, 50))
 def test_frames_round_trip(frames: list[tuple[Kind, dict[str, int], bytes]], size: int) -> None:
     stream = b"".join(pack(kind, head, body) for kind, head, body in frames)

@@ -104,6 +104,7 @@ def f(parent):
 """
 
 
+@pytest.mark.slow("systemd")
 @needs_root
 def test_code_runs_as_the_user_and_sees_nothing_of_the_worker() -> None:
     user = find_user(NOBODY, [NOBODY])
@@ -153,6 +154,7 @@ def main() -> None:
     print(json.dumps([answer, others.stdout.decode()]))
 
 
+@pytest.mark.slow("systemd")
 @needs_root
 @pytest.mark.skipif(not shutil.which("setpriv"), reason="setpriv is not installed")
 def test_an_agent_with_capabilities_passes_none_of_them_on() -> None:
@@ -167,6 +169,7 @@ def test_an_agent_with_capabilities_passes_none_of_them_on() -> None:
     assert report.startswith('run_as: the agent may not run code as "nobody": it lacks CAP_CHOWN, ')
 
 
+@pytest.mark.slow("systemd")
 @needs_root
 def test_allowed_run_as_users() -> None:
     own = pwd.getpwuid(os.geteuid()).pw_name
@@ -179,6 +182,7 @@ def test_allowed_run_as_users() -> None:
         find_user("no-such-user", ["no-such-user"])
 
 
+@pytest.mark.slow("systemd")
 @needs_root
 def test_closed_folders_are_named(tmp_path: Path) -> None:
     user = find_user(NOBODY, [NOBODY])

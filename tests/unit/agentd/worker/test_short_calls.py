@@ -90,6 +90,7 @@ def test_short_frames_mean_the_same_as_full_ones(stand: Stand, kinds: list[Kind]
     assert short[1][1].items() >= {"call_id": "c2", "attempt": 3, "parent": "c1"}.items()
 
 
+@pytest.mark.slow("releases")
 def test_an_executor_of_the_previous_release_returns_the_same(
     stand: Stand, kinds: list[Kind], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
 from agentd.worker.call.transcript import MAX_LOGGED, MAX_RECORDED, Transcript
 
 
@@ -25,6 +27,7 @@ def test_a_progress_bar_does_not_fill_the_record() -> None:
     assert len(made.text()) < 200
 
 
+@pytest.mark.slow
 def test_the_beginning_and_the_end_are_kept() -> None:
     made, logged = Transcript(), []
     count = 4 * MAX_LOGGED // 100

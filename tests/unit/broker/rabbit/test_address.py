@@ -74,6 +74,7 @@ def test_an_unknown_authority_is_not_taken_for_a_server_that_is_down() -> None:
     assert "is running" in read_loss(ConnectionRefusedError(111, "refused")).error("mq").remedy
 
 
+@pytest.mark.slow
 def test_the_http_api_is_verified_like_the_broker(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

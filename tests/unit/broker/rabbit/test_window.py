@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -87,6 +88,7 @@ def test_held_deliveries_of_one_queue_are_requeued_separately() -> None:
     assert intake.take_back(lambda consumer: True) == []
 
 
+@pytest.mark.slow
 @given(st.lists(st.sets(st.integers(1, 40)), max_size=20))
 def test_every_delivery_is_acked_or_requeued_exactly_once(groups: list[set[int]]) -> None:
     intake = intake_with(40, 40)
