@@ -49,7 +49,8 @@ def check(control: Control) -> str:
 
 def dump(control: Control) -> dict[str, Any]:
     """Return all tables as one document."""
-    return dict(control.store.dump())
+    # Nothing writes to `cancel`, but scripts may read its key.
+    return {**control.store.dump(), "cancel": []}
 
 
 def write_dump(control: Control, write: Callable[[bytes], object]) -> int:
