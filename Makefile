@@ -44,6 +44,7 @@ programs:  ## Install what `make test-slow` needs: also podman, sshd, Chromium a
 
 # Tests that lack a program are left out, and listed at the end; in CI they fail.
 test:  ## Run the checks and the quick tests
+	@sh .ci/python
 	@$(SUBMAKE) --jobs=2 $(VENV)/.installed-dev .quick-servers
 	@$(SUBMAKE) --jobs=2 check .quick-tests
 

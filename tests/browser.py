@@ -16,6 +16,7 @@ from typing import Any
 import aiohttp
 
 from tests.inbox import until
+from tests.needs import need
 
 CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser")
 TIMEOUT = 60.0
@@ -93,7 +94,7 @@ class Page:
 @contextlib.contextmanager
 def start_browser(profile: Path) -> Iterator[str]:
     """Start a browser with a new, empty profile, and give the address of its line."""
-    assert CHROMIUM is not None
+    need(CHROMIUM is not None, "Chromium")
     reported = profile / "DevToolsActivePort"
     with subprocess.Popen(
         [CHROMIUM, *FLAGS, f"--user-data-dir={profile}", "about:blank"],

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import subprocess
 import sys
 import sysconfig
@@ -16,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.cluster import TIMEOUT
-from tests.needs import need
+from tests.needs import SERVERS, need, need_program
 from tests.released.table import RELEASES, Release
 
 ROOT = Path(__file__).parents[1]
@@ -56,10 +55,10 @@ for line in sys.stdin:
 def extract(folder: Path, release: Release = PREVIOUS) -> Path:
     """Write the code of a release into a folder, with the metadata that pip would have written."""
     words = ["git", "archive", release.commit, "pyproject.toml", *FOLDERS]
-    history = f"the git history with release {release.version}"
-    need(shutil.which("git") is not None, history)
+    need_program("git", SERVERS)
     archive = subprocess.run(words, cwd=ROOT, capture_output=True, check=False)
-    need(archive.returncode == 0, history)
+    remedy = "git fetch --unshallow" if (ROOT / ".git").exists() else ""
+    need(archive.returncode == 0, f"the git history with release {release.version}", remedy)
     folder.mkdir(parents=True, exist_ok=True)
     subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
     project = tomllib.loads((folder / "pyproject.toml").read_text())["project"]

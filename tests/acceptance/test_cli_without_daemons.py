@@ -315,7 +315,9 @@ def test_database_commands(fresh: Command) -> None:
     fresh.ok("db", "init")
     assert "schema" in fresh.ok("db", "check").err
     fresh.ok("apply", "-", stdin=RECIPE)
-    assert fresh.ok("db", "json").json["kind"] == "database"
+    dump = fresh.ok("db", "json").json
+    assert dump["kind"] == "database"
+    assert dump["tables"]["cancel"] == []  # the table is gone, and programs may read its key
     assert fresh("db", "drop").code == 2
     fresh.ok("db", "drop", "-y")
     assert fresh.ok("ls", "net", "-o", "name").out == ""

@@ -219,7 +219,7 @@ def test_a_caller_reaches_only_its_sockets(shop: Stage) -> None:
             cursor.execute("SELECT DISTINCT socket FROM result LEFT JOIN call ON id = call_id")
             assert cursor.fetchall() == [("price.total",)]
             cursor.execute("SELECT count(DISTINCT value_id) FROM value_chunk")
-            assert cursor.fetchall() == [(1,)]  # its result
+            assert cursor.fetchall() == [(2,)]  # its input and its result
         with pika.BlockingConnection(pika.URLParameters(urls["broker"].partition("?")[0])) as link:
             for exchange in ("", "flowctl.network.shop"):
                 channel = link.channel()

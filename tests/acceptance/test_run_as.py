@@ -23,7 +23,7 @@ from tests.needs import SERVERS, need_program
 
 pytestmark = [
     pytest.mark.slow("systemd"),
-    pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user"),
+    pytest.mark.skipif(os.geteuid() != 0, reason="missing the rights of root"),
 ]
 ROOT = Path(__file__).parents[2]
 NOBODY = pwd.getpwnam("nobody")

@@ -20,7 +20,7 @@ import requests
 
 from flowctl import LocalFlow
 from tests.api import Api
-from tests.browser import CHROMIUM, open_page, start_browser
+from tests.browser import open_page, start_browser
 from tests.cluster import Cluster
 
 RECIPE = """network: shop
@@ -139,7 +139,6 @@ def test_slack_verifies_the_address_and_sends_commands(api: Api) -> None:
 
 
 @pytest.mark.slow("browser")
-@pytest.mark.skipif(CHROMIUM is None, reason="needs Chromium")
 def test_only_pages_of_an_allowed_origin_use_the_api(api: Api, site: int, tmp_path: Path) -> None:
     token = api.cluster.flowctl("token", "add", "page", "--role", "operator").strip()
     fetch = """fetch("%s/v1/networks/shop/sockets/inbox.private", {method: "POST", body: "1", headers: {

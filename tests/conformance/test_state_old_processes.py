@@ -193,6 +193,14 @@ def test_records_from_before_the_clock_was_set_back_do_not_count(old: OldDatabas
     old.check_migrates()
 
 
+def test_a_worker_with_a_long_lease_runs_while_its_agent_reports_it(old: OldDatabase) -> None:
+    old.create(35)
+    old.agent("0.4.0", status="stopped")
+    old.worker()
+    old.confirmation(2 * HOUR)
+    assert old.listed() == [LISTED_WORKER]
+
+
 def test_processes_of_the_previous_release_may_run(old: OldDatabase) -> None:
     old.create(39)
     old.leader(reported_term=2)

@@ -14,6 +14,7 @@ VARIABLE = re.compile(r"\bFLOWCTL_[A-Z][A-Z_]*[A-Z]\b")
 ELSEWHERE = {
     "FLOWCTL_ANSWERS": "docs/guides/programs.md",
     "FLOWCTL_FAILPOINT": "CONTRIBUTING.md",
+    "FLOWCTL_TIME_SCALE": "CONTRIBUTING.md",
 }
 """Variables that are not settings of flowctl, and the page that describes them."""
 INTERNAL = {"FLOWCTL_EXECUTOR", "FLOWCTL_PRELOAD", "FLOWCTL_REQUIRED", "FLOWCTL_TOKEN"}

@@ -25,6 +25,8 @@ def test_no_text_installs_the_other_program() -> None:
         if path.suffix in {".md", ".py", ".service", ".toml", ".yaml", ""} and path.is_file()
     ]
     found = [
-        path.name for path in texts if FETCHES.search(path.read_text()) and path != Path(__file__)
+        path.name
+        for path in texts
+        if FETCHES.search(path.read_text(errors="replace")) and path != Path(__file__)
     ]
     assert found == []

@@ -16,7 +16,6 @@ import pytest
 from flowctl.model.cluster.access import Role
 from flowctl.services.access import tokens
 from tests import browser
-from tests.needs import need
 from tests.screen import TIMEOUT, Home, shop
 from tests.tui.test_tui_web import read_until
 
@@ -176,7 +175,6 @@ def test_other_hosts_need_tls(home: Home) -> None:
 
 @pytest.mark.slow("browser")
 def test_a_browser_logs_in_and_shows_the_cockpit(two: Home, tmp_path: Path) -> None:
-    need(browser.CHROMIUM is not None, "Chromium")
     secret = token(two, "ana", Role.VIEWER, "shop")
 
     async def visit(base: str, address: str) -> None:

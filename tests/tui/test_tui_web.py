@@ -14,7 +14,6 @@ import aiohttp
 import pytest
 
 from tests import browser
-from tests.needs import need
 from tests.screen import TIMEOUT, Home
 
 
@@ -79,7 +78,6 @@ def test_link_works_once_and_opens_the_cockpit(home: Home) -> None:
 
 @pytest.mark.slow("browser")
 def test_browser_shows_the_cockpit_without_external_requests(home: Home, tmp_path: Path) -> None:
-    need(browser.CHROMIUM is not None, "Chromium")
 
     async def visit(base: str, link: str) -> None:
         async with browser.open_page(base, link) as page:

@@ -95,7 +95,7 @@ def move(
     """
     if _is_requested(control) or not _is_return(control, source, target):
         return _move(control, source, target, ids, limit)
-    # First, since workers of earlier releases drop the messages of calls that have ended.
+    # First, so that no worker receives a message whose call counts as ended.
     pages = [peek(control, source, limit=limit)] if limit else browse(control, source)
     control.store.traffic.retries.restore(ids or [message.id for page in pages for message in page])
     try:

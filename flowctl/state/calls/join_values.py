@@ -57,7 +57,7 @@ def slot_of(socket: str, key: str, argument: str, message: Any) -> Slot:
 
 
 def _row(slot: Slot) -> dict[str, Any]:
-    """Return the columns of a value; earlier releases read its content type from a separate one."""
+    """Return the columns of a value; its content type has a column of its own, which is required."""
     return structs.asdict(slot) | {"content_type": slot.message.content_type}
 
 

@@ -135,12 +135,10 @@ class _PolicyScale(msgspec.Struct):
 
 
 class ProcessorSpecColumn(JsonColumn):
-    """A processor, stored so that daemons of earlier releases can read it.
+    """A processor, in the stored form that all releases share.
 
-    They refuse unknown kinds of sources. So a project is stored as a source with a `path` that they keep when
-    they write the processor, and that their agents refuse to run because it is not absolute.
-
-    Their schedulers would replace a scaling policy by their own. So such a `scale` has another key.
+    A project is stored as a source with a `path` that is not absolute, and a `scale` with a policy has
+    another key.
     """
 
     def db_value(self, value: Any) -> Any:

@@ -92,7 +92,9 @@ def refuse(database: Database, schema: int) -> None:
     if not 0 < schema <= OLDEST_SCHEMA:
         return
     now = micros(server_time(database))
-    found = [item for item in _recorded(database, schema) if now < item.until < now + _CLOCK_ERROR]
+    found = [
+        item for item in _recorded(database, schema, now) if now < item.until < now + _CLOCK_ERROR
+    ]
     if not found:
         return
     lines = [f"nothing was changed, because processes of a release {_EARLIER} use the database:"]
@@ -117,14 +119,14 @@ def _how_to_stop(found: list[OldProcess]) -> str:
     )
 
 
-def _recorded(database: Database, schema: int) -> Iterator[OldProcess]:
+def _recorded(database: Database, schema: int, now: int) -> Iterator[OldProcess]:
     """Yield the old processes that have a record, also those that have ended."""
     yield from _leader(database, schema)
     agents = _agents(database, schema)
     for name, agent in agents.items():
         if agent.release:
             yield OldProcess("agent", name, agent.host, agent.pid, agent.release, agent.until)
-    yield from _workers(database, schema, agents)
+    yield from _workers(database, schema, agents, now)
 
 
 def _leader(database: Database, schema: int) -> Iterator[OldProcess]:
@@ -156,9 +158,16 @@ def _old_release(version: str, schema: int) -> str:
     return "0.1.0 or 0.2.0" if version == "0.1.0" else version
 
 
-def _workers(database: Database, schema: int, agents: dict[str, _Agent]) -> Iterator[OldProcess]:
+def _workers(
+    database: Database, schema: int, agents: dict[str, _Agent], now: int
+) -> Iterator[OldProcess]:
     """Yield the old workers; their agents write their rows, and they can outlive their agents."""
-    confirmed = _confirmations(database, schema)
+    # A confirmation far ahead tells nothing: the lease is long, or a clock was set back.
+    confirmed = {
+        process: until
+        for process, until in _confirmations(database, schema).items()
+        if until < now + _CLOCK_ERROR
+    }
     adopted = _adopted_workers(database) if schema == OLDEST_SCHEMA else set()
     for name, pid, agent_name, _, heartbeat_at in database.execute(_WORKERS).fetchall():
         agent = agents.get(agent_name, _Agent("", 0, "", 0))

@@ -208,7 +208,7 @@ class Journal(Repository):
         inside = JournalRow.network == network
         made = self._entries(inside, JournalRow.version == number) if number else []
         numbered = self._entries(inside, JournalRow.version > number, limit=None) + made
-        # Earlier releases, which other users may still have, number no versions.
+        # Changes that an earlier release stored have no number.
         since = JournalRow.version == 0, JournalRow.id > (made[0].id if made else 0)
         others = map(self._with_differences, self._entries(inside, *since, limit=None))
         changed = [*map(self._with_differences, numbered), *filter(_is_version, others)]

@@ -31,14 +31,16 @@ def serve(
     control: Control, name: str, status: DeploymentStatus, reason: str = "", busy: int = 0
 ) -> None:
     """Have an agent report a deployment of a processor, with its worker."""
-    slots = control.store.flows.processor(name, "shop").spec.concurrency
+    processor = control.store.flows.processor(name, "shop")
+    slots = processor.spec.concurrency
     deployment = f"{name}.deploy1"
     if not control.store.fleet.deployments("shop", name):
         step = Create(
             network="shop", processor=name, agent="h1", deployment=deployment, concurrency=slots
         )
         assert control.store.fleet.place([step], term=None) == []
-    control.store.fleet.report(deployment, "shop", status, reason)
+    failed_version = processor.version if status is DeploymentStatus.ERROR else -1
+    control.store.fleet.report(deployment, "shop", status, reason, failed_version)
     state = WorkerStatus.PAUSED if status is DeploymentStatus.PAUSED else WorkerStatus.RUNNING
     control.store.fleet.beat_worker(
         WorkerBeat(

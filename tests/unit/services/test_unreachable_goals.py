@@ -116,21 +116,15 @@ def test_a_worker_without_its_broker(control: Control) -> None:
         health.await_network(control, "shop", timeout=60)
 
 
-@pytest.mark.parametrize(
-    ("version", "second"), [(1, "first"), (-1, "second")], ids=["same", "old agent"]
-)
-def test_an_error_counts_for_the_version_that_it_concerns(
-    control: Control, version: int, second: str
-) -> None:
+def test_an_error_counts_for_the_version_that_it_concerns(control: Control) -> None:
     apply(control)
     serve(control)
     report = control.store.fleet.report
-    report("parse.deploy1", "shop", DeploymentStatus.ERROR, "first", version)
-    since = health.before(control) if version < 0 else health.NOTHING_BEFORE
+    report("parse.deploy1", "shop", DeploymentStatus.ERROR, "no x", 1)
     processors.restart(control, "parse")
-    assert outcome(control, since) == "waits"
-    report("parse.deploy1", "shop", DeploymentStatus.ERROR, second, 2 if version > 0 else -1)
-    assert outcome(control, since).endswith(f"is in error: parse.deploy1 on h1: {second}")
+    assert outcome(control) == "waits"
+    report("parse.deploy1", "shop", DeploymentStatus.ERROR, "no x", 2)
+    assert outcome(control).endswith("is in error: parse.deploy1 on h1: no x")
     processors.request(control, "parse", Desired.PAUSED)
     assert "is in error" in outcome(control)
 

@@ -31,7 +31,7 @@ from flowctl.errors import Denied
 from flowctl.process.hardening import keep_capabilities
 from tests.inbox import TIMEOUT
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can change the user")
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="missing the rights of root")
 NOBODY = "nobody"
 ROOT = Path(__file__).parents[4]
 
