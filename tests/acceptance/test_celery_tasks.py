@@ -89,6 +89,7 @@ def release(path: Path) -> None:
     Path(f"{path}.go").touch()
 
 
+@pytest.mark.quick
 def test_a_task_is_a_call_with_named_arguments(tasks: Any, cluster: Cluster) -> None:
     result = tasks.add.delay(1, y=2)
     assert result.get(TIMEOUT) == 3
@@ -99,6 +100,7 @@ def test_a_task_is_a_call_with_named_arguments(tasks: Any, cluster: Cluster) -> 
     assert cluster.flowctl("call", "celery.add", "7").strip() == "7"
 
 
+@pytest.mark.quick
 def test_replay_runs_the_task_again(tasks: Any, cluster: Cluster, tmp_path: Path) -> None:
     result = tasks.write.delay(1, path=str(tmp_path / "notes"))
     cluster.flowctl("replay", ended(result.id).id)
@@ -122,12 +124,14 @@ def test_arguments_arrive_unchanged(tasks: Any, value: object, options: dict[str
     assert result.get(TIMEOUT) == ascii(((value,), {"key": value}))
 
 
+@pytest.mark.quick
 def test_a_serializer_that_is_not_accepted_is_not_decoded(tasks: Any) -> None:
     failure = ended(tasks.describe.apply_async((1,), serializer="unlisted").id).failure
     assert failure
     assert "ContentDisallowed" in failure.message
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("protocol", [1, 2])
 def test_a_program_without_the_task_sends_by_name(tasks: Any, protocol: int) -> None:
     other = Celery(set_as_current=False)
@@ -137,6 +141,7 @@ def test_a_program_without_the_task_sends_by_name(tasks: Any, protocol: int) -> 
         tasks.app.AsyncResult(other.send_task("missing").id).get(TIMEOUT)
 
 
+@pytest.mark.quick
 def test_the_request_has_the_options_of_the_sender(tasks: Any) -> None:
     names = ("id", "root_id", "tenant", "headers", "delivery_info", "is_eager", "retries")
     result = tasks.routed.apply_async(names, task_id="own-1", headers={"tenant": 7}, priority=9)
@@ -146,6 +151,7 @@ def test_the_request_has_the_options_of_the_sender(tasks: Any) -> None:
     assert ended(tasks.routed.delay().id).socket == "threads.routed"
 
 
+@pytest.mark.quick
 def test_numbers_become_priorities(tasks: Any) -> None:
     timers = CLUSTER.session.control.store.timers
     for number, priority in ((None, ""), (3, ""), (9, "high")):
@@ -189,6 +195,7 @@ def test_each_waiting_send_of_a_task_id_is_a_call(tasks: Any, tmp_path: Path, ta
     until(lambda: statuses() == ["cancelled"] * 2 + ["finished"] * 2, "the others are revoked")
 
 
+@pytest.mark.quick
 def test_a_send_follows_its_retry_policy_in_an_outage(
     tasks: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -223,6 +230,7 @@ def test_a_send_follows_its_retry_policy_in_an_outage(
     assert (pauses, lines(tmp_path / "notes")) == ([0, 0.01, 0.02], ["(1,)", "(2,)"])
 
 
+@pytest.mark.quick
 def test_queues_and_exchanges_choose_the_processor(tasks: Any) -> None:
     for route in ({"queue": "threads"}, {"exchange": "media", "routing_key": "image.small"}):
         assert ended(tasks.add.apply_async((1,), **route).id).socket == "threads.other-tasks"
@@ -233,6 +241,7 @@ def test_queues_and_exchanges_choose_the_processor(tasks: Any) -> None:
         tasks.add.apply_async((1,), exchange="media", routing_key="video")
 
 
+@pytest.mark.quick
 def test_delays_and_rates(tasks: Any) -> None:
     eta = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=0.5)
     results = [tasks.limited.apply_async(eta=eta), tasks.limited.apply_async(countdown=0.5)]
@@ -242,6 +251,7 @@ def test_delays_and_rates(tasks: Any) -> None:
     assert times[-1] >= eta.timestamp() + 0.55
 
 
+@pytest.mark.quick
 def test_an_expired_task_is_revoked(tasks: Any, tmp_path: Path) -> None:
     headers = {"signals": str(tmp_path / "signals")}
     result = tasks.describe.apply_async(countdown=0.2, expires=0.1, headers=headers)
@@ -251,12 +261,14 @@ def test_an_expired_task_is_revoked(tasks: Any, tmp_path: Path) -> None:
     assert lines(tmp_path / "signals") == ["task_received", "task_revoked"]
 
 
+@pytest.mark.quick
 def test_retries_are_attempts_of_one_call(tasks: Any) -> None:
     result = tasks.countdown.delay(2)
     assert result.get(TIMEOUT) == [result.id, 2]
     assert ended(result.id).attempt == 3
 
 
+@pytest.mark.quick
 def test_a_failure_keeps_its_sends_and_can_be_retried(
     tasks: Any, cluster: Cluster, tmp_path: Path
 ) -> None:
@@ -276,6 +288,7 @@ def test_a_failure_keeps_its_sends_and_can_be_retried(
     until(lambda: len(lines(sent)) == 3, "it has run again")
 
 
+@pytest.mark.quick
 def test_links_and_sends_of_threads_are_children(tasks: Any, tmp_path: Path) -> None:
     result = tasks.send_in_thread.apply_async(
         ("celery",), link=tasks.write.s(path=str(tmp_path / "notes"))
@@ -288,6 +301,7 @@ def test_links_and_sends_of_threads_are_children(tasks: Any, tmp_path: Path) -> 
     assert 'the queue "unknown": it is not applied' in failure.message
 
 
+@pytest.mark.quick
 def test_a_task_that_waits_or_runs_long_does_not_hold_its_sends(tasks: Any, tmp_path: Path) -> None:
     result = tasks.hold.delay(str(tmp_path / "held"), str(tmp_path / "child"))
     assert tasks.wait_for_child.delay().get(TIMEOUT) == 3
@@ -297,6 +311,7 @@ def test_a_task_that_waits_or_runs_long_does_not_hold_its_sends(tasks: Any, tmp_
     assert lines(tmp_path / "child") == ["('early',)"]
 
 
+@pytest.mark.quick
 def test_reject_and_ignore(tasks: Any, tmp_path: Path) -> None:
     ignored, rejected = tasks.refuse.delay("ignore"), tasks.refuse.delay("reject")
     assert tasks.refuse.delay("reject", str(tmp_path / "seen")).get(TIMEOUT) == "second delivery"
@@ -305,6 +320,7 @@ def test_reject_and_ignore(tasks: Any, tmp_path: Path) -> None:
     assert failure.type == "Reject"
 
 
+@pytest.mark.quick
 @pytest.mark.parametrize("queue", ["celery", "threads"])
 def test_time_limits(tasks: Any, tmp_path: Path, queue: str) -> None:
     arguments, errback = (str(tmp_path / "held"),), tasks.write.si(path=str(tmp_path / "errors"))
@@ -348,6 +364,7 @@ def test_revoke_ends_a_running_task_only_with_terminate(tasks: Any, tmp_path: Pa
     assert spared.get(TIMEOUT) == "released"
 
 
+@pytest.mark.quick
 def test_health_checks_get_answers_at_once(tasks: Any) -> None:
     control, name = tasks.app.control, f"celery@{os.uname().nodename}"
     began = time.monotonic()
@@ -360,6 +377,7 @@ def test_health_checks_get_answers_at_once(tasks: Any) -> None:
         control.pool_grow()
 
 
+@pytest.mark.quick
 def test_purge_discards_the_tasks_that_wait(tasks: Any) -> None:
     tasks.app.control.purge()
     results = [task.apply_async(countdown=3600) for task in (tasks.describe, tasks.routed)]
@@ -367,6 +385,7 @@ def test_purge_discards_the_tasks_that_wait(tasks: Any) -> None:
     assert [result.state for result in results] == ["REVOKED"] * 2
 
 
+@pytest.mark.quick
 def test_worker_signals_and_logging(tasks: Any) -> None:
     result = tasks.started.delay()
     names = ["celeryd_init", "worker_init", "worker_process_init", "worker_ready"]
@@ -389,6 +408,7 @@ def test_groups_threads_and_forks_send(tasks: Any, tmp_path: Path) -> None:
     until(lambda: sorted(lines(tmp_path / "notes")) == expected, "each has run once")
 
 
+@pytest.mark.quick
 def test_a_group_that_is_refused_raises(tasks: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: Any, **__: Any) -> None:
         raise PublishFailed({"a": "full"})

@@ -2,7 +2,11 @@
 
 from pathlib import Path
 
+import pytest
+
 from tests.command import Command
+
+pytestmark = pytest.mark.quick
 
 RECIPE = """\
 version: 1

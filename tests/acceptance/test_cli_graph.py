@@ -12,6 +12,8 @@ import pytest
 
 from tests.command import ROOT, TIMEOUT, Command
 
+pytestmark = pytest.mark.quick
+
 RECIPE = """\
 version: 1
 network: shop

@@ -15,6 +15,8 @@ from flowctl.services.hosts import local_daemons
 from tests.cluster import until
 from tests.command import ROOT, TIMEOUT, Command, processes_in
 
+pytestmark = pytest.mark.quick
+
 RECIPE = """\
 version: 1
 network: talk

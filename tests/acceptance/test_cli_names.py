@@ -4,6 +4,8 @@ import pytest
 
 from tests.command import Command
 
+pytestmark = pytest.mark.quick
+
 RECIPE = """\
 version: 1
 network: shop

@@ -14,6 +14,8 @@ import pytest
 from flowctl import CallFailed, Flow, TimedOut
 from tests.cluster import TIMEOUT, Cluster, until
 
+pytestmark = pytest.mark.quick("embedded")
+
 SHOP = '''
 """A shop; it is marked up, and runs where flowctl is not installed."""
 import threading

@@ -10,6 +10,8 @@ import pytest
 from flowctl import CallFailed, Flow
 from flowctl.errors import InvalidInput, NotFound, Refused, TimedOut
 
+pytestmark = pytest.mark.quick
+
 RECIPE = """
 version: 1
 network: sums

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from flowctl import Flow
+
+pytestmark = pytest.mark.quick
 
 RECIPE = """
 network: due

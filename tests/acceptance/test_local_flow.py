@@ -22,6 +22,8 @@ from flowctl import CallFailed, Flow, LocalFlow, TimedOut
 from flowctl.errors import Refused
 from flowctl.portable import sending
 
+pytestmark = pytest.mark.quick
+
 TASKS = """
 import os, threading
 from collections.abc import Iterator

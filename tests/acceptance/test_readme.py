@@ -5,8 +5,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 from tests.cluster import Cluster
 from tests.pages import FENCE, ROOT
+
+pytestmark = pytest.mark.quick
 
 
 def test_the_first_flow_runs_as_shown(tmp_path: Path) -> None:

@@ -39,6 +39,7 @@ def send(cluster: Cluster) -> dict[str, int]:
     return numbers
 
 
+@pytest.mark.quick("worker.committed")
 @pytest.mark.parametrize("point", WINDOWS)
 def test_no_crash_window_loses_or_duplicates_messages(point: str, tmp_path: Path) -> None:
     mark = tmp_path / "killed"

@@ -37,6 +37,10 @@ def test_cluster(): ...
 
 @pytest.mark.quick
 def test_feature(): ...
+
+@pytest.mark.quick("embedded")
+@pytest.mark.parametrize("pair", ["embedded", "servers"])
+def test_pair(pair): ...
 """,
 }
 
@@ -65,11 +69,12 @@ def passed(output: str) -> list[str]:
     return [line.split()[0].partition("::")[2] for line in output.splitlines() if "PASSED" in line]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("part", "expected"),
     [
-        ("quick", ["test_feature", "test_plain"]),
-        ("slow", ["test_container", "test_long", "test_cluster"]),
+        ("quick", ["test_feature", "test_pair[embedded]", "test_plain"]),
+        ("slow", ["test_container", "test_long", "test_cluster", "test_pair[servers]"]),
         ("containers", ["test_container"]),
     ],
 )
@@ -87,6 +92,7 @@ def test_a_run_ends_with_what_it_left_out(suite: Path) -> None:
     ]
 
 
+@pytest.mark.slow
 def test_in_ci_a_skipped_test_fails(suite: Path) -> None:
     done = run(suite, ci="true")
     assert done.returncode == 1
@@ -94,12 +100,13 @@ def test_in_ci_a_skipped_test_fails(suite: Path) -> None:
     assert "this one was skipped: missing sshd" in done.stdout
 
 
+@pytest.mark.slow
 def test_a_test_that_hangs_is_named_and_the_others_run(suite: Path) -> None:
     hanging = "import threading\ndef test_hangs(): threading.Event().wait()\n"
     write(suite, {"tests/acceptance/test_a_hang.py": hanging})
     done = run(suite, "--part", "daemons", "-o", "timeout=1")
     assert "FAILED tests/acceptance/test_a_hang.py::test_hangs" in done.stdout
-    assert passed(done.stdout) == ["test_cluster"]
+    assert passed(done.stdout) == ["test_cluster", "test_pair[servers]"]
 
 
 def test_every_test_has_a_time_limit(request: pytest.FixtureRequest) -> None:

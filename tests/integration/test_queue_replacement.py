@@ -19,6 +19,8 @@ from schedulerd.queues.queue_replacement import (
 )
 from tests.cluster import until
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.fixture
 def broker(rabbit_url: str) -> Iterator[Broker]:

@@ -8,7 +8,8 @@ Each test is in exactly one part. The first rule that applies decides:
 4. `servers`, if it uses RabbitMQ or Postgres;
 5. otherwise it is quick.
 
-A plain mark `slow` takes the part from rules 2 to 4, or else is in `long`.
+The mark `quick("VALUE")` applies only to the cases that have this value as a parameter, such as
+"embedded". A plain mark `slow` takes the part from rules 2 to 4, or else is in `long`.
 """
 
 from __future__ import annotations
@@ -77,7 +78,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def part_of(item: pytest.Item) -> str:
     """Return the name of the part that a test is in."""
-    mark = next((mark for mark in item.iter_markers() if mark.name in (QUICK, "slow")), None)
+    mark = next((mark for mark in item.iter_markers() if _applies(mark, item)), None)
     if mark is not None and mark.name == QUICK:
         return QUICK
     if mark is not None and mark.args:
@@ -95,6 +96,12 @@ def part_of(item: pytest.Item) -> str:
     return QUICK if mark is None else "long"
 
 
+def _applies(mark: pytest.Mark, item: pytest.Item) -> bool:
+    if mark.name == QUICK:
+        return not mark.args or mark.args[0] in _text_parameters(item)
+    return mark.name == "slow"
+
+
 def _requested_parts(config: pytest.Config) -> set[str]:
     names = set(config.getoption("part") or _ORDER)
     if "slow" in names:
@@ -105,6 +112,10 @@ def _requested_parts(config: pytest.Config) -> set[str]:
 def _uses_servers(item: pytest.Item) -> bool:
     if _SERVER_FIXTURES.intersection(item.fixturenames):
         return True
+    return not _text_parameters(item).isdisjoint(_SERVER_PARAMETERS)
+
+
+def _text_parameters(item: pytest.Item) -> set[str]:
     callspec = getattr(item, "callspec", None)
     values = callspec.params.values() if callspec else ()
-    return any(isinstance(value, str) and value in _SERVER_PARAMETERS for value in values)
+    return {value for value in values if isinstance(value, str)}
