@@ -81,6 +81,7 @@ def office(request, tmp_path_factory) -> Iterator[Office]:
     env = {
         "FLOWCTL_FAILPOINT": f"approval.released:kill:1:{home}/killed",
         "FLOWCTL_TIME_SCALE": "0.2",
+        "FLOWCTL_SWEEP_AFTER": "1",
     }
     cluster = Cluster(
         home, env=env | {"FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1"}, **urls

@@ -49,7 +49,7 @@ def long(n):
 """
 TIMES = {
     "FLOWCTL_CLAIM_AFTER": "2", "FLOWCTL_LEASE_TTL": "4", "FLOWCTL_LEASE_RENEW": "1",
-    "FLOWCTL_TIME_SCALE": "0.2", "FLOWCTL_DRAIN_TIMEOUT": "1",
+    "FLOWCTL_TIME_SCALE": "0.2", "FLOWCTL_SWEEP_AFTER": "1", "FLOWCTL_DRAIN_TIMEOUT": "1",
 }  # fmt: skip
 MOVES = ["embedded", "embedded", "servers", "servers", "embedded"]
 

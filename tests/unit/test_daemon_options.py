@@ -94,7 +94,8 @@ def test_the_time_scale_shortens_intervals_but_no_timeouts_or_given_values(
     monkeypatch.setenv("FLOWCTL_TIME_SCALE", "0.1")
     policy = read_timeouts(Policy, {"FLOWCTL_SAMPLE_EVERY": "4"})
     assert (policy.alerts_every, policy.retire_every) == (0.5, 6.0)
-    assert (policy.lease_ttl, policy.lost_after, policy.sample_every) == (10.0, 30.0, 4.0)
+    assert (policy.lease_ttl, policy.lost_after, policy.sweep_after) == (10.0, 30.0, 5.0)
+    assert policy.sample_every == 4.0
 
 
 @pytest.mark.parametrize("text", ["0", "-1", "fast", "inf", "nan"])
