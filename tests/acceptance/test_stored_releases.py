@@ -54,6 +54,21 @@ def migrated(release: Release, cluster: Cluster, postgres_state: str) -> Cluster
     return cluster
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("database", ["sqlite"])
+def test_up_reports_that_it_migrates(cluster: Cluster, postgres_state: str) -> None:
+    release = RELEASES[-1]
+    files.install(release, cluster.settings.paths.data, postgres_state)
+    try:
+        first = cluster.invoke("up", "-d")
+        second = cluster.invoke("up", "-d")
+    finally:
+        cluster.flowctl("down", "--force")
+    assert f"migrated the database from schema {release.schema} to " in first.stderr
+    assert second.returncode == 0
+    assert "migrated" not in second.stderr
+
+
 @every_release
 @pytest.mark.parametrize("database", ["sqlite", "postgres"])
 def test_migrated_work_is_listed(release: Release, migrated: Cluster) -> None:

@@ -58,7 +58,8 @@ def up(
 ) -> None:
     """Start a scheduler and agents on this machine; Ctrl-C stops them.
 
-    With -d, daemons that already run are left alone and missing ones are started.
+    It first migrates the database of an earlier release. With -d, daemons that already run are left alone
+    and missing ones are started.
     """
     session = session_of(ctx)
     settings = session.settings

@@ -53,10 +53,23 @@ class Session:
             open_control(self.settings, name="flowctl", connect_timeout=CONNECT_TIMEOUT) as control,
         ):
             if migrate:
-                database.migrate(control)
+                self._migrate(control)
             database.make_ready(control, allow_newer=allow_newer)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
             yield control.for_user("cli", typed.decode(errors="replace"))
+
+    def _migrate(self, control: Control) -> None:
+        """Migrate the database, and report it unless the database is new."""
+        from flowctl.cli.frame.output import print_message
+        from flowctl.services.maintenance import database
+
+        before, after = database.schema_versions(control)
+        if database.migrate(control) and before:
+            print_message(
+                self.flags,
+                f"migrated the database from schema {before} to {after};"
+                " daemons that already run keep their release until they restart",
+            )
 
     def confirm(self, question: str, *, yes: bool) -> None:
         """Ask for confirmation unless `yes` is set.
