@@ -63,11 +63,10 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 
 PART := slow oldest
 test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see CONTRIBUTING.md)
-	@$(SUBMAKE) --jobs=2 --keep-going $(if $(filter oldest,$(PART)),.oldest-tests) $(if $(filter-out oldest,$(PART)),.slow-tests)
+	@$(SUBMAKE) --keep-going $(if $(filter oldest,$(PART)),.oldest-tests) $(if $(filter-out oldest,$(PART)),.slow-tests)
 
-# Beside the other slow tests, one process uses the time in which they wait.
 .oldest-tests: $(VENV)-lowest/.installed
-	$(VENV)-lowest/bin/python $(PYTEST) --part quick tests/unit $(if $(filter slow,$(PART)),-n 0)
+	$(VENV)-lowest/bin/python $(PYTEST) --part quick tests/unit
 
 .slow-tests:
 	@sh .ci/servers slow || true
