@@ -74,7 +74,7 @@ class Installation:
                 for command in work.while_up:
                     self.flowctl(*command)
             until(lambda: len(self._runs()) >= len(expected), "the functions run")
-            until(self._has_settled, "values are in their joins, and calls are held")
+            until(self._is_at_rest, "values are in their joins, and calls are held")
         finally:
             self.flowctl("down")
         assert self._runs() == expected, f"other calls ran than expected: {self._runs()}"
@@ -99,7 +99,7 @@ class Installation:
     def _list(self, kind: str) -> list[dict[str, Any]]:
         return [json.loads(line) for line in self.flowctl("ls", kind, "-o", "jsonl").splitlines()]
 
-    def _has_settled(self) -> bool:
+    def _is_at_rest(self) -> bool:
         if joins_in(self._list("joins")) != merged(self._release, "joins"):
             return False
         held = merged(self._release, "held")
