@@ -16,10 +16,12 @@ from flowctl.services.values import collection
 from tests.api import Api
 from tests.cluster import Cluster, until
 
+# Functions run with the interpreter of the system, which need not have numpy.
 RECIPE = """network: big
 processors:
   p:
     concurrency: 1
+    env: {PYTHONPATH: "PACKAGES"}
     source:
       code: |
         import pathlib
@@ -59,7 +61,7 @@ plugs:
   - p.source -> p.size
   - {from: p.parts, to: p.gathered, gather: p.parts}
   - {from: p.refuse, to: p.rescue, on: error}
-"""
+""".replace("PACKAGES", str(Path(np.__file__).parents[1]))
 SIZE = LARGE + 1
 
 

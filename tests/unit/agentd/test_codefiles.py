@@ -42,7 +42,8 @@ def test_touched_and_generated_files_do_not_count_as_edits(tmp_path: Path) -> No
     before = read(tmp_path)
     os.utime(tmp_path / "tax.py", (1, 1))
     write(tmp_path, run_dot_log="x", state_dot_db="x", rows_dot_json="[]")
-    write(tmp_path, __pycache____tax_dot_py="x", _dot_git__hook_dot_py="x")
+    write(tmp_path / "__pycache__", tax_dot_py="x")
+    write(tmp_path, _dot_git__hook_dot_py="x")
     write(tmp_path, venv__pyvenv_dot_cfg="", venv__lib__six_dot_py="x")
     assert read(tmp_path) == before
 
