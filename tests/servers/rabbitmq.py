@@ -70,6 +70,8 @@ class RabbitServer:
         self._as = {"user": "rabbitmq", "group": "rabbitmq", "extra_groups": []}
         if os.getuid() != 0:
             self._as = {}
+        self._management = free_port()
+        self._is_managed = False
         self._write_files()
         self._guardian = subprocess.Popen(
             ["/bin/sh", "-c", _GUARDIAN, "guardian", str(self.folder)],
@@ -78,7 +80,6 @@ class RabbitServer:
             stderr=subprocess.DEVNULL,
             start_new_session=True,
         )
-        self._management = 0
         self._host, self._hosts = "", count(1)
         self._names: subprocess.Popen[bytes] | None = None
         self._beam: subprocess.Popen[bytes] | None = None
@@ -123,7 +124,7 @@ class RabbitServer:
                 "epmd", ["epmd", "-port", str(self._epmd), "-address", "127.0.0.1"]
             )
         self._beam = self._spawn("beam", [str(SCRIPTS / "rabbitmq-server")])
-        self._wait_open(timeout)
+        self._wait_open(self.port, timeout)
 
     def stop(self) -> None:
         """Stop the node as its service would, and wait for it."""
@@ -227,17 +228,16 @@ class RabbitServer:
 
     def manage(self) -> str:
         """Enable the management plugin, which costs time, and return the URL of its API."""
-        if not self._management:
+        if not self._is_managed:
             self._evaluate("rabbit:await_startup()")  # its port opens before it accepts plugins
-            self._management = free_port()
-            place = f'[{{port, {self._management}}}, {{ip, "127.0.0.1"}}]'
-            self._evaluate(f"application:set_env(rabbitmq_management, tcp_config, {place})")
             self._plug("rabbitmq_management")
+            self._is_managed = True
+        self._wait_open(self._management, timeout=60.0)  # the node may have been restarted
         return f"http://127.0.0.1:{self._management}"
 
     def unmanage(self) -> None:
         """Disable the management plugin again."""
-        self._management = 0
+        self._is_managed = False
         self._plug()
 
     def _plug(self, *plugins: str) -> None:
@@ -311,18 +311,18 @@ class RabbitServer:
     def _forget(self, name: str) -> None:
         (self.folder / f"{name}.pid").unlink()
 
-    def _wait_open(self, timeout: float) -> None:
+    def _wait_open(self, port: int, timeout: float) -> None:
         deadline, pause = time.monotonic() + timeout, Event()
         while time.monotonic() < deadline:
             assert self._beam is not None
             assert self._beam.poll() is None, f"RabbitMQ ended by itself\n{self.log()}"
             try:
-                socket.create_connection(("127.0.0.1", self.port), 10).close()
+                socket.create_connection(("127.0.0.1", port), 10).close()
             except OSError:
                 pause.wait(0.05)
             else:
                 return
-        raise AssertionError(f"RabbitMQ did not open its port in {timeout} s\n{self.log()}")
+        raise AssertionError(f"RabbitMQ did not open port {port} in {timeout} s\n{self.log()}")
 
     def _environment(self) -> dict[str, str]:
         folder = str(self.folder)
@@ -349,6 +349,7 @@ class RabbitServer:
         (self.folder / "rabbitmq.conf").write_text(
             f"listeners.tcp.1 = {self._address}:{self.port}\n"
             f"default_user = flow\ndefault_pass = {PASSWORD}\n"
+            f"management.tcp.ip = 127.0.0.1\nmanagement.tcp.port = {self._management}\n"
             "loopback_users = none\n"
             "cluster_name = flowctl-tests\n"
             "raft.wal_max_size_bytes = 64000000\n"
