@@ -82,6 +82,15 @@ def test_a_part_runs_only_its_tests(suite: Path, part: str, expected: list[str])
     assert passed(run(suite, "--part", part).stdout) == expected
 
 
+@pytest.mark.slow
+def test_a_quick_mark_for_an_unknown_value_is_an_error(suite: Path) -> None:
+    misspelt = SUITE["tests/acceptance/test_b.py"].replace('quick("embedded")', 'quick("embeded")')
+    write(suite, {"tests/acceptance/test_b.py": misspelt})
+    done = run(suite)
+    assert done.returncode != 0
+    assert 'no case has the value "embeded"' in done.stdout + done.stderr
+
+
 def test_a_run_ends_with_what_it_left_out(suite: Path) -> None:
     done = run(suite)
     assert done.returncode == 0

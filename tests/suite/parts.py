@@ -14,6 +14,7 @@ The mark `quick("VALUE")` applies only to the cases that have this value as a pa
 
 from __future__ import annotations
 
+from collections.abc import Generator
 from pathlib import Path
 
 import pytest
@@ -51,6 +52,17 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         choices=(QUICK, "slow", *SLOW_PARTS),
         help="run only this part of the tests; slow is all but quick; can be repeated",
     )
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem() -> Generator[None, object, object]:
+    """Refuse a mark `quick("VALUE")` that applies to no case of its function."""
+    made = yield
+    cases = made if isinstance(made, list) else []
+    for mark in cases[0].own_markers if cases else ():
+        if mark.name == QUICK and not any(_applies(mark, case) for case in cases):
+            raise pytest.UsageError(f'{cases[0].nodeid}: no case has the value "{mark.args[0]}"')
+    return made
 
 
 @pytest.hookimpl(trylast=True)
