@@ -45,11 +45,11 @@ from agentd.supervisor.preloaded_process import PreloadedProcess, SpareWorker, S
 from agentd.supervisor.worker_registry import RegistryEntry, WorkerRegistry
 from agentd.system import linux
 from agentd.worker.call.status_file import read_status
-from agentd.worker.shutdown import CUT_SIGNAL
 from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
 from flowctl.process import wakeup
+from flowctl.process.workers import CUT_SIGNAL, agent_folder
 from flowctl.system.files import write_atomically
 
 _log = logging.getLogger(__name__)
@@ -92,7 +92,7 @@ class WorkerProcesses:
         preloaded: Sequence[str] = (),
     ) -> None:
         """Take the program of a worker, and that of a process that forks workers, if there is one."""
-        self.folder = settings.paths.run / f"agentd-{quote(agent, safe='')}"
+        self.folder = agent_folder(settings.paths, agent)
         self.folder.mkdir(parents=True, exist_ok=True, mode=0o700)
         self._agent = agent
         self._program = tuple(program)

@@ -12,12 +12,12 @@ from collections.abc import Callable
 from contextlib import ExitStack
 
 from agentd.execution.identity import Identity, read_identity
-from agentd.worker.shutdown import CUT_SIGNAL
 from agentd.worker.worker import Worker
 from flowctl.config.settings import Settings, load
 from flowctl.errors import FlowError
 from flowctl.process.hardening import hide, keep_capabilities
 from flowctl.process.log import set_up
+from flowctl.process.workers import CUT_SIGNAL
 from flowctl.services.control import Control, open_control
 
 _PR_SET_CHILD_SUBREAPER = 36

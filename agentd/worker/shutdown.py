@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import signal
 from collections.abc import Callable
 from math import inf
 
 from agentd.runtime.interrupts import GRACE
 from flowctl.clock import Clock
 
-CUT_SIGNAL = signal.SIGUSR1
-"""Makes a worker interrupt its calls and end."""
 CUT_SECONDS = GRACE + 2.0
-"""Seconds after that signal at which the remaining executors are killed."""
+"""Seconds after the request to cut calls short at which the remaining executors are killed."""
 ACKNOWLEDGE_SECONDS = 5.0
 """Maximum seconds for publishing the last outputs; after that, their calls are delivered again."""
 

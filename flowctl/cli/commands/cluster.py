@@ -25,6 +25,7 @@ from flowctl.render.basics.table import builtin
 from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
 from flowctl.services.hosts import local_daemons
+from flowctl.services.maintenance import database
 from flowctl.system.polling import poll
 from flowctl.text.formatting import plural
 
@@ -62,29 +63,44 @@ def up(
     and missing ones are started.
     """
     session = session_of(ctx)
-    settings = session.settings
-    several = tuple(f"a{number + 1}" for number in range(agents or 1))
-    names = several if len(several) > 1 else (settings.agent,)
-    with session.control(migrate=True) as control:
-        order = local_daemons.StartRequest(
-            agents=names, slots=slots or local_daemons.default_slots()
-        )
-        local_daemons.check_same_options(settings.paths, names if agents else (), slots)
-        local_daemons.recall(control, order, detached=detach)
-        members = local_daemons.start(settings, order, detached=detach)
-        try:
-            present = local_daemons.alive(settings.paths)
-            local_daemons.await_ready(control, present)
-            _report_ready(session, present, "ready" if members else "already up")
-            _report_drained(session, control, present)
-            if not detach:
-                _stay(members)
-        except BaseException:
-            if members:
-                _stop(session, control, members)
-            raise
+    names: tuple[str, ...] = (session.settings.agent,)
+    if agents and agents > 1:
+        names = tuple(f"a{number + 1}" for number in range(agents))
+    order = local_daemons.StartRequest(agents=names, slots=slots or local_daemons.default_slots())
+    with session.control(prepare=partial(_migrate, session)) as control:
+        local_daemons.check_same_options(session.settings.paths, names if agents else (), slots)
+        _run_daemons(session, control, order, detach=detach)
+
+
+def _migrate(session: Session, control: Control) -> None:
+    """Migrate the database, and report it unless the database is new."""
+    before, after = database.schema_versions(control)
+    if not database.migrate(control) or not before:
+        return
+    print_message(session.flags, f"migrated the database from schema {before} to {after}")
+    if local_daemons.alive(session.settings.paths):
+        print_message(session.flags, "running daemons keep their release until: flowctl down")
+
+
+def _run_daemons(
+    session: Session, control: Control, order: local_daemons.StartRequest, *, detach: bool
+) -> None:
+    """Start the missing daemons; without `detach`, stop them again at Ctrl-C."""
+    local_daemons.recall(control, order, detached=detach)
+    members = local_daemons.start(session.settings, order, detached=detach)
+    try:
+        present = local_daemons.alive(session.settings.paths)
+        local_daemons.await_ready(control, present)
+        _report_ready(session, present, "ready" if members else "already up")
+        _report_drained(session, control, present)
         if not detach:
+            _stay(members)
+    except BaseException:
+        if members:
             _stop(session, control, members)
+        raise
+    if not detach:
+        _stop(session, control, members)
 
 
 def _report_ready(session: Session, members: list[local_daemons.Member], how: str) -> None:
@@ -174,16 +190,18 @@ def down(ctx: typer.Context, force: Interrupt = False) -> None:
 
     session = session_of(ctx)
     paths = session.settings.paths
-    members = local_daemons.alive(paths)
-    if not members:
+    members = local_daemons.recorded_daemons(paths)
+    running = [member.name for member in local_daemons.alive(paths)]
+    if workers := local_daemons.abandoned_workers(paths, members):
+        running.append(f"{plural(len(workers), 'worker')} whose agent had ended")
+    if not running:
         with contextlib.suppress(OSError):  # the home may not exist
             local_daemons.record_file(paths).unlink()
         print_message(session.flags, "no daemons are running")
         return
     report = (lambda: None) if force else _reporter(session, members, "run: flowctl down --force")
     killed = local_daemons.stop(paths, members, SystemClock(), force=force, on_wait=report)
-    names = ", ".join(member.name for member in members)
-    print_message(session.flags, f"stopped {names}")
+    print_message(session.flags, f"stopped {', '.join(running)}")
     if killed:
         print_message(
             session.flags, f"{', '.join(item.name for item in killed)} killed after the time limit"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
@@ -37,11 +37,15 @@ class Session:
 
     @contextmanager
     def control(
-        self, *, migrate: bool = False, timeout: float = 0.0, allow_newer: bool = False
+        self,
+        *,
+        prepare: Callable[[Control], None] | None = None,
+        timeout: float = 0.0,
+        allow_newer: bool = False,
     ) -> Iterator[Control]:
         """Open the control; create an embedded database if it does not exist.
 
-        With `migrate`, migrate the database first. `timeout` limits all operations together, in
+        `prepare` is called before the schema is checked. `timeout` limits all operations together, in
         seconds; 0 means no limit. `allow_newer` accepts a schema with which daemons of this version work.
         """
         from flowctl.services.maintenance import database
@@ -52,24 +56,11 @@ class Session:
             within(timeout or None),
             open_control(self.settings, name="flowctl", connect_timeout=CONNECT_TIMEOUT) as control,
         ):
-            if migrate:
-                self._migrate(control)
+            if prepare:
+                prepare(control)
             database.make_ready(control, allow_newer=allow_newer)
             typed = os.fsencode(shlex.join(["flowctl", *sys.argv[1:]]))
             yield control.for_user("cli", typed.decode(errors="replace"))
-
-    def _migrate(self, control: Control) -> None:
-        """Migrate the database, and report it unless the database is new."""
-        from flowctl.cli.frame.output import print_message
-        from flowctl.services.maintenance import database
-
-        before, after = database.schema_versions(control)
-        if database.migrate(control) and before:
-            print_message(
-                self.flags,
-                f"migrated the database from schema {before} to {after};"
-                " daemons that already run keep their release until they restart",
-            )
 
     def confirm(self, question: str, *, yes: bool) -> None:
         """Ask for confirmation unless `yes` is set.

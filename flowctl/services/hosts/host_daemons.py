@@ -25,6 +25,7 @@ from flowctl.config.settings import Settings, load
 from flowctl.errors import Refused
 from flowctl.planning import host_install
 from flowctl.planning.host_install import HostConfig
+from flowctl.process.workers import running_workers
 from flowctl.services import waiting
 from flowctl.services.hosts import host_logins, local_daemons, systemd_units
 from flowctl.services.hosts.host_logins import HostFiles, PasswordAnswer, PasswordRequest
@@ -290,7 +291,7 @@ def _workers(place: Path) -> set[int]:
     """Return the pids of the workers of an installation."""
     own = (os.getpid(), os.getppid())
     return {
-        pid
-        for pid, words in command_lines()
-        if "agentd.worker" in words and words[0].startswith(f"{place}/") and pid not in own
+        worker.pid
+        for worker in running_workers()
+        if worker.python.startswith(f"{place}/") and worker.pid not in own
     }

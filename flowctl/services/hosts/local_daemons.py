@@ -13,9 +13,10 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 import msgspec
 
@@ -26,6 +27,7 @@ from flowctl.config.paths import Paths
 from flowctl.config.settings import Settings
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
+from flowctl.process.workers import CUT_SIGNAL, agent_folder, running_workers
 from flowctl.services import waiting
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
@@ -35,22 +37,25 @@ from flowctl.system.files import write_atomically
 
 MIN_SLOTS = 32
 GRACE = 45.0
-"""Seconds for a daemon to stop; for an agent, from its last heartbeat: it waits for running calls."""
+"""Seconds for a daemon to stop; for an agent or worker, from its last heartbeat: it waits for calls."""
+_STOP_WORKERS = "--stop-workers"
+_FORCING_SIGNALS = {"agentd": signal.SIGINT, "worker": CUT_SIGNAL}
+"""An agent also accepts a second SIGTERM, but that might merge with the first."""
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True):
-    """A daemon that runs, or ran, on this machine."""
+    """A daemon that runs, or ran, on this machine, or a worker that an agent has left."""
 
     name: str
-    """`scheduler`, or the name of the agent."""
+    """`scheduler`, or the name of the agent or worker."""
     program: str
-    """`agentd` or `schedulerd`."""
+    """`agentd`, `schedulerd` or `worker`."""
     pid: int
     started: str
     """Its start time, which distinguishes it from another process with the same pid."""
     log: str
     options: tuple[str, ...] = ()
-    """Its command-line options."""
+    """Its command-line options; for a worker, its assignment file."""
     logins: tuple[str, ...] = ()
     """The users and servers in its URLs, without passwords."""
 
@@ -70,7 +75,7 @@ class StartRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Names."""
     slots: int = 0
     """The slots of each agent; 0 means the default."""
-    options: tuple[str, ...] = ("--stop-workers",)
+    options: tuple[str, ...] = (_STOP_WORKERS,)
     """Additional options of each agent."""
     scheduler: bool = True
     environment: dict[str, str] = {}
@@ -93,6 +98,29 @@ def recorded_daemons(paths: Paths) -> list[Member]:
 def alive(paths: Paths) -> list[Member]:
     """Return the running daemons."""
     return [member for member in recorded_daemons(paths) if is_alive(member)]
+
+
+def abandoned_workers(paths: Paths, members: Sequence[Member]) -> list[Member]:
+    """Return the running workers of agents that have ended, although they were to stop them."""
+    folders = {
+        agent_folder(paths, member.name)
+        for member in members
+        if _STOP_WORKERS in member.options and not is_alive(member)
+    }
+    if not folders:
+        return []
+    return [
+        Member(
+            name=unquote(worker.assignment.stem),
+            program="worker",
+            pid=worker.pid,
+            started=start_of(worker.pid),
+            log="",
+            options=(str(worker.assignment),),
+        )
+        for worker in running_workers()
+        if worker.assignment.parent in folders
+    ]
 
 
 def is_alive(member: Member) -> bool:
@@ -307,23 +335,39 @@ def stop(
 ) -> list[Member]:
     """Stop these daemons, agents first, and wait for their end; return those that had to be killed.
 
-    Running calls finish first, unless `force` interrupts them. `on_wait` is called every second while
-    agents have not ended. The record is kept while other daemons are running.
+    Workers that a killed agent has left are stopped, too. Running calls finish first, unless `force`
+    interrupts them. `on_wait` is called every second while agents or workers have not ended. The record
+    is kept while other daemons are running.
     """
     others = [member for member in alive(paths) if member not in members]
-    killed: list[Member] = []
-    for program in ("agentd", "schedulerd"):
-        group = [member for member in members if member.program == program and is_alive(member)]
-        for member in group:
-            _request_stop(paths, member)
-            if force and program == "agentd":
-                signal_member(member, signal.SIGINT)  # a second SIGTERM might merge with the first
-        killed += _await_end(paths, group, clock, on_wait if program == "agentd" else lambda: None)
+    agents = [member for member in members if member.program == "agentd"]
+    schedulers = [member for member in members if member.program == "schedulerd"]
+    end = partial(_end, paths, clock, force=force)
+    killed = end(agents, on_wait)
+    killed += end(abandoned_workers(paths, agents), on_wait)
+    killed += end(schedulers, lambda: None)
     if not others:
         for marker in paths.run.glob("up-*.stopping"):
             marker.unlink(missing_ok=True)
         record_file(paths).unlink(missing_ok=True)
     return killed
+
+
+def _end(
+    paths: Paths,
+    clock: Clock,
+    group: Sequence[Member],
+    on_wait: Callable[[], None],
+    *,
+    force: bool,
+) -> list[Member]:
+    """Stop the members that run, and return the members that had to be killed."""
+    running = [member for member in group if is_alive(member)]
+    for member in running:
+        _request_stop(paths, member)
+        if force and member.program in _FORCING_SIGNALS:
+            signal_member(member, _FORCING_SIGNALS[member.program])
+    return _await_end(paths, running, clock, on_wait)
 
 
 def _stop_marker(paths: Paths, member: Member) -> Path:
@@ -342,9 +386,13 @@ def _request_stop(paths: Paths, member: Member) -> None:
 
 
 def _heartbeat(paths: Paths, member: Member) -> int:
-    """Return a number that changes as long as an agent works."""
+    """Return a number that changes as long as an agent or a worker works."""
+    if member.program == "worker":
+        file = Path(member.options[0]).with_suffix(".status")
+    else:
+        file = Path(f"{agent_folder(paths, member.name)}.alive")
     try:
-        return (paths.run / f"agentd-{quote(member.name, safe='')}.alive").stat().st_mtime_ns
+        return file.stat().st_mtime_ns
     except OSError:
         return 0
 

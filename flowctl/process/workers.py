@@ -1,0 +1,36 @@
+"""How other programs on a host find and interrupt worker processes."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+from urllib.parse import quote
+
+from flowctl.config.paths import Paths
+from flowctl.system.processes import command_lines
+
+CUT_SIGNAL = signal.SIGUSR1
+"""Makes a worker interrupt its calls and end."""
+
+
+class WorkerProcess(NamedTuple):
+    """A running worker, as its arguments describe it."""
+
+    pid: int
+    python: str
+    assignment: Path
+    """A file in the folder of its agent."""
+
+
+def agent_folder(paths: Paths, agent: str) -> Path:
+    """Return the folder with the files of the workers of an agent."""
+    return paths.run / f"agentd-{quote(agent, safe='')}"
+
+
+def running_workers() -> Iterator[WorkerProcess]:
+    """Yield the workers of all agents on this host."""
+    for pid, words in command_lines():
+        if "agentd.worker" in words:
+            yield WorkerProcess(pid, words[0], Path(words[-1]))
