@@ -292,3 +292,11 @@ def test_secrets_of_locked_processors_are_not_changed(people: People) -> None:
     assert people.daemon.store.secrets.list_secrets("shop") == []
     secret_values.set_value(people.ana, "shop/key", "value")
     secret_values.set_value(people.ben, "shop/other", "value")
+
+
+def test_no_secret_is_set_in_a_locked_network(people: People) -> None:
+    secret_values.new_key(people.ana)
+    locks.lock(people.ana, "network", "shop", "month end")
+    with pytest.raises(Refused, match="network shop is locked by ana@host"):
+        secret_values.set_value(people.ben, "shop/unused", "value")
+    assert people.daemon.store.secrets.list_secrets("shop") == []

@@ -15,6 +15,7 @@ import pytest
 from flowctl.errors import Conflict, InvalidInput, Refused
 from flowctl.model.calls.messages import Failure
 from flowctl.model.cluster.access import Role
+from flowctl.model.cluster.evidence import evidence_of
 from flowctl.model.cluster.rollouts import Rollout, RolloutState
 from flowctl.model.states import CallStatus
 from flowctl.planning import rollout_reports, verdict
@@ -130,6 +131,15 @@ def test_a_canary_that_refuses_calls_before_their_start_is_withdrawn(release: Re
     failure = Failure(type="malformed", message='f has no argument "order"')
     release.record(20, status=CallStatus.FAILED, failure=failure, duration=0.0)
     assert release.look(20).state == "withdrawn"
+
+
+def test_an_ended_rollout_keeps_no_checksums_of_runs(release: Release) -> None:
+    release.record(5, **failing())
+    assert evidence_of(release.look(5).evidence).sockets["p.f"].runs
+    release.record(15, **failing())
+    ended = release.look(20)
+    assert ended.state == "withdrawn"
+    assert evidence_of(ended.evidence).sockets["p.f"].runs == {}
 
 
 def test_a_good_canary_is_promoted_only_by_the_leader_and_in_time(

@@ -38,6 +38,7 @@ from schedulerd.queues import unrun_calls
 from tests import stores
 from tests.accounts import Team
 from tests.servers.postgres import PostgresServer
+from tests.servers.rabbitmq import RabbitServer
 from tests.stores import apply, processor
 
 SCATTER = PlugSpec(source="a.split", target="b.work")
@@ -294,6 +295,23 @@ def test_calls_end_with_their_socket_and_return_with_it(control: Control) -> Non
     assert end_of(control, call_id) == end_of(control, "v0") == ("cancelled", "removed")
     apply(control.store, network(SCATTER, GATHER))
     assert (end_of(control, call_id), end_of(control, "v0")) == (("queued", ""), ("waiting", ""))
+
+
+@pytest.mark.quick
+def test_a_lost_call_is_noticed_while_a_message_waits_for_a_stopped_processor(
+    shared_rabbit: RabbitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(missing_calls, "SEARCH_INTERVAL", 0.0)
+    with shared_rabbit.virtual_host():
+        settings = load({"FLOWCTL_HOME": str(tmp_path), "FLOWCTL_BROKER": shared_rabbit.url})
+        settings.paths.make()
+        with open_control(settings, name="test") as control:
+            stores.migrate(control.store)
+            (lost,) = calls.send(control, set_up(control, network(track=Track.NONE)), ONE)
+            control.broker.purge(WORK)
+            calls.send(control, control.store.flows.socket("a.split", "n"), ONE)
+            with pytest.raises(NotFound, match="neither queued nor on record"):
+                PendingCall([lost]).wait(control, 20)
 
 
 def test_waiting_ends_when_nothing_is_queued_or_on_record(control: Control) -> None:
