@@ -166,7 +166,6 @@ def test_a_strategy_decides_and_may_leave_executors_pending(site, control, decla
     assert (placed(control), problems(control)) == ({"h2": 1}, [SHADOWED])
 
 
-@pytest.mark.slow
 def test_a_faulty_strategy_is_replaced_and_reported_until_it_works(
     site, control, clock, declare, beat, term
 ):

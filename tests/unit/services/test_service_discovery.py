@@ -188,7 +188,6 @@ def test_a_python_without_the_packages_is_refused(project: Path, keys: str, mess
         python_flows.read("r.yaml")
 
 
-@pytest.mark.slow
 def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
     project: Path,
 ) -> None:
@@ -220,7 +219,6 @@ unused = ["django"]
     ]
 
 
-@pytest.mark.slow
 def test_a_form_may_name_an_application(project: Path, control: Control) -> None:
     write(project, {"tasks.py": SMALL})
     text = (

@@ -153,7 +153,6 @@ def test_only_very_short_calls_share_an_executor_while_another_is_free(
     assert found == shares
 
 
-@pytest.mark.slow
 def test_scaling_up_keeps_existing_executors(tmp_path: Path) -> None:
     stand = Stand(tmp_path, executors=2)
     before = {executor.process.pid for executor in stand.crew.pool}
@@ -167,7 +166,6 @@ def test_scaling_up_keeps_existing_executors(tmp_path: Path) -> None:
     assert count == 3
 
 
-@pytest.mark.slow
 def test_failure_to_spawn_a_process_affects_no_other_executor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -233,7 +231,6 @@ def test_outcomes_wait_longest_if_nothing_depends_on_them(stand: Stand) -> None:
     assert waits == [pytest.approx(0.1225), MAX_LINGER, 0.0]
 
 
-@pytest.mark.slow
 def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) -> None:
     stand = Stand(tmp_path, executors=2)
     crew = stand.crew
