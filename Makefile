@@ -11,7 +11,7 @@ SUBMAKE = $(MAKE) --no-print-directory
 unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help install demo test test-slow test-newest check servers programs format bench figures reference chaos faults screens versions clean
-.PHONY: .quick-tests .quick-servers .oldest-tests .slow-tests
+.PHONY: .quick-servers .oldest-tests .slow-tests
 .DEFAULT_GOAL := help
 
 help:  ## List the targets
@@ -46,13 +46,18 @@ programs:  ## Install what `make test-slow` needs: also podman, sshd, Chromium a
 test:  ## Run the checks and the quick tests
 	@sh .ci/python
 	@$(SUBMAKE) --jobs=2 $(VENV)/.installed-dev .quick-servers
-	@$(SUBMAKE) --jobs=2 check .quick-tests
+	@$(SUBMAKE) --jobs=2 check $(VENV)/.compiled
+	$(PY) $(PYTEST) --part quick
 
 .quick-servers:
 	@sh .ci/servers quick || true
 
-.quick-tests:
-	$(PY) $(PYTEST) --part quick
+# Otherwise each process of the first run would compile all tests and what they import.
+# That run reports the errors.
+$(VENV)/.compiled: $(VENV)/.installed-dev
+	@echo "Compiling the tests ..."
+	@$(PY) -m pytest --collect-only >/dev/null 2>&1 || true
+	@touch $@
 
 check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	$(BIN)/ruff format --check .
