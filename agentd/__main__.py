@@ -38,6 +38,7 @@ from flowctl.planning.host_install import check_labels
 from flowctl.process import log
 from flowctl.process.daemon_options import add_health_options, epilog
 from flowctl.process.hardening import hide
+from flowctl.process.workers import agent_folder, agent_lock
 from flowctl.services.access import secret_keys
 from flowctl.services.control import open_control
 from flowctl.services.hosts.host_limits import usable_cores
@@ -87,7 +88,7 @@ def run(settings: Settings, options: argparse.Namespace) -> int:
     check_patterns(settings.allowed_sources)
     settings.paths.make()
     settings = replace(settings, secret_keys=lasting_keys(settings))
-    lock = instance_lock.claim(settings.paths.run / f"agentd-{quote(name)}.lock", name)
+    lock = instance_lock.claim(agent_lock(agent_folder(settings.paths, name)), name)
     try:
         return _assemble(settings, name, options).run()
     finally:

@@ -49,7 +49,7 @@ from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
 from flowctl.process import wakeup
-from flowctl.process.workers import CUT_SIGNAL, agent_folder
+from flowctl.process.workers import CUT_SIGNAL, agent_folder, agent_heartbeat
 from flowctl.system.files import write_atomically
 
 _log = logging.getLogger(__name__)
@@ -98,7 +98,7 @@ class WorkerProcesses:
         self._program = tuple(program)
         self._environment = _inherited_environment(environ) | settings.environment()
         self._settings = settings
-        self._heartbeat = self.folder.with_name(f"{self.folder.name}.alive")
+        self._heartbeat = agent_heartbeat(self.folder)
         self.wakeup_pipe = self.folder.with_name(f"{self.folder.name}.bell")
         """Pipe that workers write to after updating their status file."""
         self._logs = settings.paths.logs / "workers"

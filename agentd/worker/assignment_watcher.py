@@ -25,6 +25,7 @@ from flowctl.errors import FlowError, Unavailable
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.reports import Confirmation
 from flowctl.model.networks.flow import Task
+from flowctl.process.workers import agent_heartbeat
 from flowctl.services.control import Control
 from flowctl.services.queues import queues
 
@@ -153,9 +154,8 @@ class AssignmentWatcher:
 
         None if there never was one: then the worker was started by hand.
         """
-        home = Path(self._identity.status).parent
         try:
-            seen = home.with_name(f"{home.name}.alive").stat().st_mtime
+            seen = agent_heartbeat(Path(self._identity.status).parent).stat().st_mtime
         except OSError:
             return None
         clock = self._control.clock

@@ -1,4 +1,4 @@
-"""How other programs on a host find and interrupt worker processes."""
+"""How programs on a host find workers and the files of their agents, and interrupt workers."""
 
 from __future__ import annotations
 
@@ -27,6 +27,16 @@ class WorkerProcess(NamedTuple):
 def agent_folder(paths: Paths, agent: str) -> Path:
     """Return the folder with the files of the workers of an agent."""
     return paths.run / f"agentd-{quote(agent, safe='')}"
+
+
+def agent_lock(folder: Path) -> Path:
+    """Return the file that the agent with this folder keeps locked while it runs."""
+    return folder.with_name(f"{folder.name}.lock")
+
+
+def agent_heartbeat(folder: Path) -> Path:
+    """Return the file that the agent with this folder rewrites while it works."""
+    return folder.with_name(f"{folder.name}.alive")
 
 
 def running_workers() -> Iterator[WorkerProcess]:

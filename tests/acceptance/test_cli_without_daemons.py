@@ -319,7 +319,7 @@ def test_database_commands(fresh: Command) -> None:
     fresh.ok("apply", "-", stdin=RECIPE)
     dump = fresh.ok("db", "json").json
     assert dump["kind"] == "database"
-    assert dump["tables"]["cancel"] == []  # the table is gone, and programs may read its key
+    assert dump["tables"]["cancel"] == []  # programs may read this key
     assert fresh("db", "drop").code == 2
     fresh.ok("db", "drop", "-y")
     assert fresh.ok("ls", "net", "-o", "name").out == ""

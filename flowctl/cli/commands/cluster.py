@@ -18,13 +18,14 @@ from flowctl.cli.frame.lazy import command_app
 from flowctl.cli.frame.output import print_message, show_object
 from flowctl.cli.frame.parameters import Interrupt
 from flowctl.cli.frame.session import Session, session_of
+from flowctl.clock import SystemClock
 from flowctl.errors import FlowError, Refused
 from flowctl.model.states import Desired
 from flowctl.model.synonyms import option
 from flowctl.render.basics.table import builtin
 from flowctl.services.cluster import fleet, running_calls
 from flowctl.services.control import Control
-from flowctl.services.hosts import local_daemons
+from flowctl.services.hosts import local_daemons, orphaned_workers
 from flowctl.services.maintenance import database
 from flowctl.system.polling import poll
 from flowctl.text.formatting import plural
@@ -97,10 +98,10 @@ def _run_daemons(
             _stay(members)
     except BaseException:
         if members:
-            _stop(session, control, members)
+            _stop(session, members)
         raise
     if not detach:
-        _stop(session, control, members)
+        _stop(session, members)
 
 
 def _report_ready(session: Session, members: list[local_daemons.Member], how: str) -> None:
@@ -168,14 +169,28 @@ def _reporter(
     return report
 
 
-def _stop(session: Session, control: Control, members: list[local_daemons.Member]) -> None:
+def _stop_processes(
+    session: Session, members: list[local_daemons.Member], *, force: bool, remedy: str = ""
+) -> list[local_daemons.Member]:
+    """Stop these daemons, then the workers without an agent; return the processes that were killed."""
+    paths, clock = session.settings.paths, SystemClock()
+    report = (lambda: None) if force else _reporter(session, members, remedy)
+    killed = local_daemons.stop(paths, members, clock, force=force, on_wait=report)
+    if workers := orphaned_workers.find(paths):
+        after = "" if force else f" after its calls; to interrupt, {remedy}"
+        for worker in workers:
+            print_message(session.flags, f"worker {worker.name} has no agent; stopping it{after}")
+        killed += orphaned_workers.stop(paths, clock, force=force)
+    return killed
+
+
+def _stop(session: Session, members: list[local_daemons.Member]) -> None:
     print_message(session.flags, "stopping after the running calls")
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
-    stop = partial(local_daemons.stop, session.settings.paths, members, control.clock)
     try:
-        killed = stop(on_wait=_reporter(session, members, "press Ctrl-C"))
+        killed = _stop_processes(session, members, force=False, remedy="press Ctrl-C")
     except KeyboardInterrupt:
-        killed = stop(force=True)
+        killed = _stop_processes(session, members, force=True)
     for member in killed:
         print_message(session.flags, f"{member.program} {member.name} did not stop and was killed")
 
@@ -184,23 +199,20 @@ def _stop(session: Session, control: Control, members: list[local_daemons.Member
 def down(ctx: typer.Context, force: Interrupt = False) -> None:
     """Stop the daemons started by `flowctl up`; networks, queues and results are kept.
 
-    Running calls finish first, however long they take.
+    Workers whose agent has ended are stopped, too. Running calls finish first, however long they take.
     """
-    from flowctl.clock import SystemClock
-
     session = session_of(ctx)
     paths = session.settings.paths
-    members = local_daemons.recorded_daemons(paths)
-    running = [member.name for member in local_daemons.alive(paths)]
-    if workers := local_daemons.abandoned_workers(paths, members):
-        running.append(f"{plural(len(workers), 'worker')} whose agent had ended")
+    members = local_daemons.alive(paths)
+    running = [member.name for member in members]
+    if workers := orphaned_workers.find(paths):
+        running.append(f"{plural(len(workers), 'worker')} without an agent")
     if not running:
         with contextlib.suppress(OSError):  # the home may not exist
             local_daemons.record_file(paths).unlink()
         print_message(session.flags, "no daemons are running")
         return
-    report = (lambda: None) if force else _reporter(session, members, "run: flowctl down --force")
-    killed = local_daemons.stop(paths, members, SystemClock(), force=force, on_wait=report)
+    killed = _stop_processes(session, members, force=force, remedy="run: flowctl down --force")
     print_message(session.flags, f"stopped {', '.join(running)}")
     if killed:
         print_message(

@@ -11,12 +11,11 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import quote
 
 import msgspec
 
@@ -27,7 +26,7 @@ from flowctl.config.paths import Paths
 from flowctl.config.settings import Settings
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
-from flowctl.process.workers import CUT_SIGNAL, agent_folder, running_workers
+from flowctl.process.workers import agent_folder, agent_heartbeat
 from flowctl.services import waiting
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
@@ -38,13 +37,10 @@ from flowctl.system.files import write_atomically
 MIN_SLOTS = 32
 GRACE = 45.0
 """Seconds for a daemon to stop; for an agent or worker, from its last heartbeat: it waits for calls."""
-_STOP_WORKERS = "--stop-workers"
-_FORCING_SIGNALS = {"agentd": signal.SIGINT, "worker": CUT_SIGNAL}
-"""An agent also accepts a second SIGTERM, but that might merge with the first."""
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True):
-    """A daemon that runs, or ran, on this machine, or a worker that an agent has left."""
+    """A daemon that runs, or ran, on this machine, or a worker without an agent."""
 
     name: str
     """`scheduler`, or the name of the agent or worker."""
@@ -55,7 +51,7 @@ class Member(msgspec.Struct, frozen=True, kw_only=True):
     """Its start time, which distinguishes it from another process with the same pid."""
     log: str
     options: tuple[str, ...] = ()
-    """Its command-line options; for a worker, its assignment file."""
+    """Its command-line options."""
     logins: tuple[str, ...] = ()
     """The users and servers in its URLs, without passwords."""
 
@@ -75,7 +71,7 @@ class StartRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Names."""
     slots: int = 0
     """The slots of each agent; 0 means the default."""
-    options: tuple[str, ...] = (_STOP_WORKERS,)
+    options: tuple[str, ...] = ("--stop-workers",)
     """Additional options of each agent."""
     scheduler: bool = True
     environment: dict[str, str] = {}
@@ -98,29 +94,6 @@ def recorded_daemons(paths: Paths) -> list[Member]:
 def alive(paths: Paths) -> list[Member]:
     """Return the running daemons."""
     return [member for member in recorded_daemons(paths) if is_alive(member)]
-
-
-def abandoned_workers(paths: Paths, members: Sequence[Member]) -> list[Member]:
-    """Return the running workers of agents that have ended, although they were to stop them."""
-    folders = {
-        agent_folder(paths, member.name)
-        for member in members
-        if _STOP_WORKERS in member.options and not is_alive(member)
-    }
-    if not folders:
-        return []
-    return [
-        Member(
-            name=unquote(worker.assignment.stem),
-            program="worker",
-            pid=worker.pid,
-            started=start_of(worker.pid),
-            log="",
-            options=(str(worker.assignment),),
-        )
-        for worker in running_workers()
-        if worker.assignment.parent in folders
-    ]
 
 
 def is_alive(member: Member) -> bool:
@@ -335,39 +308,24 @@ def stop(
 ) -> list[Member]:
     """Stop these daemons, agents first, and wait for their end; return those that had to be killed.
 
-    Workers that a killed agent has left are stopped, too. Running calls finish first, unless `force`
-    interrupts them. `on_wait` is called every second while agents or workers have not ended. The record
-    is kept while other daemons are running.
+    Running calls finish first, unless `force` interrupts them. `on_wait` is called every second while
+    agents have not ended. The record is kept while other daemons are running.
     """
     others = [member for member in alive(paths) if member not in members]
-    agents = [member for member in members if member.program == "agentd"]
-    schedulers = [member for member in members if member.program == "schedulerd"]
-    end = partial(_end, paths, clock, force=force)
-    killed = end(agents, on_wait)
-    killed += end(abandoned_workers(paths, agents), on_wait)
-    killed += end(schedulers, lambda: None)
+    killed: list[Member] = []
+    for program in ("agentd", "schedulerd"):
+        group = [member for member in members if member.program == program and is_alive(member)]
+        for member in group:
+            _request_stop(paths, member)
+            if force and program == "agentd":
+                signal_member(member, signal.SIGINT)  # a second SIGTERM might merge with the first
+        files = {member: agent_heartbeat(agent_folder(paths, member.name)) for member in group}
+        killed += await_end(files, clock, on_wait if program == "agentd" else lambda: None)
     if not others:
         for marker in paths.run.glob("up-*.stopping"):
             marker.unlink(missing_ok=True)
         record_file(paths).unlink(missing_ok=True)
     return killed
-
-
-def _end(
-    paths: Paths,
-    clock: Clock,
-    group: Sequence[Member],
-    on_wait: Callable[[], None],
-    *,
-    force: bool,
-) -> list[Member]:
-    """Stop the members that run, and return the members that had to be killed."""
-    running = [member for member in group if is_alive(member)]
-    for member in running:
-        _request_stop(paths, member)
-        if force and member.program in _FORCING_SIGNALS:
-            signal_member(member, _FORCING_SIGNALS[member.program])
-    return _await_end(paths, running, clock, on_wait)
 
 
 def _stop_marker(paths: Paths, member: Member) -> Path:
@@ -385,21 +343,17 @@ def _request_stop(paths: Paths, member: Member) -> None:
     signal_member(member, signal.SIGTERM)
 
 
-def _heartbeat(paths: Paths, member: Member) -> int:
-    """Return a number that changes as long as an agent or a worker works."""
-    if member.program == "worker":
-        file = Path(member.options[0]).with_suffix(".status")
-    else:
-        file = Path(f"{agent_folder(paths, member.name)}.alive")
+def _changed_at(file: Path) -> int:
     try:
         return file.stat().st_mtime_ns
     except OSError:
         return 0
 
 
-def _await_end(
-    paths: Paths, group: Sequence[Member], clock: Clock, on_wait: Callable[[], None]
+def await_end(
+    group: Mapping[Member, Path], clock: Clock, on_wait: Callable[[], None]
 ) -> list[Member]:
+    """Wait for processes to end while they renew these heartbeat files; kill and return the others."""
     beats: list[int] = []
     deadline, reported_at = 0.0, clock.monotonic()
 
@@ -408,7 +362,7 @@ def _await_end(
         for member in group:
             reap(member)
         left, now = [member for member in group if is_alive(member)], clock.monotonic()
-        if beats != (latest := [_heartbeat(paths, member) for member in left]):
+        if beats != (latest := [_changed_at(group[member]) for member in left]):
             beats, deadline = latest, now + GRACE
         if left and now >= reported_at + 1:
             reported_at = now
