@@ -152,6 +152,8 @@ class Daemon:
                 return _log_exit(self._worker_processes.reap(key))
             case SignalReceived(number):
                 _log.info("received %s", signal.Signals(number).name)
+                if self._stop_workers:
+                    self._worker_processes.mark_stopping()
                 return StopRequested(self._stop_workers)
             case BuildFailure(key, _, reason):
                 _log.warning("%s: %s", key, reason)

@@ -49,7 +49,7 @@ from flowctl.config.settings import Settings
 from flowctl.errors import Misconfigured
 from flowctl.failpoints import reach
 from flowctl.process import wakeup
-from flowctl.process.workers import CUT_SIGNAL, agent_folder, agent_heartbeat
+from flowctl.process.workers import CUT_SIGNAL, agent_folder, agent_heartbeat, stop_marker
 from flowctl.system.files import write_atomically
 
 _log = logging.getLogger(__name__)
@@ -361,10 +361,20 @@ class WorkerProcesses:
             return False
         return True
 
+    def mark_stopping(self) -> None:
+        """Tell `flowctl down` that this agent has received a signal to stop, whoever sent it."""
+        with suppress(OSError):  # it must stop on a full disk, too
+            self._stop_marker().touch()
+
+    def _stop_marker(self) -> Path:
+        own = processes.identify(os.getpid())
+        return stop_marker(self._settings.paths, os.getpid(), str(own.started) if own else "")
+
     def remove_heartbeat(self) -> None:
         """Remove the heartbeat file: agent and workers have stopped on purpose."""
         self._heartbeat.unlink(missing_ok=True)
         self.wakeup_pipe.unlink(missing_ok=True)
+        self._stop_marker().unlink(missing_ok=True)
 
     def trim_logs(self) -> None:
         """Truncate oversized logs, keeping their end in a separate file."""

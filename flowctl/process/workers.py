@@ -39,6 +39,11 @@ def agent_heartbeat(folder: Path) -> Path:
     return folder.with_name(f"{folder.name}.alive")
 
 
+def stop_marker(paths: Paths, pid: int, started: str) -> Path:
+    """Return the file that exists once a daemon was told to stop; a second signal would interrupt calls."""
+    return paths.run / f"up-{pid}-{quote(started, safe='')}.stopping"
+
+
 def running_workers() -> Iterator[WorkerProcess]:
     """Yield the workers of all agents on this host."""
     for pid, words in command_lines():

@@ -1,4 +1,4 @@
-"""`flowctl down` leaves no process, also after an agent was killed."""
+"""`flowctl down` waits for calls and leaves no worker, whatever has happened to the agent."""
 
 import os
 import signal
@@ -33,8 +33,8 @@ processors:
 
 
 @pytest.fixture
-def busy(tmp_path: Path) -> Iterator[Command]:
-    """A home whose daemons were killed while a worker runs a call."""
+def running(tmp_path: Path) -> Iterator[Command]:
+    """A home in which a worker runs a call."""
     command = Command(tmp_path / "home")
     try:
         command.ok("up", "-d")
@@ -42,13 +42,19 @@ def busy(tmp_path: Path) -> Iterator[Command]:
         command.ok("send", "orders.hold", f'"{tmp_path}"')
         until((tmp_path / "started").exists, "the call runs")
         until(lambda: statuses(command) == ["running"], "the call is recorded")
-        paths = load(command.environment).paths
-        for member in local_daemons.alive(paths):
-            os.kill(member.pid, signal.SIGKILL)
-        until(lambda: not local_daemons.alive(paths), "the daemons have ended")
         yield command
     finally:
         command("down", "--force")
+
+
+@pytest.fixture
+def orphaned(running: Command) -> Command:
+    """That home after its daemons were killed."""
+    paths = load(running.environment).paths
+    for member in local_daemons.alive(paths):
+        os.kill(member.pid, signal.SIGKILL)
+    until(lambda: not local_daemons.alive(paths), "the daemons have ended")
+    return running
 
 
 def statuses(command: Command) -> list[str]:
@@ -57,9 +63,9 @@ def statuses(command: Command) -> list[str]:
 
 @pytest.mark.quick
 def test_the_worker_of_a_killed_agent_finishes_its_call_and_stops(
-    busy: Command, tmp_path: Path
+    orphaned: Command, tmp_path: Path
 ) -> None:
-    with busy.begin("down") as down:
+    with orphaned.begin("down") as down:
         try:
             assert "has no agent; stopping it after its calls" in down.stderr.readline()
         finally:
@@ -67,33 +73,54 @@ def test_the_worker_of_a_killed_agent_finishes_its_call_and_stops(
         _, messages = down.communicate(timeout=TIMEOUT)
     assert down.returncode == 0
     assert "stopped 1 worker without an agent" in messages
-    assert processes_in(busy.home) == []
-    assert statuses(busy) == ["finished"]
+    assert processes_in(orphaned.home) == []
+    assert statuses(orphaned) == ["finished"]
 
 
-def test_force_interrupts_the_worker_of_a_killed_agent(busy: Command) -> None:
-    assert "stopped 1 worker without an agent" in busy.ok("down", "--force").err
-    assert processes_in(busy.home) == []
-    assert "no daemons are running" in busy.ok("down").err
+def test_force_interrupts_the_worker_of_a_killed_agent(orphaned: Command) -> None:
+    assert "stopped 1 worker without an agent" in orphaned.ok("down", "--force").err
+    assert processes_in(orphaned.home) == []
+    assert "no daemons are running" in orphaned.ok("down").err
 
 
 def test_a_worker_is_found_after_another_start_and_through_a_link_to_its_home(
-    busy: Command, tmp_path: Path
+    orphaned: Command, tmp_path: Path
 ) -> None:
-    busy.ok("up", "-d", "--agents", "2")
-    (tmp_path / "link").symlink_to(busy.home)
+    orphaned.ok("up", "-d", "--agents", "2")
+    (tmp_path / "link").symlink_to(orphaned.home)
     answer = Command(tmp_path / "link").ok("down", "--force")
     assert "stopped scheduler, a1, a2, 1 worker without an agent" in answer.err
-    assert processes_in(busy.home) == []
+    assert processes_in(orphaned.home) == []
 
 
-def test_a_worker_that_another_agent_has_adopted_is_left_alone(busy: Command) -> None:
-    paths = load(busy.environment).paths
+def test_a_worker_that_another_agent_has_adopted_is_left_alone(orphaned: Command) -> None:
+    paths = load(orphaned.environment).paths
     (worker,) = orphaned_workers.find(paths)
-    with subprocess.Popen([sys.executable, "-m", "agentd"], env=busy.environment) as agent:
+    with subprocess.Popen([sys.executable, "-m", "agentd"], env=orphaned.environment) as agent:
         try:
             until(lambda: not orphaned_workers.find(paths), "the agent runs")
-            assert "no daemons are running" in busy.ok("down", "--force").err
+            assert "no daemons are running" in orphaned.ok("down", "--force").err
             assert local_daemons.is_alive(worker)
         finally:
             agent.kill()
+
+
+@pytest.mark.quick
+def test_the_call_of_an_agent_that_is_stopping_already_is_not_interrupted(
+    running: Command, tmp_path: Path
+) -> None:
+    (agent,) = [
+        member
+        for member in local_daemons.alive(load(running.environment).paths)
+        if member.program == "agentd"
+    ]
+    os.kill(agent.pid, signal.SIGTERM)
+    until(lambda: "shutting down" in Path(agent.log).read_text(), "the agent is stopping")
+    with running.begin("down") as down:
+        try:
+            assert "waiting for 1 running call" in down.stderr.readline()
+        finally:
+            (tmp_path / "released").touch()
+        down.communicate(timeout=TIMEOUT)
+    assert statuses(running) == ["finished"]
+    assert Path(agent.log).read_text().count("received SIGTERM") == 1

@@ -212,7 +212,11 @@ def down(ctx: typer.Context, force: Interrupt = False) -> None:
             local_daemons.record_file(paths).unlink()
         print_message(session.flags, "no daemons are running")
         return
-    killed = _stop_processes(session, members, force=force, remedy="run: flowctl down --force")
+    try:
+        killed = _stop_processes(session, members, force=force, remedy="run: flowctl down --force")
+    except KeyboardInterrupt:
+        print_message(session.flags, "not all processes have stopped; run flowctl down again")
+        raise
     print_message(session.flags, f"stopped {', '.join(running)}")
     if killed:
         print_message(

@@ -15,7 +15,6 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote
 
 import msgspec
 
@@ -26,7 +25,7 @@ from flowctl.config.paths import Paths
 from flowctl.config.settings import Settings
 from flowctl.errors import Conflict, Refused, TimedOut
 from flowctl.model.states import ALIVE, Desired
-from flowctl.process.workers import agent_folder, agent_heartbeat
+from flowctl.process.workers import agent_folder, agent_heartbeat, stop_marker
 from flowctl.services import waiting
 from flowctl.services.cluster import fleet
 from flowctl.services.control import Control
@@ -179,7 +178,11 @@ def _await_leaving(control: Control, paths: Paths) -> None:
 
     def look() -> waiting.ConditionState:
         agents = [member for member in alive(paths) if member.program == "agentd"]
-        names = [m.name for m in agents if m.name in requested or _stop_marker(paths, m).exists()]
+        names = [
+            member.name
+            for member in agents
+            if member.name in requested or stop_marker(paths, member.pid, member.started).exists()
+        ]
         sentence = f"agent {names[0]} is stopping" if names else ""
         return waiting.ConditionState(
             not names, sentence, remedy="flowctl ls calls --status running"
@@ -328,14 +331,10 @@ def stop(
     return killed
 
 
-def _stop_marker(paths: Paths, member: Member) -> Path:
-    return paths.run / f"up-{member.pid}-{quote(member.started, safe='')}.stopping"
-
-
 def _request_stop(paths: Paths, member: Member) -> None:
     """Send SIGTERM once, however often it is requested: a second signal interrupts running calls."""
     try:
-        _stop_marker(paths, member).touch(exist_ok=False)
+        stop_marker(paths, member.pid, member.started).touch(exist_ok=False)
     except FileExistsError:
         return
     except OSError:
