@@ -6,12 +6,14 @@ import errno
 import io
 import os
 from collections.abc import Iterator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, closing
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from agentd.worker.inbox import Inbox
+from agentd.worker.value_transfers import ValueTransfers
 from flowctl.config.settings import load
 from flowctl.errors import Denied, InvalidInput, Misconfigured, NotFound, Unavailable
 from flowctl.model.calls.messages import ObjectPayload, Outgoing, Payload, SendOptions
@@ -31,6 +33,8 @@ from flowctl.services.values import stores as value_stores
 from flowctl.state.store import Store
 from tests import stores
 from tests.accounts import Team
+from tests.flows import item, route
+from tests.inbox import until
 from tests.needs import need
 from tests.servers import minio
 from tests.servers.postgres import PostgresServer
@@ -165,6 +169,26 @@ def test_a_sender_without_the_directory_uses_the_database(control: Control, tmp_
     control.store.values.mark_used(ids_in(earlier.body))  # too late
     assert transfers.delete_expired(control) == 1  # as a worker does
     assert [path.name for path in shared.iterdir()] == [value_stores.SIGN]
+
+
+@pytest.mark.quick("sqlite")
+def test_a_worker_deletes_expired_values_that_the_scheduler_cannot_reach(
+    control: Control, tmp_path: Path
+) -> None:
+    configuration.set_store(control, str(shared := tmp_path / "shared"))
+    expired = shared / ids_in(stored(control).body)[0]
+    shared.rename(tmp_path / "unmounted")
+    collection.collect_now(control)
+    (tmp_path / "unmounted").rename(shared)
+    assert expired.exists()
+    call = item(route())
+    call.input = stored(control)
+    inbox = Inbox(lambda: None, lambda: 0.0)
+    with closing(ValueTransfers(control, inbox, pytest.fail, pytest.fail)) as worker:
+        worker.tick(control.clock.monotonic(), [call])
+        until(lambda: not control.store.values.expired(), "the expired value is deleted")
+    assert not expired.exists()
+    assert read(control, call.input) == CONTENT
 
 
 @pytest.mark.quick

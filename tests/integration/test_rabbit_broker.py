@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
+import time
 import warnings
 from collections.abc import Iterator
 from typing import Any
@@ -12,12 +13,15 @@ import pika
 import pytest
 
 from flowctl.broker.base import QueueSpec
+from flowctl.broker.rabbit import topology
 from flowctl.broker.rabbit.arguments import LOST
 from flowctl.broker.rabbit.broker import RabbitBroker
+from flowctl.broker.rabbit.channel_script import pause
+from flowctl.clock import within
 from flowctl.errors import BrokerUnavailable, NotFound, PublishFailed, QueueMismatch
 from flowctl.model.ids import new_id
 from tests.earlier_delays import delay_in_broker
-from tests.inbox import Inbox, outgoing, until, until_ready
+from tests.inbox import TIMEOUT, Inbox, outgoing, until, until_ready
 from tests.servers.ports import free_port
 from tests.servers.rabbitmq import PASSWORD
 
@@ -97,6 +101,32 @@ def test_absent_broker_is_unavailable_within_the_timeout() -> None:
             broker.publish([outgoing("q")], timeout=0.5)
     finally:
         broker.close()
+
+
+@pytest.mark.quick
+def test_reading_from_an_absent_broker_waits_only_for_the_connect_timeout() -> None:
+    broker = RabbitBroker(f"amqp://me:x@127.0.0.1:{free_port()}/", connect_timeout=0.01)
+    began = time.monotonic()
+    try:
+        with within(TIMEOUT), pytest.raises(BrokerUnavailable):
+            broker.peek("q")
+        assert time.monotonic() - began < TIMEOUT / 2
+    finally:
+        broker.close()
+
+
+@pytest.mark.quick
+def test_declaring_waits_until_a_new_queue_is_saved(
+    broker: RabbitBroker, queue: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pauses: list[float] = []
+    monkeypatch.setattr(topology, "REGISTERED_AFTER", 1.5)
+    monkeypatch.setattr(topology, "pause", lambda seconds: pauses.append(seconds) or pause(0))
+    broker.declare([QueueSpec(name=queue)])
+    assert pauses == []
+    broker.delete(queue, if_empty=False)
+    broker.declare([QueueSpec(name=queue)])
+    assert sum(pauses) >= topology.REGISTERED_AFTER
 
 
 def test_failed_request_affects_no_consumer_or_publisher(broker: RabbitBroker, queue: str) -> None:

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from flowctl.errors import StateUnavailable
+from flowctl.process.write_lock import Gate
 from flowctl.state.store import Store, open_store
 from tests.inbox import TIMEOUT
 from tests.stores import apply, finished_commit, shop
@@ -89,6 +90,22 @@ def test_lock_of_another_writer_is_awaited_and_then_reported(
     other.execute("COMMIT")
     other.close()
     apply(store, shop())
+
+
+@pytest.mark.quick
+def test_a_writer_does_not_overtake_the_one_whose_turn_it_is(
+    store: Store, path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with closing(Gate(Path(f"{path}.turns"))) as other:
+        other.enter(TIMEOUT)  # it has not locked the database yet, so SQLite would admit any writer
+        with monkeypatch.context() as patch:
+            patch.setattr("flowctl.state.db.database.DATABASE_TIMEOUT", 0.05)
+            patch.setattr("flowctl.state.backends.sqlite.DATABASE_TIMEOUT", 0.05)
+            with pytest.raises(StateUnavailable, match="holds the write lock"):
+                apply(store, shop())
+        other.leave()
+        apply(store, shop())
+        other.enter(TIMEOUT)  # the commit has ended the turn
 
 
 def test_a_reader_blocks_no_writer(store: Store, path: Path) -> None:

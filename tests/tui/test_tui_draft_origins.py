@@ -56,6 +56,19 @@ def test_the_graph_names_the_recipe_file_before_an_edit(managed: Home) -> None:
     managed.play(play, size=(80, 24))
 
 
+def test_code_edited_from_a_list_names_the_recipe_file(managed: Home) -> None:
+    async def play(shown: Screen) -> None:
+        await shown.press("5")
+        await shown.until_shows("price")
+        await shown.ready()
+        save_in_editor(shown, lambda page: page.replace("return order", "return 1"))
+        await shown.press("e")
+        await shown.until_shows("Apply this draft?")
+        assert "managed by sales.yaml: change it there, too" in shown.text
+
+    managed.play(play, size=(80, 24))
+
+
 @pytest.mark.slow
 def test_an_edited_text_names_the_recipe_file_before_it_is_applied(managed: Home) -> None:
     async def play(shown: Screen) -> None:

@@ -80,6 +80,18 @@ def test_scrolling_up_keeps_the_position_and_counts_new_lines(talk: Home) -> Non
     talk.play(play)
 
 
+def test_the_note_of_a_search_with_context_fits_into_the_frame(talk: Home) -> None:
+    async def play(screen: Screen) -> None:
+        await screen.press("7")
+        await screen.until_shows("cannot place")
+        await screen.press("s", "/", *"line", "space", *"100", "enter", "ampersand", "ampersand")
+        heading = re.compile(r"paused, .* 0 lines/s  live .* /line 100 1 line with .*")
+        await screen.until(lambda: heading.search(screen.text), "the note of the search")
+        assert "context" in heading.findall(screen.text)[0]
+
+    talk.play(play, size=(100, 30))
+
+
 @pytest.mark.slow
 def test_search_shows_context_lines_and_can_hide_them(talk: Home) -> None:
     async def play(screen: Screen) -> None:

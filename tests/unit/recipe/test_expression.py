@@ -44,6 +44,7 @@ ONE = Step(socket="a.x")
 @example(_chain(_chain(ONE, ONE), ONE))
 @example(_chain(ONE, _chain(_chain(ONE, ONE), ONE)))
 @example(_chain(_chain(_chain(ONE, ONE), ONE), ONE))
+@example(_chain(Parallel(branches=(ONE, ONE))))
 def test_expressions_round_trip(node: Node) -> None:
     assert read(write(node)) == node
 

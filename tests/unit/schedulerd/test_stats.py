@@ -120,6 +120,18 @@ def test_calls_become_charts_of_rates_bytes_and_percentiles(control, clock):
         assert (whole["failed"], whole["waiting"]) == ((0.5,), (10,))
 
 
+def test_a_new_leader_does_not_chart_calls_of_the_time_without_a_leader(control, clock):
+    stores.apply(control.store, stores.shop())
+    sampler_of(control, clock)  # the previous leader
+    commit(control, clock, 50, 0.1)
+    clock.pass_(60)
+    sampler = sampler_of(control, clock)
+    commit(control, clock, 10, 0.1)
+    clock.pass_(5)
+    sampler.run(clock.now())
+    assert values_of(control, "processor", "shop/parse")["out"][-1] == 2
+
+
 def test_values_that_wait_in_a_join_have_left_their_queue(control, clock):
     shop = stores.shop()
     plugs = tuple(structs.replace(plug, argument="left") for plug in shop.plugs)

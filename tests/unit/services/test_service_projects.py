@@ -87,6 +87,14 @@ def test_an_edit_stores_little_and_is_named_by_the_plan(me: Control, project: Pa
     assert len(sql(me, "SELECT digest FROM project_blob")) == before + 4  # with its three folders
 
 
+def test_a_plan_contains_no_control_characters_of_file_names(me: Control, project: Path) -> None:
+    apply(me, project)
+    write(project, {"notes\x1b[2J\x07.txt": "text"})
+    text = plan_text(plan(me, project).changes, {})
+    assert "notes·.txt" in text
+    assert not {"\x1b", "\x07"} & set(text)
+
+
 def test_versions_exports_and_copies_keep_their_code(me: Control, project: Path) -> None:
     apply(me, project)
     exported = recipes.export(me, "n")

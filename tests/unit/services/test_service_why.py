@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from flowctl.model.networks.flow import Source, SourceKind
+from flowctl.model.networks.flow import SocketSpec, Source, SourceKind
 from flowctl.model.networks.limits import Rate
 from flowctl.services.control import Control
 from flowctl.services.monitoring.why import why
@@ -42,6 +42,14 @@ def test_scaling_up_is_not_advised_for_a_rate_limit(waiting: Control) -> None:
     assert not any("scale" in remedy for remedy in found.values())
     queues.purge(waiting, QUEUE)
     assert "p is running" in next(iter(remedies(waiting)))
+
+
+def test_the_rate_limit_of_a_socket_is_named_and_scaling_is_not_advised(waiting: Control) -> None:
+    declare(waiting, source=CODE, sockets=(SocketSpec(name="do", task="do", rate=Rate(calls=1)),))
+    found = remedies(waiting)
+    assert found["the rate limit of p.do allows 1/s"].startswith("raise `rate`")
+    assert f"1 message waiting in {QUEUE}: the rate limit of p.do allows 1/s" in found
+    assert not any("scale" in remedy for remedy in found.values())
 
 
 @pytest.mark.parametrize("busy", [0, 1])
