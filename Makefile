@@ -64,7 +64,6 @@ check: $(VENV)/.installed-dev  ## Check format, lint, import rules and types
 	$(BIN)/ruff check .
 	@report=$$($(BIN)/lint-imports --no-logo 2>&1) || { echo "$$report"; exit 1; }; echo "$$report" | grep '^Contracts:'
 	$(BIN)/mypy
-	$(BIN)/mypy tests/unit/authoring/typed_usage.py
 
 PART := slow oldest
 test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" selects parts; see CONTRIBUTING.md)

@@ -42,7 +42,6 @@ def kill(pid: int) -> None:
     until(lambda: has_ended(process), "it dies")
 
 
-@pytest.mark.quick
 def test_worker_killed_during_a_call_produces_one_result(cluster: Cluster) -> None:
     with stage(cluster, "wkill") as net:
         net.apply({"a": net.code_processor(STEPS, "gated")})

@@ -132,7 +132,6 @@ def _due_since(flows: Flows, queue: str, moment: datetime) -> None:
     update(flows.database, SocketRow, exactly(SocketRow, queue=queue), timed_at=moment)
 
 
-@pytest.mark.quick("embedded")
 def test_missed_schedule_times_run_according_to_catchup(cluster: Cluster) -> None:
     """The scheduler finds schedules of every ten minutes that did not run for 65 minutes."""
     with stage(cluster, "missed") as net:

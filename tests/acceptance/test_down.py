@@ -61,7 +61,6 @@ def statuses(command: Command) -> list[str]:
     return [call["status"] for call in command.ok("ls", "calls", "-o", "json").json["items"]]
 
 
-@pytest.mark.quick
 def test_the_worker_of_a_killed_agent_finishes_its_call_and_stops(
     orphaned: Command, tmp_path: Path
 ) -> None:

@@ -31,7 +31,6 @@ def finished_calls(net: Stage, *sockets: str) -> list[str]:
     return found
 
 
-@pytest.mark.quick
 def test_no_call_is_lost_while_names_change(cluster: Cluster) -> None:
     with cluster.control() as control:
         net = Stage(cluster, control, "shop")

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
@@ -286,5 +287,5 @@ class Rows(RuleBasedStateMachine):
             raise AssertionError("it was found")
 
 
-TestRows = Rows.TestCase
+TestRows = pytest.mark.slow(Rows.TestCase)
 TestRows.settings = settings(max_examples=100, stateful_step_count=50, deadline=None)

@@ -62,6 +62,7 @@ def test_message_properties_round_trip(message: Message) -> None:
     assert from_properties(stored, message.body) == message
 
 
+@pytest.mark.slow
 @given(st.dictionaries(fields, wild | st.dictionaries(ours | st.text(), wild)), st.binary())
 def test_any_input_parses_or_is_malformed_and_can_be_displayed(
     properties: dict[str, object], body: bytes

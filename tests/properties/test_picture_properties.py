@@ -53,6 +53,7 @@ def test_ascii_picture_has_the_same_shape(drawn, orient):
     assert fancy == draw(drawn, PictureOptions(orient=orient, ascii=True)).layout
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(graphs(), st.sampled_from(NAMES), st.sampled_from(NAMES))
 def test_a_new_vertex_leaves_the_order_of_the_others(drawn, near, far):

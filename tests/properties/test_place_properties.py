@@ -157,12 +157,14 @@ def test_only_pinned_deployments_stay_where_they_do_not_fit(snapshot):
             assert gpus[host.name] <= host.resources.offer.gpus
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_a_plan_that_was_carried_out_leaves_nothing_to_do(snapshot):
     after = apply_steps(snapshot, plan(snapshot).steps)
     assert plan(after).steps == ()
 
 
+@pytest.mark.slow
 @given(fleets())
 def test_placement_converges_after_retired_deployments_exit(snapshot):
     for _ in range(4):

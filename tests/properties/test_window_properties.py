@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -20,6 +21,7 @@ ARROWS = st.lists(
 )
 
 
+@pytest.mark.slow
 @settings(max_examples=150, deadline=None)
 @given(ARROWS, st.booleans(), st.tuples(*[st.integers(0, 60)] * 4), st.sampled_from(NAMES))
 def test_a_window_shows_the_same_as_the_whole_picture(

@@ -30,6 +30,7 @@ def texts(source: str) -> Iterator[str]:
             yield item.value
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("room", ROOMS)
 def test_every_symbol_has_an_ascii_fallback(room: str) -> None:
     for path in Path(str(flowctl.__file__)).parent.joinpath(room).rglob("*.py"):

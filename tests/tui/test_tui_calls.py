@@ -58,6 +58,7 @@ def test_failure_traceback_and_input_are_on_the_first_page_of_a_call(ran: Home) 
     ran.play(play, size=(80, 24))
 
 
+@pytest.mark.slow
 def test_calls_are_listed_filtered_and_opened(ran: Home) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("9", "\\")  # without the details below the list

@@ -89,6 +89,7 @@ def test_edits_are_undone_and_control_characters_are_not_sent(home: Home) -> Non
     assert texts == [code]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "expected"),
     [

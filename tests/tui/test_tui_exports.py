@@ -12,6 +12,7 @@ from flowctl.tui.core.input_history import MOST, InputHistory
 from tests.screen import Home, Screen
 
 
+@pytest.mark.slow
 def test_view_is_exported_in_every_format(home: Home, tmp_path: Path) -> None:
     async def play(screen: Screen) -> None:
         await screen.press("5")

@@ -70,6 +70,7 @@ def spec(control: Control, network: str = "shop") -> Any:
     return recipes.present(control, network)[0]
 
 
+@pytest.mark.slow
 def test_a_flow_is_built_from_nothing_and_applied(empty: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

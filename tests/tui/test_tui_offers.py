@@ -21,6 +21,7 @@ def token(role: Role) -> Token:
     return Token(name="a", role=role, networks=(), created_by="b", created_at=NOON, expires_at=None)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("role", [Role.OPERATOR, Role.DEVELOPER])
 def test_only_developers_are_offered_to_pin(home: Home, role: Role) -> None:
     async def play(shown: Screen) -> None:

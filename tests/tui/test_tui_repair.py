@@ -34,6 +34,7 @@ async def repair(shown: Screen) -> None:
     await shown.until_shows("+ 4      return 100 / x+1")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("view", ["graph", "errors"])
 def test_failing_code_is_repaired(home: Home, view: str) -> None:
     fail(home, {"code": CODE}, "<code of price>")

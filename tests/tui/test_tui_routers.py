@@ -16,6 +16,7 @@ from tests.tui.test_tui_network_editor import editor, open_graph, spec, view
 CONDITIONS = "def is_big(order): return order > 9\n\ndef is_small(order): return order < 2\n"
 
 
+@pytest.mark.slow
 def test_a_condition_is_added_and_connected(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await open_graph(shown)

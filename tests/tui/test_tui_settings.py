@@ -129,6 +129,7 @@ def test_a_source_is_replaced_once_it_is_complete(home: Home) -> None:
     assert (source.ref, source.path, source.code) == ("v2", "src", "")
 
 
+@pytest.mark.slow
 def test_incomplete_settings_are_discarded_only_with_a_second_key(home: Home) -> None:
     async def play(shown: Screen) -> None:
         await form_of(shown, "mail")

@@ -85,6 +85,7 @@ async def window(session: aiohttp.ClientSession, base: str) -> AsyncIterator[Win
     await opened.reading
 
 
+@pytest.mark.slow
 def test_only_a_token_opens_a_cockpit(two: Home) -> None:
     secret = token(two, "ana", Role.VIEWER)
 

@@ -51,6 +51,7 @@ print("well")
 """
 
 
+@pytest.mark.slow
 def test_a_type_is_first_used_by_many_threads() -> None:
     done = subprocess.run(
         [sys.executable, "-X", "faulthandler", "-c", PROGRAM],

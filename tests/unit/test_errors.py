@@ -99,6 +99,7 @@ def fail(kind: type[FlowError]) -> None:
     raise make_error(kind)
 
 
+@pytest.mark.slow
 def test_errors_propagate_from_a_process_pool() -> None:
     with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
         for kind in CLASSES:

@@ -74,6 +74,7 @@ def test_code_can_be_pickled_and_shows_its_source(bench: Any) -> None:
     assert "class Order:" in lines[:2]
 
 
+@pytest.mark.slow
 def test_a_new_version_of_the_code_leaves_the_old_one_to_its_executors(
     load: Any, tmp_path: Path
 ) -> None:

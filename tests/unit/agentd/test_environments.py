@@ -189,6 +189,7 @@ def test_cache_key_depends_only_on_relevant_inputs(
     assert build(assignment("", "# only words"), settings=settings).key == plain.key
 
 
+@pytest.mark.slow
 def test_an_edited_local_package_is_installed_again(settings: Settings, tmp_path: Path) -> None:
     def answer() -> str:
         python = build(assignment(f"tinypkg @ file://{tmp_path}/src"), settings=settings).python
@@ -225,6 +226,7 @@ def test_hashes_are_allowed_and_comments_are_ignored() -> None:
     assert check_requirements(spec) == ("a==1 --hash=sha256:00",)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["./my libs/common", "tinypkg @ my libs/common"])
 def test_a_relative_requirement_starts_in_the_checkout(
     settings: Settings, tmp_path: Path, line: str
@@ -266,6 +268,7 @@ class Later:
         return SystemClock().monotonic()
 
 
+@pytest.mark.slow
 def test_pruning_keeps_used_and_recent_entries(settings: Settings, package: str) -> None:
     built = build(assignment(package), settings=settings)
     half = settings.paths.cache / "venvs" / f"{24 * 'a'}.tmp-1"
@@ -305,6 +308,7 @@ def test_pruned_repository_is_fetched_again(settings: Settings, repository: Sour
     assert build(assignment(source=repository), settings=settings) == built
 
 
+@pytest.mark.slow
 def test_an_old_checkout_is_not_pruned_while_packages_are_installed_for_it(
     settings: Settings, repository: Source, package: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

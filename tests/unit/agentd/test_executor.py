@@ -205,6 +205,7 @@ def g(x): return Route({"r": x}, plugs=["small"])
 # Results
 
 
+@pytest.mark.slow
 def test_results_are_json_or_bytes_and_nothing_else(load: Any) -> None:
     code = """
 def f(x):
@@ -552,6 +553,7 @@ def f(n):
     assert len(frames) < 200
 
 
+@pytest.mark.slow
 def test_a_signal_handler_may_raise_while_something_is_printed(load: Any) -> None:
     code = """
 import signal
@@ -685,6 +687,7 @@ def test_programs_of_the_environment_can_be_run_by_name(tmp_path: Path) -> None:
     bench.close()
 
 
+@pytest.mark.slow
 def test_executor_exits_on_stop_and_on_worker_exit(load: Any) -> None:
     code = "import threading\nthreading.Thread(target=threading.Event().wait).start()\ndef f(x): return x\n"
     stopped = load("def f(x): return x\n", "f")

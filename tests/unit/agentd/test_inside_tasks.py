@@ -153,6 +153,7 @@ def test_records_are_shown_once_with_their_level(load: Any, setup: str, expected
     assert [(frame.head["stream"], frame.body.decode()) for frame in frames] == expected
 
 
+@pytest.mark.slow
 def test_sentry_receives_failures_but_no_retries(load: Any) -> None:
     events: list[dict[str, Any]] = []
 

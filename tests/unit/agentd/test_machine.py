@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from msgspec.structs import replace
 
 from agentd.machine.daemon_actions import UpdateProject
@@ -363,6 +364,7 @@ def test_a_start_that_fails_builds_again_after_a_pause() -> None:
     assert play.builds(PARSE)[0] == f"start {WORKER} v1.0"
 
 
+@pytest.mark.slow
 def test_agent_continues_without_the_database() -> None:
     play = Playbook(jitter=0.0)
     play.runs(make_assignment())

@@ -53,6 +53,7 @@ def test_a_program_answers_line_by_line_and_is_kept(program: Any) -> None:
     assert json.loads(bench.call("any", None)[-1].body)[0] is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("value", "kind", "expected"),
     [
@@ -82,6 +83,7 @@ def test_extra_program_output_cannot_shift_the_responses(program: Any) -> None:
     assert "more than one line" in printed_text(frames, "stderr")
 
 
+@pytest.mark.slow
 def test_program_that_responds_early_gets_the_next_request_intact(
     program: Any,
 ) -> None:
@@ -155,6 +157,7 @@ def test_a_log_line_is_never_the_answer_of_another_call(program: Any, pause: str
     assert sum(frame.kind is Kind.FAILED for frame in ended) <= 1, "then it has a process for each"
 
 
+@pytest.mark.slow
 def test_a_program_with_a_process_for_each_call_may_finish_its_work(
     program: Any, tmp_path: Path
 ) -> None:
@@ -166,6 +169,7 @@ def test_a_program_with_a_process_for_each_call_may_finish_its_work(
     assert (tmp_path / "stored").read_text().split() == ["0", "1", "2", "3", "4"]
 
 
+@pytest.mark.slow
 def test_a_program_that_writes_only_answers_keeps_its_process(program: Any) -> None:
     code = "import os, sys\nfor line in sys.stdin: print([int(line), os.getpid()])"
     bench = program(sys.executable, "-c", code)
@@ -182,6 +186,7 @@ def test_a_program_that_ends_after_each_answer_loses_no_call(program: Any) -> No
     assert [frame.body for frame in send_calls(bench, 10)] == [b"%d" % n for n in range(10)]
 
 
+@pytest.mark.slow
 def test_a_program_that_reads_nothing_answers_each_call(program: Any) -> None:
     bench = program("sh", "-c", "echo 7")
     bench.next()
@@ -222,6 +227,7 @@ def test_unknown_response_mode_is_rejected(program: Any) -> None:
     assert frame.head["message"] == 'FLOWCTL_ANSWERS is "id"; expected "ids" or "lines"'
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("text", ["1\\n", "1"])
 def test_endless_program_output_fails_only_its_call(program: Any, text: str) -> None:
     code = f"""

@@ -89,6 +89,7 @@ def test_submodules_stay_at_the_pinned_commit(made: Repositories) -> None:
     assert before.identity != after.identity
 
 
+@pytest.mark.slow
 def test_cached_submodules_work_without_their_repositories(made: Repositories) -> None:
     commit = fetch(made).commit
     made.folder.rename(made.folder.with_name("away"))
@@ -96,6 +97,7 @@ def test_cached_submodules_work_without_their_repositories(made: Repositories) -
     assert read(code, "common/rates/rates.txt") == "one"
 
 
+@pytest.mark.slow
 def test_unfetchable_submodule_is_reported_and_fetched_later(made: Repositories) -> None:
     lost = made.folder / "rates"
     lost.rename(made.folder / "away")

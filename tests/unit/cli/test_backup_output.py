@@ -48,6 +48,7 @@ def test_only_regular_files_are_replaced(tmp_path: Path) -> None:
     assert pipe.is_fifo()
 
 
+@pytest.mark.slow
 def test_a_terminated_backup_leaves_no_file(tmp_path: Path) -> None:
     home, folder = tmp_path / "home", tmp_path / "backups"
     folder.mkdir()

@@ -53,6 +53,7 @@ def test_the_other_names_are_cancelled_if_one_is_refused(command: Command) -> No
     assert f"call {sent} cancelled" in answer.err
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("words", [("retry", "p.f"), ("move", "w.p.f.dead", "p.g")])
 def test_dead_letters_of_cancelled_runs_are_left_out(
     command: Command, words: tuple[str, ...]

@@ -39,6 +39,7 @@ def stdout_bytes(form: str, encoding: str) -> bytes:
     return done.stdout
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["ascii", "latin-1", "utf-8"])
 def test_json_and_yaml_hold_the_same_in_every_encoding(encoding: str) -> None:
     assert json.loads(stdout_bytes("json", encoding)) == VALUE

@@ -62,6 +62,7 @@ def test_calls_that_arrive_meanwhile_change_nothing(home: tuple[Command, Control
     assert {item["result"] for item in found} == {20}
 
 
+@pytest.mark.slow
 def test_every_listing_is_whole(home: tuple[Command, Control]) -> None:
     command, _ = home
     assert len(command.ok("queue", "peek", "store.save", "-o", "json").json["items"]) == COUNT

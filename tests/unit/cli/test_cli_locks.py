@@ -40,6 +40,7 @@ def test_locks_are_shown(flowctl: Command) -> None:
     assert set(shown.values()) == {None}
 
 
+@pytest.mark.slow
 def test_rejected_change_shows_the_remedy(flowctl: Command) -> None:
     for words in (["scale", "parse=3"], ["unlock", "processor", "parse"]):
         refused = flowctl(*words)
@@ -52,6 +53,7 @@ def test_rejected_change_shows_the_remedy(flowctl: Command) -> None:
     flowctl.ok("scale", "parse=3")
 
 
+@pytest.mark.slow
 def test_own_locks(flowctl: Command) -> None:
     assert flowctl.ok("lock", "network", "shop", "-o", "name").out == "network/shop\n"
     flowctl.ok("scale", "mail=3")

@@ -60,6 +60,7 @@ def test_a_request_that_fits_no_processor_is_refused_with_the_reason(flowctl: Co
     assert "flowctl start network price" in refused.err
 
 
+@pytest.mark.slow
 def test_a_kind_before_a_slash_is_the_network_of_a_processor(flowctl: Command) -> None:
     flowctl.ok("stop", "net/price")
     assert requested_statuses(flowctl, "net") == {

@@ -65,6 +65,7 @@ def test_the_old_key_is_not_needed_afterwards(flowctl: Command) -> None:
     assert old not in flowctl.ok("history", "-o", "json").out
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("missing", [0, 1])
 def test_without_one_of_the_keys_nothing_changes(flowctl: Command, missing: int) -> None:
     text = key_file(flowctl).read_text()

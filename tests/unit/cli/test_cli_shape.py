@@ -51,6 +51,7 @@ def test_jq_accepts_any_output_and_prints_raw_strings(flowctl: Command) -> None:
     assert "--jq" in wrong.err
 
 
+@pytest.mark.slow
 def test_top_shows_hosts_processors_and_queues(flowctl: Command) -> None:
     flowctl.ok("send", "shop/parse.do", "1")
     output = flowctl.ok("top").out
@@ -73,6 +74,7 @@ def test_top_prints_the_charts_of_an_object(flowctl: Command) -> None:
     assert "has no charts" in flowctl("top", "call/1").err
 
 
+@pytest.mark.slow
 def test_alerts_are_listed_and_their_rules_are_changed_for_all_schedulers(flowctl: Command) -> None:
     assert flowctl("alerts", "--exit-code").code == 0
     wrong = flowctl("alerts", "set", "-", stdin="[queue-deep]\nabov = 1\n")

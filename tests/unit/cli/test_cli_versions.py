@@ -84,6 +84,7 @@ def test_a_file_takes_precedence_over_a_version(flowctl: Command, tmp_path: Path
     assert flowctl("diff", name, "shop@2").code == 2
 
 
+@pytest.mark.slow
 def test_a_version_is_exported(flowctl: Command) -> None:
     assert concurrency(flowctl, "shop@1") == {"price": 1, "till": 1}
     assert concurrency(flowctl, "shop@2") == {"price": 2, "till": 5}

@@ -78,6 +78,7 @@ def count_waiting(shop: Flow, queue: str) -> int:
     return found[queue].ready if queue in found else 0
 
 
+@pytest.mark.slow
 def test_examples_in_the_docs_run(home: Path) -> None:
     assert doctest.testmod(flow).failed == 0
 

@@ -81,6 +81,7 @@ def test_smallest_card_shows_what_matters_most(changes: dict[str, object], expec
 COUNTS, RATES = st.integers(0, 10**12), st.none() | st.floats(0, 1e9)
 
 
+@pytest.mark.slow
 @given(
     st.builds(
         ProcessorLive, desired=COUNTS, running=COUNTS, utilisation=st.floats(0, 1), rate=RATES, seconds=RATES,

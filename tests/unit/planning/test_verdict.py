@@ -64,6 +64,7 @@ def test_little_traffic_is_never_enough() -> None:
     assert decision == (Action.WAIT, "too few runs of price to compare the versions")
 
 
+@pytest.mark.slow
 def test_much_traffic_is_watched_for_half_a_minute() -> None:
     decision, seconds = release(traffic(1, SOUND, SOUND, rate=400))
     assert (decision.action, seconds) == (Action.PROMOTE, 32)
@@ -133,6 +134,7 @@ def with_outage(code: Code, until: float) -> Version:
     return lambda random, run, at: (Code(1) if 5 < at < until else code)(random, run, at)
 
 
+@pytest.mark.slow
 def test_an_outage_of_both_sides_decides_nothing() -> None:
     down = with_outage(Code(), 1e9)
     assert release(traffic(1, down, down), 120)[0] == (
@@ -167,6 +169,7 @@ def with_second(socket: str, part: float, code: Code) -> Version:
     return version
 
 
+@pytest.mark.slow
 def test_sockets_are_compared_separately() -> None:
     slow, quick = (with_second("price.report", 0.2, Code(0, median)) for median in (3.0, 0.005))
     assert actions(slow, slow, 200) == {Action.PROMOTE: 2}

@@ -51,6 +51,7 @@ def test_the_executor_has_the_same_constants() -> None:
     assert (runtime_values.MARK, runtime_values.LARGE) == (references.MARK, LARGE)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("rows", [0, 3, 20_000])
 def test_tables_return_as_they_were_and_can_be_changed(folder: Folder, rows: int) -> None:
     frame = pd.DataFrame(

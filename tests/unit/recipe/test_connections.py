@@ -41,6 +41,7 @@ def is_valid(plug: PlugSpec) -> bool:
     return True
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", SOCKETS)
 def test_exactly_the_valid_plugs_are_offered(source: str) -> None:
     found = possible_plugs(NETWORK, source)

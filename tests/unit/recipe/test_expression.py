@@ -40,6 +40,7 @@ def _chain(*parts: Node) -> Pipeline:
 ONE = Step(socket="a.x")
 
 
+@pytest.mark.slow
 @given(st.recursive(steps, _larger, max_leaves=12))
 @example(_chain(_chain(ONE, ONE), ONE))
 @example(_chain(ONE, _chain(_chain(ONE, ONE), ONE)))

@@ -61,6 +61,7 @@ def form_keys(settings: Sequence[Setting], path: Path = (), pattern: Path = ()) 
             yield from form_keys(settings, (*path, field.name), place)
 
 
+@pytest.mark.slow
 def test_every_key_of_the_schema_has_a_field() -> None:
     found: set[Path] = set()
     for type_ in ProcessorType:

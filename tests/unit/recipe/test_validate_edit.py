@@ -48,6 +48,7 @@ def outcome(act: object) -> NetworkSpec | tuple[Problem, ...]:
         return error.problems
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("file", FILES, ids=lambda file: file.parent.name)
 def test_edit_validation_matches_full_validation(file: Path) -> None:
     spec = parse(file.read_text(), folder=str(file.parent))

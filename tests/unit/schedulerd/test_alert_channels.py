@@ -161,6 +161,7 @@ def test_a_message_whose_position_was_not_stored(
     assert len({mail["Message-ID"] for mail in mailbox.mails}) == 2
 
 
+@pytest.mark.slow
 def test_a_storm_takes_few_messages_and_counts_every_alert(
     control: Control, chat: WebServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -272,6 +273,7 @@ def test_invalid_channels_name_the_cause(control: Control, url: str, cause: str)
     assert "hunter2" not in error + redact_url(url)
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore:Requiring AUTH while not requiring TLS")
 def test_mail_with_tls_and_login(
     control: Control, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -108,6 +108,7 @@ def test_a_process_that_ends_or_hangs_is_replaced(site, monkeypatch):
         assert cause_of(extension, expression) == cause
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "cause"),
     [
@@ -166,6 +167,7 @@ def test_a_strategy_decides_and_may_leave_executors_pending(site, control, decla
     assert (placed(control), problems(control)) == ({"h2": 1}, [SHADOWED])
 
 
+@pytest.mark.slow
 def test_a_faulty_strategy_is_replaced_and_reported_until_it_works(
     site, control, clock, declare, beat, term
 ):

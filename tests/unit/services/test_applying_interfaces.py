@@ -98,6 +98,7 @@ def cockpit_draft(home: Home, file: Path) -> str:
     return "\n".join((*planned.warnings, drafts.apply(control, planned)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "interface", [command_line, client, cockpit_command, cockpit_edit, cockpit_draft]
 )

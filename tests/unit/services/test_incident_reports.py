@@ -167,6 +167,7 @@ def test_a_report_opens_as_the_cluster_was(cluster: Home, tmp_path: Path) -> Non
     assert not folder.exists()
 
 
+@pytest.mark.slow
 def test_without_the_broker_the_rest_is_reported(cluster: Home, tmp_path: Path) -> None:
     def away() -> None:
         raise BrokerUnavailable("mq does not respond")

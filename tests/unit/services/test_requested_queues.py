@@ -60,6 +60,7 @@ def send(control: Control, *ids: str, body: bytes = b"1") -> None:
     )
 
 
+@pytest.mark.slow
 def test_messages_are_read_moved_and_removed(control: Control, queues: RequestedQueues) -> None:
     source, target = QUEUES
     send(control, "1", "2", "3", "4", body=b"\x00\xff")

@@ -62,6 +62,7 @@ def edit(control: Control, changed: ProcessorSpec) -> None:
     network_edits.carry_out(control, network_edits.edit(control, "n", change))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("ref", [{}, {"ref": "main"}, {"ref": "v1"}])
 def test_a_version_fixes_the_commit(
     me: Control, repository: Repository, ref: dict[str, str]

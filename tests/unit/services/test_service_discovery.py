@@ -174,6 +174,7 @@ def test_tasks_in_their_directory_run_on_the_interpreter_of_the_import(
         build(work, settings=control.settings)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("keys", "message"),
     [
@@ -188,6 +189,7 @@ def test_a_python_without_the_packages_is_refused(project: Path, keys: str, mess
         python_flows.read("r.yaml")
 
 
+@pytest.mark.slow
 def test_a_project_without_a_list_of_dependencies_runs_with_the_installed_ones(
     project: Path,
 ) -> None:
@@ -219,6 +221,7 @@ unused = ["django"]
     ]
 
 
+@pytest.mark.slow
 def test_a_form_may_name_an_application(project: Path, control: Control) -> None:
     write(project, {"tasks.py": SMALL})
     text = (
@@ -233,6 +236,7 @@ def test_a_form_may_name_an_application(project: Path, control: Control) -> None
     assert (processor.name, processor.sockets[-1].task) == ("celery", "tasks.add")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("target", "code", "message"),
     [

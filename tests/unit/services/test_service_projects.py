@@ -171,6 +171,7 @@ def test_an_ignored_module_is_refused(me: Control, project: Path) -> None:
         plan(me, project)
 
 
+@pytest.mark.slow
 def test_only_changed_dependencies_build_another_environment(me: Control, project: Path) -> None:
     wheel(project / "wheels")
     pyproject = '[project]\nname = "shop"\nversion = "1.2"\n'

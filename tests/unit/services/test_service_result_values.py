@@ -69,6 +69,7 @@ def test_emitted_numbers_have_charts(home: Home) -> None:
     }
 
 
+@pytest.mark.slow
 def test_cockpit_charts_result_values(home: Home) -> None:
     record(home.control, 12, 12)
     record(home.control, 10, -40)

@@ -73,6 +73,7 @@ def tree_lines(trial: Trial) -> list[str]:
     return [row.text.rstrip() for row in call_tree(trial.calls)]
 
 
+@pytest.mark.slow
 def test_each_call_has_its_input_output_and_result(home: Home) -> None:
     trial = run_trial(home, SHOP, "price.total", '{"item": "tea"}')
     first, second = tree_lines(trial)[0], tree_lines(trial)[5]
@@ -125,6 +126,7 @@ def test_hung_call_shows_its_location(home: Home) -> None:
     assert "processor_runner" not in records.call.failure.traceback
 
 
+@pytest.mark.slow
 def test_a_run_is_cancelled_with_the_programs_that_it_started(home: Home, tmp_path: Path) -> None:
     file = tmp_path / "pid"
     code = (
@@ -154,6 +156,7 @@ def _is_alive(pid: int) -> bool:
         return False
 
 
+@pytest.mark.slow
 def test_a_function_that_ends_its_process_is_named(home: Home) -> None:
     trial = run_trial(home, code_recipe("import os\ndef f(_): os._exit(3)"), "a.f", "0")
     assert trial.stopped == "the code of the flow ended the process with exit code 3"
@@ -192,6 +195,7 @@ def test_a_run_is_shown_while_it_lasts(home: Home, tmp_path: Path) -> None:
     assert [records.call.status for records in trial.calls] == [CallStatus.FINISHED] * 2
 
 
+@pytest.mark.slow
 def test_a_join_takes_an_object_with_its_arguments(home: Home) -> None:
     trial = run_trial(home, code_recipe("def f(left, right, more=1): return left + right"), "a.f", '{"left": 1, "right": 2}')  # fmt: skip
     assert [records.result.body for records in trial.calls if records.result] == [b"3"]

@@ -102,6 +102,7 @@ def test_agents_that_do_not_respond_are_named(
     assert unused_images.collect(control, WEEK) == unused_images.Unused(silent=("h1",))
 
 
+@pytest.mark.slow
 def test_gc_shows_how_many_images_were_removed(control: Control) -> None:
     flowctl = Command(control.settings.paths.data.parent)
     records = ["calls", "events", "samples", "trash", "journal", "values"]

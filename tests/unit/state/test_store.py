@@ -46,6 +46,7 @@ store.migrate(); store.flows.processors(); store.fleet.workers(); store.close()
     assert modules & {"psycopg2", "psycopg", "pymysql", "asyncio", "difflib"} == set()
 
 
+@pytest.mark.slow
 def test_peewee_may_be_loaded_first(tmp_path: Path) -> None:
     url = f"sqlite:///{tmp_path / 'state.db'}"
     code = "import peewee; from flowctl.state.store import open_store; "

@@ -9,6 +9,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from agentd.execution.identity import Identity
 from agentd.worker.assignment_watcher import (
     CLAIM_LEASE,
@@ -143,6 +145,7 @@ class Calendar(SystemClock):
         return self.seconds
 
 
+@pytest.mark.slow
 def test_clock_change_does_not_orphan_a_worker_but_a_dead_agent_does(
     control: Control, tmp_path: Path
 ) -> None:

@@ -93,6 +93,7 @@ def test_background_tasks_and_their_children_survive_failed_calls(stand: Stand) 
     assert stand.call("steps") == ["earlier", "pool"]
 
 
+@pytest.mark.slow
 def test_a_task_that_resists_ends_with_its_executor(stand: Stand) -> None:
     calls = [item(route(), call_id=f"c{n}", body=b'"resist"') for n in range(2)]
     stand.give(calls)

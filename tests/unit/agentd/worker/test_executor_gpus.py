@@ -76,6 +76,7 @@ def test_new_executors_wait_for_the_gpus_of_those_that_they_replace(stand: Stand
     assert stand.broken == []
 
 
+@pytest.mark.slow
 def test_a_gpu_is_free_when_all_processes_of_its_executor_have_ended(
     stand: Stand, monkeypatch: pytest.MonkeyPatch
 ) -> None:

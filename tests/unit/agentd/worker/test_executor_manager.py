@@ -140,6 +140,7 @@ def test_code_that_loads_for_too_long_is_reported_as_that(stand: Stand) -> None:
     assert stand.broken == ["the code did not load within 300 seconds"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("mean", "shares"), [(0.00001, [5, 0]), (0.002, [3, 2]), (2.0, [1, 1])])
 def test_only_very_short_calls_share_an_executor_while_another_is_free(
     tmp_path: Path, mean: float, shares: list[int]
@@ -153,6 +154,7 @@ def test_only_very_short_calls_share_an_executor_while_another_is_free(
     assert found == shares
 
 
+@pytest.mark.slow
 def test_scaling_up_keeps_existing_executors(tmp_path: Path) -> None:
     stand = Stand(tmp_path, executors=2)
     before = {executor.process.pid for executor in stand.crew.pool}
@@ -166,6 +168,7 @@ def test_scaling_up_keeps_existing_executors(tmp_path: Path) -> None:
     assert count == 3
 
 
+@pytest.mark.slow
 def test_failure_to_spawn_a_process_affects_no_other_executor(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -231,6 +234,7 @@ def test_outcomes_wait_longest_if_nothing_depends_on_them(stand: Stand) -> None:
     assert waits == [pytest.approx(0.1225), MAX_LINGER, 0.0]
 
 
+@pytest.mark.slow
 def test_new_executors_leave_a_place_for_the_call_of_an_old_one(tmp_path: Path) -> None:
     stand = Stand(tmp_path, executors=2)
     crew = stand.crew

@@ -79,6 +79,7 @@ def failure_of(stand: executor_harness.Stand) -> Failure:
     return outcome.failure
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", CLEANING)
 def test_a_timeout_cleans_up_and_shows_where_the_call_was(start: Start, form: str) -> None:
     stand = start(CLEANING[form])

@@ -180,6 +180,7 @@ STUCK = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", STUCK)
 def test_executor_with_a_stuck_call_is_replaced_while_the_others_continue(
     start: Start, kind: str
@@ -208,6 +209,7 @@ def test_executor_with_a_stuck_call_is_replaced_while_the_others_continue(
     assert stand.failures == {"stuck": "timeout"}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("release", ["late", "other"])
 def test_stuck_call_keeps_its_place_in_a_limit_until_it_or_its_process_ends(
     start: Start, release: str
@@ -266,6 +268,7 @@ def _start_beside_another(start: Start, blocking: str) -> Stand:
     return stand
 
 
+@pytest.mark.slow
 def test_others_run_again_if_an_interrupted_call_keeps_the_event_loop(start: Start) -> None:
     stand = _start_beside_another(
         start, " while True:\n  try: mark(name); time.sleep(600)\n  except BaseException: pass"
@@ -350,6 +353,7 @@ def test_only_the_call_that_ends_its_executor_fails(start: Start, kind: str, cou
     assert starts[1] + starts[2] >= 0.75 * count
 
 
+@pytest.mark.slow
 def test_retry_of_a_crashed_call_runs_alone_also_in_a_stopping_worker(start: Start) -> None:
     stand = start(
         "def rows(name):\n mark(name)\n os._exit(3) if name == 'bad' else wait_for('end')"

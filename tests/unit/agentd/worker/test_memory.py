@@ -91,6 +91,7 @@ def test_a_call_that_uses_too_much_fails_and_names_the_limit(stand: Stand, what:
     stand.turn_until(lambda: before not in list(stand.crew.pool))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("what", "size"), [("reserves", 4000), ("reads", 1000), ("shares", 120), ("takes", 150)]
 )
@@ -101,6 +102,7 @@ def test_unused_allocations_do_not_count_towards_the_limit(
     assert (outcome.failure, json.loads(outcome.result.body)) == (None, what)
 
 
+@pytest.mark.slow
 def test_memory_left_by_earlier_calls_does_not_fail_a_later_call(stand: Stand) -> None:
     assert stand.run("keeps", 190).failure is None
     outcome = stand.run("takes", 100)
@@ -111,6 +113,7 @@ def test_memory_left_by_earlier_calls_does_not_fail_a_later_call(stand: Stand) -
     assert (done.call.status, done.outgoing[0].delay) == (CallStatus.RETRYING, 0.0)
 
 
+@pytest.mark.slow
 def test_an_executor_that_keeps_too_much_is_replaced_between_calls(stand: Stand) -> None:
     (before,) = stand.crew.pool
     for _ in range(2):

@@ -1,5 +1,6 @@
 """How much work a worker holds."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -28,6 +29,7 @@ def test_nothing_is_prefetched_behind_a_stuck_call() -> None:
     assert window(MeanDuration(mean=0.001, seen=50), 2, stuck=True) == 2
 
 
+@pytest.mark.slow
 @given(st.lists(st.floats(1, 100), min_size=8), st.integers(1, 64))
 def test_long_calls_are_never_prefetched_in_excess(durations: list[float], executors: int) -> None:
     pace = MeanDuration()
