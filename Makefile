@@ -5,7 +5,9 @@ PY := $(BIN)/python
 SECONDS_ := $(or $(SECONDS),60)
 # More than the two cores of CI: tests of the cockpit and of daemons wait half of the time.
 PROCESSES := 4
-PYTEST := -m pytest -q -n $(PROCESSES) --dist loadgroup --no-loadscope-reorder
+# The quick tests wait less, and each process needs a quarter of a minute to collect them.
+QUICK_PROCESSES := 3
+PYTEST := -m pytest -q --dist loadgroup --no-loadscope-reorder
 SUBMAKE = $(MAKE) --no-print-directory
 # Many containers set it. Each of the thousands of processes of the tests would then compile its modules again.
 unexport PYTHONDONTWRITEBYTECODE
@@ -47,7 +49,7 @@ test:  ## Run the checks and the quick tests
 	@sh .ci/python
 	@$(SUBMAKE) --jobs=2 $(VENV)/.installed-dev .quick-servers
 	@$(SUBMAKE) --jobs=2 check $(VENV)/.compiled
-	$(PY) $(PYTEST) --part quick
+	$(PY) $(PYTEST) -n $(QUICK_PROCESSES) --part quick
 
 .quick-servers:
 	@sh .ci/servers quick || true
@@ -70,11 +72,11 @@ test-slow: $(VENV)/.installed-dev  ## Run all other tests (PART="kills ssh" sele
 	@$(SUBMAKE) --keep-going $(if $(filter oldest,$(PART)),.oldest-tests) $(if $(filter-out oldest,$(PART)),.slow-tests)
 
 .oldest-tests: $(VENV)-lowest/.installed
-	$(VENV)-lowest/bin/python $(PYTEST) --part quick tests/unit
+	$(VENV)-lowest/bin/python $(PYTEST) -n $(QUICK_PROCESSES) --part quick tests/unit
 
 .slow-tests:
 	@sh .ci/servers slow || true
-	$(PY) $(PYTEST) $(addprefix --part ,$(filter-out oldest,$(PART)))
+	$(PY) $(PYTEST) -n $(PROCESSES) $(addprefix --part ,$(filter-out oldest,$(PART)))
 
 NEWEST := $(VENV)-newest
 # Under Python 3.15, hypothesis warns of its own random generator.

@@ -145,7 +145,6 @@ def test_a_repeat_of_a_key_does_not_replace_the_approved_value(office: Office) -
     assert office.wait_for("pay", "cruise")["amount"] == 10
 
 
-@pytest.mark.quick("embedded")
 def test_a_timeout_requests_again_and_then_fails(office: Office) -> None:
     office.cluster.flowctl("send", "review.hurried", '"taxi"')
     failure = office.wait_for("escalate", "taxi")
@@ -174,7 +173,6 @@ def test_a_token_needs_the_right(office: Office) -> None:
     assert api("POST", pay, approver, json=1).status_code == 403
 
 
-@pytest.mark.quick("embedded")
 def test_a_link_decides_once_and_is_on_no_record(office: Office) -> None:
     request, api = office.submit("parking"), office.api
     place = request["link"].removeprefix("https://flows.example.org")
@@ -213,7 +211,6 @@ def test_a_browser_shows_the_value_as_text_and_decides(office: Office, tmp_path:
     assert (rejection["by"], rejection["comment"]) == ("Bo (link)", "über")
 
 
-@pytest.mark.quick
 def test_a_local_flow_follows_the_same_rules(tmp_path: Path) -> None:
     recipe = tmp_path / "expenses.yaml"
     recipe.write_text(RECIPE.replace("@ledger", str(tmp_path / "ledger")))
@@ -239,7 +236,6 @@ def test_a_local_flow_follows_the_same_rules(tmp_path: Path) -> None:
             assert first.outputs == len(following) == 2
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("run", [False, True])
 def test_a_local_flow_cancels_a_held_call(tmp_path: Path, run: bool) -> None:
     recipe = tmp_path / "expenses.yaml"
@@ -277,7 +273,6 @@ def test_held_calls_keep_the_type_and_end_with_their_socket(office: Office) -> N
     cluster.flowctl("delete", "network", "desk", "--purge", "-y")
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("old", "new", "message"),
     [

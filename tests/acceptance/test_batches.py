@@ -69,7 +69,6 @@ def flow(cluster: Cluster) -> Iterator[Flow]:
         yield opened
 
 
-@pytest.mark.quick
 def test_a_single_value_starts_after_the_wait(flow: Flow) -> None:
     assert flow.p.double(21, timeout=60) == 42
 
@@ -100,7 +99,6 @@ def test_a_crash_among_several_batches_in_one_executor_fails_one_call(flow: Flow
         crashing.result(120)
 
 
-@pytest.mark.quick
 def test_only_the_slow_value_times_out(flow: Flow) -> None:
     good, slow = flow.p.limited.send_many([1, "hang"])
     assert (good.result(60), good.call.attempt) == (2, 1)
@@ -108,7 +106,6 @@ def test_only_the_slow_value_times_out(flow: Flow) -> None:
         slow.result(60)
 
 
-@pytest.mark.quick
 def test_each_value_has_its_context_events_failure_and_plugs(flow: Flow) -> None:
     first, failing, last = flow.p.describe.send_many([1, -2, 3])
     with pytest.raises(CallFailed, match="KeyError"):
@@ -119,7 +116,6 @@ def test_each_value_has_its_context_events_failure_and_plugs(flow: Flow) -> None
         until(lambda: len(handle.trace()) == 2, "the call behind the plug")  # noqa: B023
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("is_interrupted", [False, True])
 def test_a_cancelled_call_keeps_its_place_until_its_batch_ends(
     flow: Flow, tmp_path: Path, is_interrupted: bool
@@ -142,7 +138,6 @@ def test_a_cancelled_call_keeps_its_place_until_its_batch_ends(
     assert cancelled.status == "cancelled"
 
 
-@pytest.mark.quick
 def test_a_cancelled_call_ends_while_its_batch_continues(flow: Flow, tmp_path: Path) -> None:
     cancelled, other = flow.p.hold.send_many([str(tmp_path / "go")] * 2)
     until(lambda: other.status == "running", "the batch is shown as running")

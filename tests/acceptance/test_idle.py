@@ -81,7 +81,6 @@ def test_a_spare_worker_and_its_executor_serve_the_first_call(cluster: Cluster) 
     until(lambda: has_ended(worker) and has_ended(executor), "no deployment needs them")
 
 
-@pytest.mark.quick("embedded")
 def test_messages_for_an_idle_processor_run_once_and_in_order(cluster: Cluster) -> None:
     with stage(cluster, "order") as net:
         one = net.code_processor(STEPS, "step", idle_after="1s")

@@ -92,7 +92,6 @@ def result_at(flow: Flow, run: str, socket: str) -> object:
     return flow.handle(until(find, f"{socket} has finished")).result(60)
 
 
-@pytest.mark.quick
 def test_a_value_above_every_former_limit_passes_a_plug(cluster: Cluster, flow: Flow) -> None:
     sent = flow.p.source.send(20 << 20)
     assert result_at(flow, sent.id, "p.size") == 20 << 20
@@ -101,7 +100,6 @@ def test_a_value_above_every_former_limit_passes_a_plug(cluster: Cluster, flow: 
     assert sent.call.size == 20 << 20
 
 
-@pytest.mark.quick
 def test_the_client_sends_and_receives_arrays_inside_of_json(flow: Flow) -> None:
     large, small = np.arange(300_000.0).reshape(-1, 3), np.array([1, 2], "int8")
     found = flow.p.same({"id": 7, "arrays": [large, small], "text": "ü" * SIZE}, timeout=60)
@@ -110,7 +108,6 @@ def test_the_client_sends_and_receives_arrays_inside_of_json(flow: Flow) -> None
         np.testing.assert_array_equal(after, before, strict=True)
 
 
-@pytest.mark.quick
 def test_a_function_gets_a_private_copy_of_a_file(flow: Flow, tmp_path: Path) -> None:
     (sent := tmp_path / "report.txt").write_text("a" * SIZE)
     handle = flow.p.shout.send(sent)
@@ -120,7 +117,6 @@ def test_a_function_gets_a_private_copy_of_a_file(flow: Flow, tmp_path: Path) ->
     found["file"].unlink()
 
 
-@pytest.mark.quick
 def test_joins_gathers_batches_and_error_plugs_receive_them(flow: Flow) -> None:
     assert flow.p.pair(left=b"x" * SIZE, right=b"y", timeout=60) == {"left": SIZE, "right": 1}
     assert result_at(flow, flow.p.parts.send(SIZE).id, "p.gathered") == [SIZE] * 3
@@ -137,7 +133,6 @@ def test_canvases_collect_bind_and_divide_them(flow: Flow) -> None:
     assert summed(count, timeout=60) == sum(range(count))
 
 
-@pytest.mark.quick
 def test_a_stream_passes_them_on_in_their_order(flow: Flow) -> None:
     found = list(flow.p.streamed.send(SIZE).stream(60))
     assert found == [bytes([number]) * SIZE for number in range(3)]
@@ -160,13 +155,11 @@ def test_the_command_line_sends_prints_and_replays_them(cluster: Cluster) -> Non
     assert cluster.flowctl("call", "p.blob", str(SIZE)) == "x" * SIZE
 
 
-@pytest.mark.quick
 def test_a_reference_to_nothing_fails_its_call(flow: Flow) -> None:
     with pytest.raises(CallFailed, match=f"the large value {'0' * 32} is not stored"):
         flow.p.size({"$flowctl": "0" * 32, "type": "bytes", "size": 1}, timeout=60)
 
 
-@pytest.mark.quick
 def test_no_file_stays_with_the_worker(cluster: Cluster, flow: Flow) -> None:
     assert flow.p.same(b"x" * SIZE, timeout=60) == b"x" * SIZE
     folder = next(cluster.settings.paths.run.glob("*/*.scratch/.values"))

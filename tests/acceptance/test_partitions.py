@@ -95,7 +95,6 @@ def test_calls_are_stored_while_all_executors_are_busy_and_outlast_their_limit(
     cluster.flowctl("apply", "-", "-y", "--wait", stdin=RECIPE)
 
 
-@pytest.mark.quick
 def test_a_rate_applies_to_each_partition(flow: Flow, cluster: Cluster) -> None:
     handles = flow.p.paced.send_many([{"account": "a", "tenant": n} for n in range(6)])
     times = [handle.result(60) for handle in handles]
@@ -105,19 +104,16 @@ def test_a_rate_applies_to_each_partition(flow: Flow, cluster: Cluster) -> None:
     assert max(times) - sent_at.timestamp() >= 0.5
 
 
-@pytest.mark.quick
 def test_a_partition_may_be_one_of_joined_arguments(flow: Flow) -> None:
     assert flow.p.pair(account="a", number=7, timeout=60) == 7
 
 
-@pytest.mark.quick
 def test_a_batch_has_only_calls_that_have_their_place(flow: Flow) -> None:
     handles = flow.p.store.send_many([{"account": n % 2, "n": n} for n in range(6)])
     for batch in (handle.result(60) for handle in handles):
         assert len({n % 2 for n in batch}) == len(batch)
 
 
-@pytest.mark.quick
 def test_callers_of_superseded_calls_get_the_result_of_the_last(
     flow: Flow, cluster: Cluster
 ) -> None:
@@ -157,7 +153,6 @@ def test_high_calls_start_first_after_a_resume(flow: Flow, cluster: Cluster) -> 
     cluster.flowctl("queue", "purge", "p.sync", "--for-good", "-y")
 
 
-@pytest.mark.quick
 def test_a_paused_processor_blocks_no_socket_that_shares_its_limit(
     flow: Flow, cluster: Cluster, tmp_path: Path
 ) -> None:

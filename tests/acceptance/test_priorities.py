@@ -61,7 +61,6 @@ def lines(ledger: Path) -> list[str]:
     return ledger.read_text().split() if ledger.exists() else []
 
 
-@pytest.mark.quick
 def test_calls_start_by_their_own_inherited_or_default_priority(
     cluster: Cluster, flow: Flow, tmp_path: Path
 ) -> None:
@@ -105,7 +104,6 @@ def test_a_priority_wakes_an_idle_processor(cluster: Cluster, flow: Flow, tmp_pa
         assert flow.sleepy.first.options(priority="high")(value, timeout=60) == value
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("action", ["resume", "pause"])
 def test_an_expired_call_fails_and_its_dead_letter_runs(
     cluster: Cluster, flow: Flow, tmp_path: Path, action: str
@@ -125,7 +123,6 @@ def test_an_expired_call_fails_and_its_dead_letter_runs(
     assert flow.q.first.options(expires="1h")(value, timeout=60) == value
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("words", "message"),
     [

@@ -16,8 +16,6 @@ from flowctl.model.states import CallStatus
 from tests.api import Api
 from tests.cluster import Cluster, until
 
-pytestmark = pytest.mark.quick
-
 RECIPE = """
 network: shop
 processors:

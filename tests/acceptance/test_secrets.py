@@ -76,7 +76,6 @@ def await_error(shop: Stage, part: str) -> None:
     assert part in shop.command("why", "pay")
 
 
-@pytest.mark.quick
 def test_calls_wait_until_the_secret_has_a_value(shop: Stage) -> None:
     await_error(shop, 'secret "api-key" has no value; flowctl secret set shop/api-key')
     waiting = shop.send("pay.digest", [None])
@@ -158,7 +157,6 @@ def test_a_host_without_the_key_reports_it(shop: Stage) -> None:
     assert digest(shop) == digest_of(SECOND)
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize(
     ("value", "problem"),
     [

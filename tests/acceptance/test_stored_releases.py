@@ -76,7 +76,15 @@ def test_migrated_work_is_listed(release: Release, migrated: Cluster) -> None:
     assert queued_in(listing(migrated, "queues")) == merged(release, "queued")
 
 
-@every_release
+@pytest.mark.parametrize(
+    "release",
+    [
+        RELEASES[0],
+        *(pytest.param(release, marks=pytest.mark.slow) for release in RELEASES[1:-1]),
+        RELEASES[-1],
+    ],
+    ids=lambda release: release.version,
+)
 @pytest.mark.parametrize("database", ["sqlite", SLOW_POSTGRES])
 def test_migrated_work_completes(release: Release, migrated: Cluster) -> None:
     runs = complete(release, migrated)

@@ -149,7 +149,6 @@ def test_values_leave_while_the_call_runs_and_survive_kills(
     check_once(net, name)
 
 
-@pytest.mark.quick
 def test_retry_and_dead_letter_continue_after_the_values_that_left(net: Stage, flow: Flow) -> None:
     handle, seen = flow.source.flaky.send("dead"), []
     with pytest.raises(CallFailed, match="closed"):
@@ -203,7 +202,6 @@ def test_many_async_streams_are_read_at_once(flow: Flow, kind: str) -> None:
     assert asyncio.run(read_all()) == [list(range(count)) for count in counts]
 
 
-@pytest.mark.quick
 def test_what_is_no_stream_is_refused(flow: Flow) -> None:
     with pytest.raises(Refused, match=r"sink\.same is not a stream"):
         flow.sink.same.stream(1)

@@ -64,7 +64,6 @@ def reaches(flow: Flow, value: object, status: str, socket: str) -> None:
     until(lambda: places(flow, value) == [(status, socket)], f"{value} is {status} at {socket}")
 
 
-@pytest.mark.quick
 def test_a_run_is_found_at_each_step_of_its_way(cluster: Cluster, flow: Flow) -> None:
     cluster.flowctl("pause", "p", "ship", "--wait")
     run = cluster.flowctl("send", "p.take", '{"id": 4711}', "--tag", "shop=ch").strip()
@@ -88,7 +87,6 @@ def test_a_run_is_found_at_each_step_of_its_way(cluster: Cluster, flow: Flow) ->
     assert len(flow.find_runs("ch")) == 2
 
 
-@pytest.mark.quick
 def test_each_kind_of_waiting_is_named(cluster: Cluster, flow: Flow, tmp_path: Path) -> None:
     (busy := tmp_path / "busy").touch()
     flow.p.slow.options(tags={"case": "a"}).send(str(busy))
@@ -129,7 +127,6 @@ def test_tags_and_keys_over_http(cluster: Cluster) -> None:
         api.stop()
 
 
-@pytest.mark.quick
 def test_the_input_of_a_repeated_key_gives_no_tags(cluster: Cluster, flow: Flow) -> None:
     cluster.flowctl("pause", "p", "--wait")
     for order in (81, 82):
@@ -143,7 +140,6 @@ def test_the_input_of_a_repeated_key_gives_no_tags(cluster: Cluster, flow: Flow)
     assert [tag.value for tag in run.tags] == ["81", "P81"]
 
 
-@pytest.mark.quick
 def test_a_repeated_key_gives_no_tags_to_a_held_call(flow: Flow, tmp_path: Path) -> None:
     (busy := tmp_path / "busy").touch()
     flow.p.turn.send(str(busy))

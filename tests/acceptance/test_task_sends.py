@@ -112,7 +112,6 @@ def run(cluster: Cluster, socket: str, value: str) -> tuple[list[Call], dict[str
     return found, {call.id: json.loads(result.body) for call, result in results}
 
 
-@pytest.mark.quick("embedded")
 def test_only_the_attempt_that_succeeds_sends_and_a_key_runs_once(cluster: Cluster) -> None:
     calls, results = run(cluster, "tasks.order", "retry")
     notes = {results[call.id]: call for call in calls if call.socket == "tasks.note"}
@@ -138,7 +137,6 @@ def test_only_the_attempt_that_succeeds_sends_and_a_key_runs_once(cluster: Clust
     assert sorted(notes_again) == ["attempt 2 2030", "thread 1"]
 
 
-@pytest.mark.quick("embedded")
 @pytest.mark.parametrize(
     ("socket", "value", "expected"),
     [

@@ -102,7 +102,6 @@ def test_the_run_of_the_order_continues_whichever_comes_first(cluster: Cluster, 
     assert not items(cluster, "ls", "waits", "--processor", "order")
 
 
-@pytest.mark.quick("embedded")
 def test_values_time_out_over_the_error_plug_or_to_the_dead_letters(cluster: Cluster) -> None:
     run = send(cluster, "quick.ship", {"id": 1}, "order")
     alone = send(cluster, "quick.alone", {"id": 2}, "order")
@@ -132,7 +131,6 @@ def test_a_repeat_of_a_value_that_has_timed_out_does_not_wait_again(cluster: Clu
         assert [call["status"] for call in items(cluster, "trace", id_)] == ["failed", "finished"]
 
 
-@pytest.mark.quick("embedded")
 def test_a_run_lasts_while_its_plugs_delay_it(cluster: Cluster) -> None:
     at = datetime.now(UTC) + timedelta(seconds=2)
     run = send(cluster, "order.plan", {"at": at.isoformat()})
@@ -183,7 +181,6 @@ def flow(tmp_path: Path) -> Iterator[LocalFlow]:
         yield made
 
 
-@pytest.mark.quick
 def test_a_repeated_or_late_answer_waits_like_an_early_one(flow: LocalFlow) -> None:
     flow.send("order.take", {"id": 1, "item": "tea"})
     flow.send("order.take", {"id": 2, "item": "milk"})
@@ -200,7 +197,6 @@ def test_a_repeated_or_late_answer_waits_like_an_early_one(flow: LocalFlow) -> N
     assert [report[1].get("amount") for report in flow.results("order.abandon")] == [None, 6, 7]
 
 
-@pytest.mark.quick
 def test_a_value_without_the_field_or_the_time_fails_alone(flow: LocalFlow) -> None:
     with pytest.raises(InvalidInput, match="joins by id"):
         flow.send("order.ship", {"amount": 5})

@@ -79,7 +79,6 @@ def from_github(body: bytes, secret: str, delivery: str, event: str = "push") ->
     return {"data": body, "headers": FORM | headers | {"X-GitHub-Event": event}}
 
 
-@pytest.mark.quick
 def test_a_function_gets_the_same_value_as_in_a_local_flow(api: Api, tmp_path: Path) -> None:
     place = address(api, "inbox.plain")
     assert place in api.cluster.invoke("apply", "-", "-y", stdin=RECIPE).stderr
@@ -103,7 +102,6 @@ def test_a_function_gets_the_same_value_as_in_a_local_flow(api: Api, tmp_path: P
         ]
 
 
-@pytest.mark.quick
 def test_bad_requests_get_the_status_that_stops_a_sender(api: Api) -> None:
     place = address(api, "inbox.plain")
     assert api("POST", place, data=b'{"card": 1, "card": 2}').status_code == 400
@@ -121,7 +119,6 @@ def test_bad_requests_get_the_status_that_stops_a_sender(api: Api) -> None:
         assert api("POST", f"/hooks/{name}", json={}).status_code == 404
 
 
-@pytest.mark.quick
 def test_slack_verifies_the_address_and_sends_commands(api: Api) -> None:
     place = address(api, "inbox.chat")
     api.cluster.flowctl("secret", "set", "slack-webhook", stdin="signing")
@@ -161,7 +158,6 @@ def test_only_pages_of_an_allowed_origin_use_the_api(api: Api, site: int, tmp_pa
         assert asyncio.run(seen_by(base, "localhost", token)) == "blocked"
 
 
-@pytest.mark.quick
 def test_limited_tokens_do_nothing_else(api: Api) -> None:
     add = partial(api.cluster.flowctl, "token", "add")
     caller = add("caller", "--socket", "inbox.private").strip()
@@ -186,7 +182,6 @@ def test_limited_tokens_do_nothing_else(api: Api) -> None:
         assert api.cluster.invoke("token", "add", "bad", *words).returncode == 2
 
 
-@pytest.mark.quick
 def test_an_unsigned_address_is_shown_only_to_those_who_may_send(api: Api) -> None:
     add = partial(api.cluster.flowctl, "token", "add")
     viewer, operator = (add(role, "--role", role).strip() for role in ("viewer", "operator"))
@@ -201,7 +196,6 @@ def test_an_unsigned_address_is_shown_only_to_those_who_may_send(api: Api) -> No
     assert (plain in shown, push in shown) == (False, True)
 
 
-@pytest.mark.quick
 def test_svix_is_a_sender_of_standard_webhooks(api: Api) -> None:
     place, at = address(api, "inbox.mail"), str(int(time.time()))
     api.cluster.flowctl("secret", "set", "standard-webhook", stdin="whsec_c2lnbmluZw==")
