@@ -55,7 +55,7 @@ test:  ## Run the checks and the quick tests
 	@sh .ci/servers quick || true
 
 # Otherwise each process of the first run would compile all tests and what they import.
-# That run reports the errors.
+# Errors are ignored here, because the run of the tests reports them.
 $(VENV)/.compiled: $(VENV)/.installed-dev
 	@echo "Compiling the tests ..."
 	@$(PY) -m pytest --collect-only >/dev/null 2>&1 || true

@@ -371,7 +371,7 @@ class WorkerProcesses:
         return stop_marker(self._settings.paths, os.getpid(), str(own.started) if own else "")
 
     def remove_heartbeat(self) -> None:
-        """Remove the heartbeat file: agent and workers have stopped on purpose."""
+        """Remove the heartbeat file and the other files of the agent: it and its workers have stopped on purpose."""
         self._heartbeat.unlink(missing_ok=True)
         self.wakeup_pipe.unlink(missing_ok=True)
         self._stop_marker().unlink(missing_ok=True)

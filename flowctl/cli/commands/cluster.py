@@ -80,7 +80,10 @@ def _migrate(session: Session, control: Control) -> None:
         return
     print_message(session.flags, f"migrated the database from schema {before} to {after}")
     if local_daemons.alive(session.settings.paths):
-        print_message(session.flags, "running daemons keep their release until: flowctl down")
+        print_message(
+            session.flags,
+            "the daemons that already run are of the old release; to replace them: flowctl down, then up",
+        )
 
 
 def _run_daemons(
@@ -176,12 +179,11 @@ def _stop_processes(
     paths, clock = session.settings.paths, SystemClock()
     report = (lambda: None) if force else _reporter(session, members, remedy)
     killed = local_daemons.stop(paths, members, clock, force=force, on_wait=report)
-    if workers := orphaned_workers.find(paths):
-        after = "" if force else f" after its calls; to interrupt, {remedy}"
-        for worker in workers:
-            print_message(session.flags, f"worker {worker.name} has no agent; stopping it{after}")
-        killed += orphaned_workers.stop(paths, clock, force=force)
-    return killed
+    workers = orphaned_workers.find(paths)
+    after = "" if force else f" after its calls; to interrupt, {remedy}"
+    for worker in workers:
+        print_message(session.flags, f"worker {worker.name} has no agent; stopping it{after}")
+    return killed + orphaned_workers.stop(workers, clock, force=force)
 
 
 def _stop(session: Session, members: list[local_daemons.Member]) -> None:

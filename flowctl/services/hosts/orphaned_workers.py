@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import fcntl
 import signal
+from collections.abc import Mapping
 from pathlib import Path
 from urllib.parse import unquote
 
@@ -17,13 +18,8 @@ from flowctl.services.hosts import local_daemons
 from flowctl.services.hosts.local_daemons import Member
 
 
-def find(paths: Paths) -> list[Member]:
-    """Return the workers of this home that have no agent."""
-    return list(_status_files(paths))
-
-
-def _status_files(paths: Paths) -> dict[Member, Path]:
-    """Return these workers, each with the file that it rewrites as its heartbeat."""
+def find(paths: Paths) -> dict[Member, Path]:
+    """Return the workers of this home that have no agent, each with its heartbeat file."""
     found = {}
     for worker in running_workers():
         folder = worker.assignment.parent
@@ -45,9 +41,11 @@ def _is_locked(file: Path) -> bool:
     return False
 
 
-def stop(paths: Paths, clock: Clock, *, force: bool) -> list[Member]:
-    """Stop these workers as `local_daemons.stop` stops agents; return the workers that had to be killed."""
-    workers = _status_files(paths)
+def stop(workers: Mapping[Member, Path], clock: Clock, *, force: bool) -> list[Member]:
+    """Stop workers that `find` has returned; return the workers that had to be killed.
+
+    Running calls finish first, unless `force` interrupts them.
+    """
     for worker in workers:
         local_daemons.signal_member(worker, CUT_SIGNAL if force else signal.SIGTERM)
     return local_daemons.await_end(workers, clock, lambda: None)
