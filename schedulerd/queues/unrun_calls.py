@@ -33,7 +33,7 @@ COMMAND_PAUSE = 3.0
 CANCELLED_AFTER = 2.0
 """Seconds within which workers end the cancelled calls that they have received."""
 REREAD_AFTER = 300.0
-"""Seconds after which dead letters are read although no change was noticed."""
+"""Seconds after which a queue is read again although no change was noticed."""
 JOINS_INTERVAL = 60.0
 """Seconds after which the oldest values of a join are read again: a restore may have added older ones."""
 _TIMEOUTS_SHARE = 3.0
@@ -179,17 +179,21 @@ class UnrunCalls:
 
     def _read(self, name: str, watched: _Watched) -> None:
         began, is_dead = self._control.clock.monotonic(), name.endswith(DEAD)
-        seen: set[str] = set()
+        seen: list[str] = []
         end = unrun_calls.end_expired if is_dead else unrun_calls.end_orphaned
         end(self._control, name, self._pages(name, watched.seen, seen))
         now = self._control.clock.monotonic()
-        watched.seen, watched.rests_until = seen, now + _REST_FACTOR * (now - began)
-        watched.due = now + REREAD_AFTER if is_dead else inf
+        watched.seen = set(seen)
+        watched.rests_until = now + _REST_FACTOR * (now - began)
+        if len(seen) < watched.count:  # RabbitMQ hides the messages that a command is reading
+            watched.due = now + COMMAND_PAUSE
+        else:
+            watched.due = now + REREAD_AFTER
 
-    def _pages(self, name: str, earlier: set[str], seen: set[str]) -> Iterator[list[Message]]:
+    def _pages(self, name: str, earlier: set[str], seen: list[str]) -> Iterator[list[Message]]:
         """Yield the messages of a queue, except `earlier` ones whose records have expired or were deleted."""
         for page in queues.browse(self._control, name):
-            seen.update(message.id for message in page)
+            seen.extend(message.id for message in page)
             known = [message.id for message in page if message.id in earlier]
             skipped = set(known) - self._control.store.traffic.retries.find_requeued(known)
             yield [message for message in page if message.id not in skipped]

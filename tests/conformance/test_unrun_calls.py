@@ -297,6 +297,19 @@ def test_calls_end_with_their_socket_and_return_with_it(control: Control) -> Non
     assert (end_of(control, call_id), end_of(control, "v0")) == (("queued", ""), ("waiting", ""))
 
 
+def test_a_queue_is_read_again_if_another_reader_had_its_messages(
+    control: Control, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (call_id,) = calls.send(control, set_up(control, network()), ONE)
+    apply(control.store, NetworkSpec(name="n", processors=network().processors[:1]))
+    watch = scheduler(control)
+    with monkeypatch.context() as hidden:
+        hidden.setattr(queues, "browse", lambda _control, _queue: iter(()))
+        assert watch.run() == 1
+    watch.run()
+    assert end_of(control, call_id) == ("cancelled", "removed")
+
+
 @pytest.mark.quick
 def test_a_lost_call_is_noticed_while_a_message_waits_for_a_stopped_processor(
     shared_rabbit: RabbitServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
