@@ -13,7 +13,8 @@ from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall
 from agentd.worker.call.routing import CallOutput, call_event
-from agentd.worker.call.streams import Stream, StreamPlugs
+from agentd.worker.call.stream_plugs import StreamPlugs
+from agentd.worker.call.streams import Stream
 from agentd.worker.commit.batches import Commit
 from flowctl.errors import FlowError
 from flowctl.model.calls.calls import Answer, Call, Event

@@ -21,6 +21,10 @@ BROKER_REASONS = ("expired", "delivery_limit", "maxlen")
 """The reasons of dead letters that a broker makes: a `ttl`, and limits that a policy of RabbitMQ sets."""
 PURGED, REMOVED = "purged", "removed"
 """Why a call is cancelled whose message a user removed, or whose socket or plug."""
+OMITTED = "omitted"
+"""The type of the failure of a cancelled call that makes its run partial: a gather or join lacks a value."""
+INCOMPLETE = "incomplete"
+"""The type of the failure of a gather or join that cannot run, because a value is missing."""
 HIGH, NORMAL, LOW = PRIORITIES
 _RANKS = {HIGH: 0, LOW: 2}
 

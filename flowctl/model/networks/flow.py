@@ -194,6 +194,14 @@ class PlugKind(StrEnum):
     REQUEST = "request"  # a call has begun to wait at an approval
 
 
+class OnFailure(StrEnum):
+    """What a gather does if the call of one of its values fails."""
+
+    WAIT = "wait"  # for the retry
+    FAIL = "fail"  # it fails, and runs after the retry
+    OMIT = "omit"  # it runs without the value
+
+
 class PlugSpec(Struct, frozen=True, kw_only=True):
     """A connection from a socket to another, or to one of its arguments."""
 
@@ -222,6 +230,16 @@ class PlugSpec(Struct, frozen=True, kw_only=True):
         ),
     ] = ""
     """A generator; the list is in the order of its values."""
+    on_failure: Annotated[
+        OnFailure | None,
+        RecipeKey(
+            "gather: wait for the retry of a failed value, fail with it, or omit it.",
+            default="omit, with a warning",
+        ),
+        CommandOption(
+            "Let the gather wait for the retry of a failed value, fail with it, or omit it."
+        ),
+    ] = None
     delay: Annotated[
         Delay, RecipeKey("Time that messages wait before their delivery.", default="none")
     ] = Delay()

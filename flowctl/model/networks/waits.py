@@ -55,11 +55,19 @@ class Join(Struct, frozen=True, kw_only=True):
             "--join-timeout",
         ),
     ] = 0.0
+    by_arrival: bool = False
+    """The user wrote `zip`: also values that descend from one call are paired in the order of arrival."""
 
     def __post_init__(self) -> None:
         if self.field:
             structs.force_setattr(self, "by_run", self.field == RUN)
             structs.force_setattr(self, "field", "" if self.by_run else self.field)
+
+    @property
+    def follows_forks(self) -> bool:
+        """Whether it combines the values that descend from one call."""
+        is_zip = self.mode is JoinMode.ZIP and not self.field
+        return is_zip and (self.by_run or not self.by_arrival)
 
     @property
     def by(self) -> str:
