@@ -28,7 +28,15 @@ _known: dict[Any, msgspec.json.Decoder[Any]] = {}
 def json_decoder(kind: type[T]) -> msgspec.json.Decoder[T]:
     """Return a reusable JSON decoder for a type."""
     with _looking_up:
-        return msgspec.json.Decoder(kind)
+        return msgspec.json.Decoder(kind, dec_hook=_read_frozen_time)
+
+
+def _read_frozen_time(kind: type, value: object) -> object:
+    """Read a time whose annotation was resolved while freezegun had replaced `datetime` by a subclass."""
+    for base in kind.__mro__:
+        if (base.__module__, base.__name__) == ("datetime", "datetime"):
+            return msgspec.convert(value, base)
+    return value
 
 
 def msgpack_decoder(kind: type[T]) -> msgspec.msgpack.Decoder[T]:

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from flowctl.client import LocalFlow
 
 _MARKER = "flowctl_cluster"
+_ORDERS = "--flowctl-orders"
 _FLOW: pytest.StashKey[LocalFlow] = pytest.StashKey()
 _refused_in_threads: list[str] = []
 """Messages about sends of the running test whose exception does not reach pytest."""
@@ -35,6 +36,28 @@ class _Guard(sending.Dispatcher):
         if threading.current_thread() is not threading.main_thread():
             _refused_in_threads.append(message)
         pytest.fail(message)  # not an `Exception`, which the code under test might catch
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    """Add the option for several orders of delivery."""
+    parser.getgroup("flowctl").addoption(
+        _ORDERS,
+        type=int,
+        default=0,
+        metavar="N",
+        help="Repeat each test that uses local_flow in N drawn orders of delivery.",
+    )
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Run a test in the usual order of delivery, and in the drawn ones."""
+    orders = metafunc.config.getoption(_ORDERS)
+    if orders < 0:
+        raise pytest.UsageError(f"{_ORDERS} must be 0 or more, got {orders}")
+    if orders and "local_flow" in metafunc.fixturenames:
+        seeds = range(1, orders + 1)
+        names = ["fifo", *(f"order{seed}" for seed in seeds)]
+        metafunc.parametrize("_flowctl_seed", [None, *seeds], indirect=True, ids=names)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -66,11 +89,16 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 
 @pytest.fixture
-def local_flow(request: pytest.FixtureRequest) -> Iterator[LocalFlow]:
+def _flowctl_seed(request: pytest.FixtureRequest) -> int | None:
+    return getattr(request, "param", None)
+
+
+@pytest.fixture
+def local_flow(request: pytest.FixtureRequest, _flowctl_seed: int | None) -> Iterator[LocalFlow]:
     """Run the tasks that the test sends, and all that follows from them, in its own process."""
     from flowctl.client import LocalFlow
 
-    with LocalFlow() as flow:
+    with LocalFlow(seed=_flowctl_seed) as flow:
         request.node.stash[_FLOW] = flow
         yield flow
         del request.node.stash[_FLOW]

@@ -1,6 +1,6 @@
-"""Runs a whole flow in one process and thread, without broker and agents, for tests and debugging.
+"""Runs a whole flow in one process and thread, without daemons, for tests and debugging.
 
-It uses the code of `agentd/worker` to interpret deliveries and outcomes, and the state database for
-joins and canvases. Only the transport differs: messages wait in a list instead of queues, and
-functions run in this process.
+It uses the admission and the commit of `agentd/worker`, the timers, schedules and timeouts of `schedulerd`, and the
+state database, all on one simulated clock. Only the transport differs: queues are in memory, and functions run in
+this process.
 """

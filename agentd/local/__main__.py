@@ -8,6 +8,7 @@ import signal
 import sys
 from pathlib import Path
 
+from agentd.local.local_control import LocalControl, open_local
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import load_runners
 from agentd.runtime.log_records import show_log_records
@@ -15,7 +16,6 @@ from agentd.runtime.process import die_with
 from flowctl.config.settings import load
 from flowctl.errors import FlowError
 from flowctl.model.local_run import Ending, LocalRunOrder, read, write
-from flowctl.services.control import Control, open_control
 
 INTERRUPTED = 130
 
@@ -32,8 +32,8 @@ def main(arguments: list[str]) -> int:
             logging.getLogger(own).setLevel(logging.WARNING)
         if not order.capture:
             _show_output()
-        with open_control(load(), name="flowctl run --local") as control:
-            ending = (_compare if order.comparison else _run)(control, order, file)
+        with open_local(load()) as local:
+            ending = (_compare if order.comparison else _run)(local, order, file)
     except FlowError as error:
         ending = Ending(trouble=error.message, remedy=error.remedy)
     except KeyboardInterrupt:
@@ -42,11 +42,11 @@ def main(arguments: list[str]) -> int:
     return 0
 
 
-def _run(control: Control, order: LocalRunOrder, file: Path) -> Ending:
-    runners = list(load_runners(control, order))
+def _run(local: LocalControl, order: LocalRunOrder, file: Path) -> Ending:
+    runners = list(load_runners(local.control, order))
     if order.capture:
         file.write_bytes(b"")  # the code is loaded: the time limit begins
-    line = LocalQueue(control, runners, order)
+    line = LocalQueue(local, runners, order)
     try:
         line.run()
     finally:
@@ -55,10 +55,10 @@ def _run(control: Control, order: LocalRunOrder, file: Path) -> Ending:
     return line.ending()
 
 
-def _compare(control: Control, order: LocalRunOrder, _file: Path) -> Ending:
+def _compare(local: LocalControl, order: LocalRunOrder, _file: Path) -> Ending:
     from agentd.local.comparison import compare
 
-    compare(control, order)
+    compare(local, order)
     return Ending()
 
 

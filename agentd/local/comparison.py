@@ -17,10 +17,12 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from agentd.local.local_control import LocalControl, open_local
 from agentd.local.single_calls import SingleCalls, output_size
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.executors.value_folder import ids_of
 from flowctl import decoding
+from flowctl.clock import SystemClock
 from flowctl.config.settings import load
 from flowctl.errors import FlowError, Malformed, NotFound, TooLarge
 from flowctl.model.calls.comparisons import (
@@ -42,7 +44,6 @@ from flowctl.model.calls.output_differences import (
 )
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.portable.references import full_size
-from flowctl.services.control import Control, open_control
 from flowctl.system.polling import poll
 from flowctl.text.formatting import duration
 
@@ -58,8 +59,8 @@ _DETAIL = 200
 Write = Callable[[CallFinding | SocketNote], None]
 
 
-def compare(control: Control, order: LocalRunOrder) -> None:
-    """Carry out the comparison of an order; `control` is the home with the new code."""
+def compare(local: LocalControl, order: LocalRunOrder) -> None:
+    """Carry out the comparison of an order; `local` is the home with the new code."""
     assert order.comparison is not None
     own = order.comparison
     with ExitStack() as stack:
@@ -70,7 +71,7 @@ def compare(control: Control, order: LocalRunOrder) -> None:
 
         @cache
         def start(is_new: bool, is_second: bool) -> SingleCalls:
-            home = control if is_new else stack.enter_context(open_control(load(own.applied_home)))
+            home = local if is_new else stack.enter_context(open_local(load(own.applied_home)))
             # Sets have the same order in both versions; records had any, so the new code gets two.
             variables = {"PYTHONHASHSEED": str(1 + (is_new and is_second))}
             version = SingleCalls(home, order, own.processor, variables)
@@ -83,7 +84,7 @@ def compare(control: Control, order: LocalRunOrder) -> None:
             write(SocketNote(socket=sample.socket, broken=broken, unavailable=unavailable))
             if not broken:
                 sample = replace(sample, runs_applied=sample.runs_applied and not unavailable)
-                stopped = _SocketRun(control, sample, start, write).run(order.seconds)
+                stopped = _SocketRun(sample, start, write).run(order.seconds)
                 write(SocketNote(socket=sample.socket, stopped=stopped))
 
 
@@ -112,12 +113,12 @@ class _SocketRun:
 
     def __init__(
         self,
-        control: Control,
         sample: SocketSample,
         start: Callable[[bool, bool], SingleCalls],
         write: Write,
     ) -> None:
-        self._clock, self._sample, self._start, self._write = control.clock, sample, start, write
+        self._clock = SystemClock()
+        self._sample, self._start, self._write = sample, start, write
         self._new = start(True, False)
         self._old = start(False, False) if sample.runs_applied else None
         self._differing: deque[_Differing] = deque()

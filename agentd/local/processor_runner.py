@@ -43,6 +43,7 @@ from agentd.worker.executors.interruption import Interruption
 from agentd.worker.executors.outcomes import from_timeout, handle_frame, take_output
 from agentd.worker.executors.value_folder import ValueFolder
 from agentd.worker.intake.triage import Triage
+from flowctl.clock import SystemClock
 from flowctl.errors import Refused
 from flowctl.model.calls.messages import Outgoing
 from flowctl.model.cluster.fleet import Deployment
@@ -131,7 +132,7 @@ class ProcessorRunner:
     post_mortem: bool = False
     screen: PassthroughConsole = field(default_factory=PassthroughConsole)
     end: float = inf
-    """When the run must end, in monotonic seconds."""
+    """When the run must end, in monotonic seconds of the system."""
     publish: Callable[[list[Outgoing]], None] = field(init=False)
     """Queues what a running call has sent."""
 
@@ -191,7 +192,7 @@ class ProcessorRunner:
         """Return how many seconds a call may take; 0 for any."""
         limit = item.time_limit(self.assignment.processor.spec.timeout) or inf
         if self.end < inf:  # rounded up, so that the run has reached its limit, too
-            left = ceil(10 * (self.end - self.control.clock.monotonic())) / 10
+            left = ceil(10 * (self.end - SystemClock.monotonic())) / 10
             limit = min(limit, max(0.1, left))
         return 0.0 if limit == inf else limit
 

@@ -7,11 +7,13 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from math import inf
 
+from agentd.local.delivery_order import DrawnOrder
+from agentd.local.local_control import open_local
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import ProcessorRunner, load_runners
 from agentd.local.shared_process import SharedPython, SharedSwitcher
+from flowctl.config.settings import Settings
 from flowctl.model.local_run import LocalRunOrder
-from flowctl.services.control import Control
 
 LOCK = threading.RLock()
 """Variables, folder and dispatcher belong to the process, so threads take turns."""
@@ -20,23 +22,34 @@ LOCK = threading.RLock()
 class SharedFlow:
     """A queue and the processors that serve it; between its methods the process is the test's."""
 
-    def __init__(self, control: Control, order: LocalRunOrder) -> None:
-        self._control = control
+    def __init__(
+        self,
+        settings: Settings,
+        order: LocalRunOrder,
+        *,
+        follows_system: bool = True,
+        seed: int | None = None,
+    ) -> None:
+        """Open a private home. With a `seed`, the order of delivery is drawn; see also `SimulatedClock`."""
+        self._opened = ExitStack()
+        local = self._opened.enter_context(open_local(settings, follows_system=follows_system))
+        self.control = local.control
+        self.clock = local.clock
         self._switcher = SharedSwitcher()
         self._runners: list[ProcessorRunner] = []
-        self.queue = LocalQueue(control, (), order)
+        self.queue = LocalQueue(local, (), order, None if seed is None else DrawnOrder(seed))
 
     def load(self, network: str) -> None:
         """Load the code of a network, and run its `on_start` hooks."""
         with self._switching():
             order, found = LocalRunOrder(network=network, begin=()), []
-            for runner in load_runners(self._control, order, self._switcher):
+            for runner in load_runners(self.control, order, self._switcher):
                 self._runners.append(runner)  # it must be stopped even if the next one fails
                 found.append(runner)
             self.queue.serve(found)
 
     def run(self, until: float = inf) -> None:
-        """Run the calls that are due up to this simulated time."""
+        """Run the calls that are due until the clock has skipped so many seconds."""
         with self._switching():
             self.queue.run(until)
         for source in (runner.source for runner in self._runners):
@@ -51,7 +64,7 @@ class SharedFlow:
 
     def close(self) -> None:
         """Run the `on_stop` hooks, and end programs and containers."""
-        with self._switching(), ExitStack() as stack:
+        with self._opened, self._switching(), ExitStack() as stack:
             while self._runners:
                 stack.callback(self._runners.pop().stop)
 

@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 
 from agentd.execution.variables import executor_variables
+from agentd.local.local_control import LocalControl
 from agentd.local.local_queue import LocalQueue
 from agentd.local.processor_runner import load_apart
 from agentd.worker.call.active_call import ActiveCall
@@ -17,6 +18,7 @@ from agentd.worker.call.masking import Mask
 from agentd.worker.call.routing import CallEnd
 from agentd.worker.commit.batches import Commit
 from flowctl import decoding
+from flowctl.clock import SystemClock
 from flowctl.errors import TooLarge
 from flowctl.model.calls.comparisons import MAX_VALUE
 from flowctl.model.calls.messages import Message, Outgoing
@@ -24,7 +26,6 @@ from flowctl.model.calls.output_differences import RESULT, YIELDED, Outputs
 from flowctl.model.calls.values import JSON, Value
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.portable.references import KEY, full_size
-from flowctl.services.control import Control
 from flowctl.services.values.payloads import self_contained
 
 _LEAST_LOAD_LIMIT = 30.0
@@ -37,15 +38,20 @@ class SingleCalls(LocalQueue):
     """One executor; calls are admitted as in a worker, but their outcomes are only returned."""
 
     def __init__(
-        self, control: Control, order: LocalRunOrder, processor: str, variables: Mapping[str, str]
+        self,
+        local: LocalControl,
+        order: LocalRunOrder,
+        processor: str,
+        variables: Mapping[str, str],
     ) -> None:
         """Build the environment and load the code; for errors, see `load_runners`."""
         # A program that runs `flowctl` finds the private home, not the cluster of the user.
+        control = local.control
         settings = control.settings.environment()
         variables = {**{name: settings[name] for name in _HOME}, **variables}
         limit = max(order.seconds, _LEAST_LOAD_LIMIT)
         self.runner = load_apart(control, order.network, processor, variables, limit)
-        super().__init__(control, [self.runner], LocalRunOrder(network=order.network, begin=()))
+        super().__init__(local, [self.runner], LocalRunOrder(network=order.network, begin=()))
         self.sockets = {socket.name: socket for socket in self.runner.assignment.sockets}
         keys = str(control.settings.secret_keys)
         self.mask = Mask(executor_variables(self.runner.assignment, keys).secrets)
@@ -60,13 +66,14 @@ class SingleCalls(LocalQueue):
             Refused: the code cannot be loaded again after a crash.
         """
         self._limit_of_calls, self._failed = limit, None
-        self._batch_end = self._control.clock.monotonic() + _BATCH_LIMITS * limit
-        self.add(Outgoing(queue=self.sockets[socket].queue, message=item) for item in messages)
+        self._batch_end = SystemClock.monotonic() + _BATCH_LIMITS * limit
+        queue = self.sockets[socket].queue
+        self._broker.publish_in_turn(Outgoing(queue=queue, message=item) for item in messages)
         self.run()
         return [self._outcomes.pop(message.id) for message in messages]
 
     def _run(self, call: ActiveCall) -> CallEnd:
-        now = self._control.clock.monotonic()
+        now = SystemClock.monotonic()
         if self._failed and now > self._batch_end:
             return copy(self._failed)
         self.runner.end = now + self._limit_of_calls
@@ -78,10 +85,10 @@ class SingleCalls(LocalQueue):
         self._outcomes[call.message.id] = outcome
         return super()._commit_of(call, outcome)  # it fails a call whose outputs cannot be sent
 
-    def _commit(self) -> None:
-        self._ended.clear()
+    def _record(self, commits: list[Commit]) -> None:
+        """Record nothing."""
 
-    def _add_committed(self, outgoing: Sequence[Outgoing]) -> None:
+    def _publish_committed(self, outgoing: Sequence[Outgoing]) -> None:
         """Drop what a running task of Celery has sent."""
 
     def outputs(self, outcome: CallEnd) -> Outputs:

@@ -76,7 +76,7 @@ def read_one(recipe: str | PathLike[str] | NetworkSpec | App | type) -> Recipe:
 def _serve(control: Control, order: LocalRunOrder) -> Ending:
     from agentd.local.shared_flow import SharedFlow
 
-    with closing(SharedFlow(control, order)) as flow:
+    with closing(SharedFlow(control.settings, order)) as flow:
         flow.load(order.network)
         deadline = control.clock.monotonic() + order.seconds
         flow.run()

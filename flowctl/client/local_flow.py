@@ -8,7 +8,8 @@ import os
 import sys
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
-from datetime import datetime, timedelta
+from datetime import datetime
+from functools import partial
 from math import inf
 from os import PathLike
 from typing import Any, Self, TypeVar
@@ -20,7 +21,6 @@ from flowctl.client.handles import Approval, Handle, approvals_of, recorded_call
 from flowctl.client.local import read_one
 from flowctl.client.session import ClientSession
 from flowctl.client.values import arguments, payload, value_of
-from flowctl.clock import SystemClock
 from flowctl.errors import CallFailed, InvalidInput, Refused, TimedOut
 from flowctl.model.calls.approvals import Verdict
 from flowctl.model.calls.call_queries import CallFilter
@@ -32,13 +32,13 @@ from flowctl.model.ids import CallId
 from flowctl.model.local_run import LocalRunOrder
 from flowctl.model.networks.flow import NetworkSpec, PlugKind, ProcessorSpec, Socket, Track
 from flowctl.model.states import CallStatus
-from flowctl.planning.schedule import due_text, next_due
 from flowctl.portable import sending
 from flowctl.portable.app import App, Task
+from flowctl.recipe.load.embedding import entry
 from flowctl.services.calls import approvals, calls, outcomes
-from flowctl.services.calls.replies import PendingCall
+from flowctl.services.calls.replies import PendingCall, PendingNetwork, to_pending_call
 from flowctl.services.local import imported_code, run_recipe
-from flowctl.services.networks import embedded_recipes, sockets
+from flowctl.services.networks import embedded, embedded_recipes, sockets
 
 R = TypeVar("R")
 _ALL = 1 << 30
@@ -72,26 +72,30 @@ class LocalFlow:
     train cancelled ['the', 'sea'] ['the', 'sea']
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, seed: int | None = None) -> None:
+        """With a `seed`, messages are delivered in a drawn order that a cluster could have, and some of them twice."""
+        self._seed = seed
         self._opened = ExitStack()
         self._networks: dict[str, NetworkSpec] = {}
+        """Each with the copies of the networks that it uses as processors."""
         self._unloaded: dict[str, object] = {}
         """The recipes whose code has not run yet, by network."""
-        self._schedules: dict[str, tuple[Socket, datetime]] = {}
-        """Each socket with a schedule, and its last due time."""
         self._seen: set[str] = set()
         """The runs whose failures the test knows."""
-        self._is_paused = False
 
     def __enter__(self) -> Self:
         from agentd.local.shared_flow import LOCK, SharedFlow
 
         with ExitStack() as stack:
             settings = stack.enter_context(run_recipe.private_home())
-            self._control = stack.enter_context(run_recipe.private_control(settings, "LocalFlow"))
+            run_recipe.create_state(settings)
+            order = LocalRunOrder(network="", begin=())
+            self._flow = SharedFlow(settings, order, follows_system=False, seed=self._seed)
+            self._control = self._flow.control
+            self._clock = self._flow.clock
+            self._queue = self._flow.queue
             self._session = ClientSession(settings, self._control)
-            self._flow = SharedFlow(self._control, LocalRunOrder(network="", begin=()))
-            self._lock, self._queue, self._start = LOCK, self._flow.queue, SystemClock().now()
+            self._lock = LOCK
             self._queue.sent = []
             stack.enter_context(sending.installed(_Dispatcher(self)))
             stack.callback(self._flow.close)
@@ -115,22 +119,20 @@ class LocalFlow:
                 return
             with _unmocked([recipe]):
                 found = read_one(recipe)
-            found, _ = embedded_recipes.whole(found, (), lambda: nullcontext(self._control))
+            opening = partial(nullcontext, self._control)
+            expanded = embedded_recipes.with_networks(found, opening)
+            found = embedded_recipes.self_contained(found, expanded, opening)
             found = imported_code.in_place(found)
             spec = replace(found.spec, processors=tuple(map(_for_test, found.spec.processors)))
-            spec = replace(spec, plugs=()) if isolated else spec
+            spec = _isolated(spec) if isolated else spec
             if spec.name in self._networks:
                 raise InvalidInput(f"network {spec.name} is loaded already")
-            run_recipe.apply(self._control, replace(found, spec=spec))
             if not self._networks:  # a test may have frozen the time since its fixtures began
-                self._start = SystemClock().now()
-            self._networks[spec.name] = spec
+                self._clock.restart()
+            run_recipe.apply(self._control, replace(found, spec=spec))
+            self._queue.scheduler.declare_queues()
+            self._networks[spec.name] = replace(expanded, plugs=()) if isolated else expanded
             self._unloaded[spec.name] = recipe
-            for processor in spec.processors:
-                for own in processor.sockets:
-                    if own.schedule and not (own.schedule.paused or isolated):
-                        socket = self._socket(f"{spec.name}/{processor.name}.{own.name}")
-                        self._schedules[socket.id] = socket, self._now
 
     def send(
         self, socket: str, value: object = None, *, argument: str = "", named: bool = False
@@ -167,29 +169,31 @@ class LocalFlow:
 
     def pause(self) -> None:
         """Only record further sends, until `resume`."""
-        self._is_paused = True
+        self._queue.is_paused = True
 
     def resume(self) -> None:
         """Run the calls that are due, and further sends at once."""
-        self._is_paused = False
-        self._run(self._queue.now)
+        self._queue.is_paused = False
+        self._run()
 
     def advance(self, duration: Duration) -> None:
         """Move the clock by a duration or to a `datetime`, and run what becomes due, in its order."""
         if not self._networks:
             raise Refused("no network is loaded: call load(app) first")
         if isinstance(duration, datetime):
-            duration = duration.astimezone() - self._now
-        self._run(self._queue.now + delay_seconds(duration))
+            duration = duration.astimezone() - self._clock.now()
+        self._run(self._clock.skipped + delay_seconds(duration))
 
     def sent(self, task: Task[..., Any]) -> list[dict[str, Any]]:
         """Return the arguments, by name, of each send to a task by the test or by other tasks."""
         queue, converters = self._socket(task).queue, task.signature.converters
+        bodies: dict[str, bytes] = {}
+        for sent in self._queue.sent or ():
+            if sent.queue == queue and sent.message.content_type == ARGUMENTS:
+                bodies.setdefault(sent.message.id, sent.message.body)  # not retries and repeats
         return [
             {name: converters[name].load(value) for name, value in values.items()}
-            for sent in self._queue.sent or ()
-            if sent.queue == queue and sent.message.content_type == ARGUMENTS
-            for values in [value_of(Value(sent.message.body), self._control)]
+            for values in (value_of(Value(body), self._control) for body in bodies.values())
         ]
 
     def approvals(self, socket: str) -> list[Approval]:
@@ -230,15 +234,20 @@ class LocalFlow:
             with self._with_cause():
                 calls.refuse_failed(call)
 
-    @property
-    def _now(self) -> datetime:
-        return self._start + timedelta(seconds=self._queue.now)
-
     def _socket(self, task: Task[..., Any] | str) -> Socket:
         if isinstance(task, str):
-            return sockets.find(self._control, task)
+            return self._entry(task) or sockets.find(self._control, task)
         self.load(task.app)
         return sockets.find(self._control, f"{task.app.name}/{task.socket}")
+
+    def _entry(self, address: str) -> Socket | None:
+        """Return the socket by which values enter a network that is used as a processor."""
+        network, _, name = address.rpartition("/")
+        for spec in self._networks.values():
+            if network in ("", spec.name) and (found := entry(spec, name)):
+                socket = self._control.store.flows.socket(found[0], spec.name)
+                return embedded.entry_socket(socket, found[1])
+        return None
 
     def _calls(self, status: CallStatus, network: str = "", socket: str = "") -> list[Call]:
         only = CallFilter(
@@ -255,57 +264,44 @@ class LocalFlow:
         ids: Sequence[CallId] = (),
     ) -> Handle[Any]:
         with self._lock:
-            pending = self._enqueue(socket, value, options, ids)
-            self._run(self._queue.now)
-        return _LocalHandle(self, pending, task)
+            made = calls.messages(self._control, socket, [value], options, ids=ids)
+            calls.send_messages(self._control, socket, made, options.delay)
+            assert self._queue.sent is not None
+            self._queue.sent += [Outgoing(queue=socket.queue, message=message) for message in made]
+            self._run()
+        return _LocalHandle(self, to_pending_call(socket, [message.id for message in made]), task)
 
-    def _enqueue(
-        self, socket: Socket, value: Payload, options: SendOptions, ids: Sequence[CallId] = ()
-    ) -> PendingCall:
-        (message,) = calls.messages(self._control, socket, [value], options, ids=ids)
-        self._queue.add([Outgoing(queue=socket.queue, message=message, delay=options.delay)])
-        return PendingCall([message.id])
-
-    def _run(self, until: float) -> None:
-        """Move the clock to a simulated time, with a stop at each due time of a schedule."""
+    def _run(self, until: float = 0.0) -> None:
+        """Run what is due now, or until the clock has skipped so many seconds."""
         with self._lock:
-            while (fire := self._next_fire()) and fire[0] <= self._start + timedelta(seconds=until):
-                due, socket = fire
-                self._run_queue((due - self._start).total_seconds())
-                self._schedules[socket.id], schedule = (socket, due), socket.spec.schedule
-                assert schedule is not None
-                options = SendOptions(due=due_text(schedule, due), is_checked=True)
-                self._enqueue(socket, Payload(body=schedule.payload.encode()), options)
-            self._run_queue(until)
+            if not self._queue.is_paused:
+                self._load_code()
+            self._flow.run(max(until, self._clock.skipped))
 
-    def _next_fire(self) -> tuple[datetime, Socket] | None:
-        fires = [
-            (due, socket)
-            for socket, last in self._schedules.values()
-            if socket.spec.schedule and (due := next_due(socket.spec.schedule, last))
-        ]
-        return min(fires, key=lambda fire: fire[0], default=None)
-
-    def _run_queue(self, until: float) -> None:
-        if not self._is_paused:
-            for network, recipe in list(self._unloaded.items()):
-                with _unmocked([recipe]):
-                    self._flow.load(network)
-                del self._unloaded[network]
-            self._flow.run(until)
-        self._queue.now = max(self._queue.now, until)
+    def _load_code(self) -> None:
+        for network, recipe in list(self._unloaded.items()):
+            with _unmocked([recipe]):
+                self._flow.load(network)
+            del self._unloaded[network]
 
     def _wait(self, pending: PendingCall, timeout: float | None) -> None:
         """Move the clock until a call has its outcome."""
-        end = inf if timeout is None else self._queue.now + timeout
-        while (ended := calls.progress(self._control, pending.ids))[0] is None:
-            if self._is_paused:
+        end = inf if timeout is None else self._clock.skipped + timeout
+        while (ended := self._progress(pending))[0] is None:
+            if self._queue.is_paused:
                 raise Refused("the call cannot end while the local flow is paused; call resume()")
             if self._queue.next_due == inf or self._queue.next_due > end:
                 raise TimedOut(f"call {pending.ids[-1]} has no result: {ended[1]}")
             self._run(self._queue.next_due)
         if ended[0].failure:
             self._seen.add(ended[0].run_id)
+
+    def _progress(self, pending: PendingCall) -> tuple[Call | None, str]:
+        """Return the call with the outcome, if there is one, and a sentence about the state."""
+        if not isinstance(pending, PendingNetwork):
+            return calls.progress(self._control, pending.ids)
+        answer = pending.poll(self._control)
+        return (calls.find(self._control, answer.id) if answer else None), pending.state
 
     @contextmanager
     def _with_cause(self) -> Iterator[None]:
@@ -336,8 +332,7 @@ class _LocalHandle(Handle[Any]):
     def _decide(self, verdict: Verdict, comment: str) -> None:
         with self._flow._lock:
             approvals.decide(self._flow._control.for_user("python"), self.id, verdict, comment)
-            self._flow._queue.continue_decided()
-            self._flow._run(self._flow._queue.now)
+            self._flow._run()
 
     def stream(self, timeout: Duration | None = None, *, start: int = 0) -> Iterator[Any]:
         with self._flow._lock:
@@ -353,9 +348,7 @@ class _LocalHandle(Handle[Any]):
 
     def cancel(self, *, run: bool = False) -> bool:
         is_confirmed = super().cancel(run=run)
-        with self._flow._lock:
-            if self._flow._queue.follow_cancellations():
-                self._flow._run(self._flow._queue.now)
+        self._flow._run()
         return is_confirmed
 
 
@@ -377,6 +370,15 @@ def _for_test(spec: ProcessorSpec) -> ProcessorSpec:
     """Return a processor that records all calls, and leaves variables and secrets to the test."""
     env = {k: v for k, v in spec.env.items() if isinstance(v, str) and k not in os.environ}
     return replace(spec, env=env, env_file=(), track=Track.ALL)
+
+
+def _isolated(spec: NetworkSpec) -> NetworkSpec:
+    """Return a network without plugs and schedules."""
+    processors = tuple(
+        replace(processor, sockets=tuple(replace(own, schedule=None) for own in processor.sockets))
+        for processor in spec.processors
+    )
+    return replace(spec, processors=processors, plugs=())
 
 
 @contextmanager

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from math import inf
+
 from flowctl.failpoints import reach
 from flowctl.model.networks.nodes import ProcessorType
 from flowctl.services.control import Control
@@ -35,6 +37,13 @@ class DecidedCalls:
             reach("approval.released")
             publish(self._control, messages)
         return len(decided)
+
+    def seconds_left(self) -> float:
+        """Return the seconds until the next timeout of an approval; infinity if there is none."""
+        sockets, now = self._approval_sockets(), self._control.clock.now()
+        totals = self._control.store.traffic.waits.totals(sockets, ()) if sockets else []
+        waits = ((total.due_at - now).total_seconds() for total in totals if total.due_at)
+        return max(0.0, min(waits, default=inf))
 
     def _approval_sockets(self) -> list[str]:
         flows = self._flow_cache.fresh()

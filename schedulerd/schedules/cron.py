@@ -11,6 +11,7 @@ import logging
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from math import inf
 
 from msgspec.structs import replace
 
@@ -94,7 +95,7 @@ class Cron:
             for name, watched in self._active.items()
             if watched.next_at is not None and watched.next_at <= now
         }
-        self._check_runs(now)
+        self.check_runs(now, self._control.clock.monotonic())
         decided = {name: _decide(name, watched, now) for name, watched in due.items()}
         ready = {name for name in self._waiting if self._may_start(name)}
         plans = {name: self._plan(name, decided.get(name, []), now) for name in {*due, *ready}}
@@ -116,13 +117,18 @@ class Cron:
     def rest(self, now: datetime) -> float:
         """Return the seconds until the next due time or check of a run, as far as it is known."""
         moment = self._control.clock.monotonic()
-        waits = [(s.next_at - now).total_seconds() for s in self._active.values() if s.next_at]
+        waits = [self.seconds_to_due_time(now)]
         waits += [run.check_at - moment for run in self._runs.values() if run and not run.has_ended]
         waits += [0.0 for name in self._waiting if self._may_start(name)]
         return max(min([*waits, LONGEST]), SHORTEST)
 
-    def _check_runs(self, now: datetime) -> None:
-        moment = self._control.clock.monotonic()
+    def seconds_to_due_time(self, now: datetime) -> float:
+        """Return the seconds until the next due time of any schedule; infinity if there is none."""
+        times = (state.next_at for state in self._active.values() if state.next_at)
+        return min(((time - now).total_seconds() for time in times), default=inf)
+
+    def check_runs(self, now: datetime, moment: float = inf) -> None:
+        """Find out which previous runs have ended, of those whose check is due at a monotonic time."""
         for run in self._runs.values():
             if run and not run.has_ended and run.check_at <= moment:
                 run.check(now)

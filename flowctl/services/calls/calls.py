@@ -122,11 +122,16 @@ def send(
         Refused: the key belongs to a cancelled call, so nothing would run.
     """
     made = messages(control, socket, payloads, options, ids=ids)
-    check = reuse_key(control, socket, made, delay=options.delay)
+    send_messages(control, socket, made, options.delay)
+    return [message.id for message in made]
+
+
+def send_messages(control: Control, socket: Socket, made: Sequence[Message], delay: float) -> None:
+    """Send the result of `messages`; raises as `send` does."""
+    check = reuse_key(control, socket, made, delay=delay)
     if check.cancelled and (len(check.cancelled) == len(made) or made[0].together):
         raise cancelled_key(check.cancelled[0])
-    publish(control, socket, check.to_send, delay=options.delay)
-    return [message.id for message in made]
+    publish(control, socket, check.to_send, delay=delay)
 
 
 def cancelled_key(call_id: CallId) -> Refused:

@@ -132,18 +132,23 @@ def inner_plugs(spec: NetworkSpec) -> tuple[PlugSpec, ...]:
     return tuple(plug for plug in spec.plugs if not links_networks(plug))
 
 
-@contextmanager
-def private_control(settings: Settings, name: str) -> Iterator[Control]:
-    """Create the state of a private home, and open it for a `with` block."""
+def create_state(settings: Settings) -> None:
+    """Create the state of a private home."""
     settings.paths.make()
     file = settings.paths.data / "state.db"
     if not file.exists():
         if _empty_state:
             file.write_bytes(_empty_state[0])
         else:
-            with open_control(settings, name=name) as control:
+            with open_control(settings) as control:
                 control.store.migrate()
             _empty_state.append(file.read_bytes())
+
+
+@contextmanager
+def private_control(settings: Settings, name: str) -> Iterator[Control]:
+    """Create the state of a private home, and open it for a `with` block."""
+    create_state(settings)
     with open_control(settings, name=name) as control:
         yield control
 

@@ -40,8 +40,12 @@ def _entry(control: Control, user: Processor, name: str) -> Socket | None:
     if (found := embedding.entry(_with_copies(control, user.network), name)) is None:
         return None
     target, exits = found
-    socket = control.store.flows.socket(target, user.network)
-    is_alone = exits == (target,)  # then the call of that socket has the result
+    return entry_socket(control.store.flows.socket(target, user.network), exits)
+
+
+def entry_socket(socket: Socket, exits: tuple[str, ...]) -> Socket:
+    """Return a copied socket with the sockets whose results leave its network."""
+    is_alone = exits == (socket.name,)  # then the call of that socket has the result
     return socket if is_alone else EntrySocket(**structs.asdict(socket), exits=exits)
 
 

@@ -73,11 +73,21 @@ def whole(
     Raises:
         RecipeError: there is no such network, or it has no such socket.
     """
+    expanded = with_networks(recipe, opening)
+    inputs = [structs.replace(feed, socket=_entry(expanded, feed.socket)) for feed in given]
+    return self_contained(recipe, expanded, opening), inputs
+
+
+def with_networks(recipe: Recipe, opening: Opening) -> NetworkSpec:
+    """Return the network of a recipe with copies of the networks that it uses; see `whole`."""
     if not any(processor.network for processor in recipe.spec.processors):
-        return _with_code(recipe, opening), list(given)
-    found = _expand(recipe, with_copies(_network_finder(recipe.source, opening)))
-    inputs = [structs.replace(feed, socket=_entry(found, feed.socket)) for feed in given]
-    return _with_code(structs.replace(recipe, spec=_alone(found)), opening), inputs
+        return recipe.spec
+    return _expand(recipe, with_copies(_network_finder(recipe.source, opening)))
+
+
+def self_contained(recipe: Recipe, expanded: NetworkSpec, opening: Opening) -> Recipe:
+    """Return a recipe that needs no other network, given the result of `with_networks`."""
+    return _with_code(structs.replace(recipe, spec=_alone(expanded)), opening)
 
 
 def _with_code(recipe: Recipe, opening: Opening) -> Recipe:

@@ -1,0 +1,32 @@
+"""The `Control` of a local run: a private database, queues in memory, and a simulated clock."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import NamedTuple, cast
+
+from agentd.local.memory_broker import MemoryBroker
+from agentd.local.simulated_clock import SimulatedClock
+from flowctl.broker.base import Broker
+from flowctl.config.settings import Settings
+from flowctl.services.control import Control, LazyBroker, open_control
+
+
+class LocalControl(NamedTuple):
+    """A `Control`, and its broker and clock with the methods that only a local run has."""
+
+    control: Control
+    broker: MemoryBroker
+    clock: SimulatedClock
+
+
+@contextmanager
+def open_local(settings: Settings, *, follows_system: bool = True) -> Iterator[LocalControl]:
+    """Open the database of a private home for a `with` block; see `SimulatedClock` for `follows_system`."""
+    clock = SimulatedClock(follows_system=follows_system)
+    broker = MemoryBroker(clock)
+    lazy_broker = LazyBroker(lambda: cast("Broker", broker))
+    with open_control(settings, clock=clock) as control:
+        yield LocalControl(replace(control, lazy_broker=lazy_broker), broker, clock)

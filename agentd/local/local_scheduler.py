@@ -1,0 +1,72 @@
+"""Runs the steps of the scheduler for a local run, and reports when the next one is due."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from math import inf
+
+from agentd.local.local_control import LocalControl
+from flowctl.errors import PublishFailed
+from flowctl.services.queues import unrun_calls
+from flowctl.services.queues.timers import CancelledTimers, Dispatcher
+from schedulerd.flow_cache import CachedFlows, FlowCache
+from schedulerd.queues import outbox
+from schedulerd.queues.approvals import DecidedCalls
+from schedulerd.schedules.cron import Cron
+
+_NO_TERM = 0
+"""The term of a database in which no scheduler has ever led."""
+
+
+class LocalScheduler:
+    """Fires timers and schedules, and ends what has timed out, expired or was cancelled."""
+
+    def __init__(self, local: LocalControl) -> None:
+        self._control = control = local.control
+        self._broker = local.broker
+        self._flows = FlowCache(control)
+        self._timers = Dispatcher(control)
+        self._cancelled = CancelledTimers(control)
+        self._decided = DecidedCalls(control, self._flows)
+        self._cron = Cron(control, self._flows, _NO_TERM)
+        self._declared = -1
+        self.due_in = inf
+        """Seconds after the last `run` until something other than a schedule is due."""
+
+    def declare_queues(self) -> CachedFlows:
+        """Declare the queues of all networks, and return the networks."""
+        self._flows.revision()
+        model = self._flows.fresh()
+        if model.revision != self._declared:
+            self._broker.declare(model.queues)
+            self._declared = model.revision
+        return model
+
+    def run(self) -> None:
+        """Do all that is due, except for schedules."""
+        control, model = self._control, self.declare_queues()
+        for dead, letters in self._broker.expire().items():
+            unrun_calls.end_expired(control, dead, [letters])
+        self._cancelled.run(model.revision)
+        decisions = 0.0 if self._decided.run() else self._decided.seconds_left()
+        joins = self._end_overdue_values(model)
+        with suppress(PublishFailed):  # a full queue; the messages stay in the outbox
+            outbox.sweep(control, self._flows, control.clock.now(), 0.0)
+        self.due_in = min(self._timers.run(), decisions, joins, self._broker.seconds_to_expiry())
+
+    def fire_schedules(self) -> float:
+        """Send the due calls of schedules; return the seconds until the next due time."""
+        now = self._control.clock.now()
+        self._cron.check_runs(now)
+        self._cron.fire(now)
+        return self._cron.seconds_to_due_time(now)
+
+    def _end_overdue_values(self, model: CachedFlows) -> float:
+        """Return the seconds until the next value of a join times out."""
+        joins = self._control.store.traffic.joins
+        waits = (
+            unrun_calls.end_overdue_values(self._control, socket)
+            for socket in model.sockets
+            if socket.spec.join.timeout and joins.first_values(socket.queue, 1)
+        )
+        return min(waits, default=inf)

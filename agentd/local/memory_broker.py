@@ -1,0 +1,206 @@
+"""The queues of a local run: the part of `Broker` that senders, the scheduler and operations on queues use."""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections import deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future
+from itertools import count, islice
+from math import inf
+from typing import NamedTuple
+
+from msgspec import structs
+
+from agentd.local.simulated_clock import SimulatedClock
+from flowctl.broker.base import Depth, QueuePosition, QueueSpec
+from flowctl.broker.properties import encode_all, to_properties
+from flowctl.errors import NotFound, PublishFailed
+from flowctl.model.calls.messages import Message, Outgoing, rank_of
+
+
+class Queued(NamedTuple):
+    """A message in a queue. The first two fields give the order of delivery."""
+
+    rank: int
+    number: int
+    expires: float
+    """The end of the `ttl` of its queue, in skipped seconds."""
+    message: Message
+
+
+class MemoryBroker:
+    """Keeps priorities, `ttl` and `max_length`; `Broker` documents the methods. A queue exists from its first use."""
+
+    def __init__(self, clock: SimulatedClock) -> None:
+        self._clock = clock
+        self._specs: dict[str, QueueSpec] = {}
+        self._filled: dict[str, deque[Queued]] = {}
+        self._refused: dict[str, deque[Message]] = {}
+        """The outputs of workers that wait for room in a full queue."""
+        self._numbers = count()
+        self.default_ranks: dict[str, int] = {}
+        """The rank of the messages without a priority, by queue."""
+
+    # Workers and the scheduler
+
+    def first_messages(self, queues: Mapping[str, object]) -> dict[str, Queued]:
+        """Return the next message of each of these queues that has one."""
+        return {name: queue[0] for name, queue in self._filled.items() if name in queues}
+
+    def take(self, queue: str) -> Message:
+        """Remove and return the next message of a queue."""
+        message = self._filled[queue].popleft().message
+        if not self._filled[queue]:
+            del self._filled[queue]
+        self._fill(queue)
+        return message
+
+    def publish_in_turn(self, messages: Iterable[Outgoing]) -> None:
+        """Publish as a worker does: messages for a full queue wait until it has room."""
+        for outgoing in messages:
+            self._refused.setdefault(outgoing.queue, deque()).append(outgoing.message)
+            self._fill(outgoing.queue)
+
+    def _fill(self, queue: str) -> None:
+        waiting = self._refused.get(queue)
+        while waiting and self._has_room(queue):
+            self._append(queue, waiting.popleft())
+
+    def _has_room(self, queue: str) -> bool:
+        most = self._specs[queue].max_length if queue in self._specs else 0
+        return not most or len(self._filled.get(queue, ())) < most
+
+    def expire(self) -> dict[str, list[Message]]:
+        """Make dead letters of the messages whose `ttl` is over, and return these by their new queue."""
+        letters: dict[str, list[Message]] = {}
+        for spec in self._expiring():
+            late = [item for item in self._filled[spec.name] if item.expires <= self._clock.skipped]
+            for item in self._extract(spec.name, {item.number for item in late}):
+                letter = structs.replace(item.message, reason="expired", origin=spec.name)
+                self._append(spec.dead_letter, letter)
+                letters.setdefault(spec.dead_letter, []).append(letter)
+        return letters
+
+    def seconds_to_expiry(self) -> float:
+        """Return the seconds until the `ttl` of a message ends; infinity if none has one."""
+        ends = (item.expires for spec in self._expiring() for item in self._filled[spec.name])
+        return min(ends, default=inf) - self._clock.skipped
+
+    def _expiring(self) -> list[QueueSpec]:
+        return [self._specs[name] for name in self._filled if self._specs[name].ttl]
+
+    # Broker
+
+    def declare(self, queues: Iterable[QueueSpec]) -> None:
+        """Set the limits of queues."""
+        self._specs |= {spec.name: spec for spec in queues}
+
+    def publish(self, messages: Sequence[Outgoing], *, timeout: float = 0.0) -> None:
+        """Add messages to their queues, except those that a broker refuses."""
+        _, reasons = encode_all(messages, lambda outgoing: to_properties(outgoing.message))
+        for outgoing in messages:
+            if not self._has_room(outgoing.queue):
+                reasons[outgoing.message.id] = "full"
+            if outgoing.message.id not in reasons:
+                self._append(outgoing.queue, outgoing.message)
+        if reasons:
+            raise PublishFailed(reasons)
+
+    def publish_soon(self, messages: Sequence[Outgoing]) -> Future[None]:
+        """Publish at once."""
+        future: Future[None] = Future()
+        try:
+            self.publish(messages)
+        except PublishFailed as error:
+            future.set_exception(error)
+        else:
+            future.set_result(None)
+        return future
+
+    def send_replies(self, answers: Sequence[Outgoing]) -> None:
+        """Drop replies: the senders of a local run read the records."""
+
+    def block_reason(self) -> str:
+        """Return no reason."""
+        return ""
+
+    def depth(self, queues: Iterable[str]) -> dict[str, Depth]:
+        """Return the depths of the queues that exist."""
+        known = (name for name in queues if name in self._specs)
+        return {name: Depth(ready=len(self._filled.get(name, ()))) for name in known}
+
+    def queues(self) -> list[str]:
+        """Return the names of all queues."""
+        return sorted(self._specs)
+
+    def peek(self, queue: str, *, limit: int = 50, offset: int = 0) -> list[Message]:
+        """Return messages in the order of delivery."""
+        return [item.message for item in islice(self._items(queue), offset, offset + limit)]
+
+    def browse(self, queue: str) -> Iterator[list[Message]]:
+        """Yield all messages of a queue."""
+        if messages := [item.message for item in self._items(queue)]:
+            yield messages
+
+    def locate(self, message_id: str, queues: Iterable[str]) -> QueuePosition | None:
+        """Return where a message is."""
+        for queue in queues:
+            for ahead, item in enumerate(self._filled.get(queue, ())):
+                if item.message.id == message_id:
+                    return QueuePosition(queue=queue, message=item.message, ahead=ahead)
+        return None
+
+    def purge(self, queue: str) -> int:
+        """Remove all messages of a queue."""
+        return len(self._extract(queue, {item.number for item in self._items(queue)}))
+
+    def remove(self, queue: str, message_id: str) -> bool:
+        """Remove one message."""
+        numbers = [item.number for item in self._items(queue) if item.message.id == message_id]
+        return bool(self._extract(queue, set(numbers[:1])))
+
+    def move(
+        self, source: str, target: str, *, ids: Sequence[str] | None = None, limit: int = 0
+    ) -> int:
+        """Move messages; they arrive as repeats."""
+        named = None if ids is None else set(ids)
+        chosen = [item for item in self._items(source) if named is None or item.message.id in named]
+        moved: set[int] = set()
+        try:
+            for item in chosen[: limit or None]:
+                self.publish([Outgoing(queue=target, message=item.message).as_repeat()])
+                moved.add(item.number)
+        finally:
+            self._extract(source, moved)
+        return len(moved)
+
+    def close(self) -> None:
+        """Do nothing."""
+
+    def _items(self, queue: str) -> Sequence[Queued]:
+        if queue not in self._specs:
+            raise NotFound("queue", queue)
+        return self._filled.get(queue, ())
+
+    def _append(self, queue: str, message: Message) -> None:
+        if queue not in self._specs:
+            self._specs[queue] = QueueSpec(name=queue)
+        rank = rank_of(message.priority)
+        if not message.priority:
+            rank = self.default_ranks.get(queue, rank)
+        expires = self._clock.skipped + (self._specs[queue].ttl or inf)
+        item = Queued(rank, next(self._numbers), expires, message)
+        items = self._filled.setdefault(queue, deque())
+        if items and item < items[-1]:
+            insort(items, item)
+        else:
+            items.append(item)
+
+    def _extract(self, queue: str, numbers: set[int]) -> list[Queued]:
+        """Remove and return messages by their numbers."""
+        items = self._filled.pop(queue, deque())
+        if kept := deque(item for item in items if item.number not in numbers):
+            self._filled[queue] = kept
+        self._fill(queue)
+        return [item for item in items if item.number in numbers]
