@@ -256,7 +256,7 @@ class LocalQueue:
             self._release_unrun([call])
             self._publish_committed(joins.continuations([arrival]))
             return False
-        complete(call, slots)
+        complete(call, arrival, slots)
         return True
 
     def _release_unrun(self, calls: Sequence[ActiveCall]) -> None:

@@ -300,6 +300,7 @@ def _read_gathers(name: str, value: object) -> tuple[Gather, ...]:
         _check_name(name, gather.socket)
         _check_name(name, gather.call_id)
         _check_name(name, gather.generator)
+        _check_name(name, gather.collector)
     return gathers
 
 

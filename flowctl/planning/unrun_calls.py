@@ -11,23 +11,24 @@ from datetime import datetime
 from msgspec import Struct, json, structs
 
 from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.failed_tickets import Aftermath, after_cancellation, after_failure
 from flowctl.model.calls.inputs import StoredInput, keep
-from flowctl.model.calls.joining import JOIN_TIMEOUT, Arrival, ExpiredValue, Slot
-from flowctl.model.calls.messages import BROKER_REASONS, REMOVED, Failure, Gather, Message, Outgoing
-from flowctl.model.calls.plug_messages import (
-    ABSENT,
-    SKIPPED,
-    absences,
-    child_message,
-    failure_document,
-    find_scatter,
-    gather_key,
-    over_plug,
-    substitute,
+from flowctl.model.calls.joining import (
+    JOIN_TIMEOUT,
+    Arrival,
+    ExpiredValue,
+    Slot,
+    collected,
+    tickets_of_values,
 )
+from flowctl.model.calls.messages import BROKER_REASONS, REMOVED, Failure, Gather, Message, Outgoing
+from flowctl.model.calls.plug_messages import SKIPPED, child_message, failure_document, over_plug
+from flowctl.model.calls.tickets import ABSENT, FAILED_HERE, Tickets, branch, reason_of
 from flowctl.model.calls.values import Value
+from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, Track
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.networks.waits import Join
@@ -43,12 +44,7 @@ class Destination(Struct, frozen=True, kw_only=True):
     socket: str
     track: Track = Track.ALL
     error_plugs: Sequence[Plug] = ()
-    gathering_plugs: Sequence[Plug] = ()
-    """The plugs of the socket that lead to a gather."""
-    gather: str = ""
-    """The socket whose values the plug of this queue gathers."""
-    generator: str = ""
-    """The ID of that socket."""
+    collectors: Collectors = NO_COLLECTORS
 
 
 class UnrunCall(Struct, frozen=True, kw_only=True):
@@ -81,50 +77,74 @@ class UnrunCall(Struct, frozen=True, kw_only=True):
         return was_orphaned and self.failure.type != REMOVED
 
 
-def outcome(unrun: UnrunCall, at: datetime, *, has_joined: bool) -> tuple[Finished, Arrival | None]:
-    """Return what is committed for a call, and the absence that takes its position if it was a value of a gather.
+def outcome(
+    unrun: UnrunCall, at: datetime, joined: Sequence[Slot] = ()
+) -> tuple[Finished, Arrival | None]:
+    """Return what is committed for a call, and the absence that takes its place if a collector consumes its queue.
 
-    A call that `has_joined` has completed its join or gather, and would have run with all values.
+    `joined` are its values if it has completed a join or gather.
     """
     message, destination = unrun.message, unrun.destination
-    scatter = (
-        find_scatter(message, destination.gather, destination.generator)
-        if destination.gather
-        else None
-    )
-    outer = message.gathers[: message.gathers.index(scatter)] if scatter else message.gathers
-    is_absence = message.content_type == ABSENT and not has_joined
+    tickets = _tickets(unrun, joined)
+    is_absence = message.content_type == ABSENT and not joined
     failure = failure_document(
         SKIPPED if is_absence else unrun.failure, message, destination.socket, ""
     )
     has_failed = failure.type in (*BROKER_REASONS, JOIN_TIMEOUT)
     status = CallStatus.FAILED if has_failed else CallStatus.CANCELLED
-    arrival = _arrival(destination, message, scatter) if scatter and not has_joined else None
-    sent: list[Outgoing] = []
-    if status is CallStatus.FAILED and not message.canvas:
-        sent += _reports(destination, message, failure, outer, at)
-    if arrival is None and not message.canvas:
-        sent += absences(destination.gathering_plugs, message, outer)
-    call = structs.replace(
-        _call(destination, message, status),
-        failure=failure,
-        finished_at=at,
-        outputs=len(sent) + bool(arrival),
-    )
+    call = structs.replace(_call(destination, message, status), failure=failure, finished_at=at)
+    after = _aftermath(unrun, tickets, call, is_absence=is_absence)
+    call = structs.replace(call, outputs=after.outputs)
+    # Nothing may consume the queue, and an absence would expire in it, too.
+    arrivals = (_arrival(destination, sent) for sent in after.outgoing)
+    arrival = next(filter(None, arrivals), None)
+    sent = [own for own in after.outgoing if not arrival or own.message.id != arrival.call.id]
+    if failure.type == JOIN_TIMEOUT and (
+        after.is_awaited or not _is_reported(destination, failure)
+    ):
+        sent.append(_dead_letter(destination, message, failure))
     event = Event(
         id=0, at=at, kind="call", object=call.id, action="failed", note=f"{failure.type}: {failure.message}",
         network=call.network, run_id=call.run_id,
     )  # fmt: skip
+    is_gathered = any(own.queue == destination.queue for own in tickets.awaiting())
     has_input = message.content_type and not (
-        is_absence or has_joined or arrival or message.argument
+        is_absence or joined or is_gathered or message.argument
     )
     return Finished(
         call=call,
         outgoing=tuple(sent),
+        sent=tuple(after.records),
         events=(event,) if status is CallStatus.FAILED else (),
         given=keep(message) if has_input else StoredInput(),
         pointer=message.canvas,
     ), arrival
+
+
+def _tickets(unrun: UnrunCall, joined: Sequence[Slot]) -> Tickets:
+    destination = unrun.destination
+    collectors = destination.collectors
+    if joined:
+        return tickets_of_values(collectors, destination.socket, destination.queue, joined)
+    tickets = Tickets.of(collectors, destination.queue, unrun.message.gathers)
+    if unrun.failure.type != JOIN_TIMEOUT:
+        return tickets
+    return tickets.without(it.name for it in tickets.awaiting() if it.queue == destination.queue)
+
+
+def _aftermath(unrun: UnrunCall, tickets: Tickets, call: Call, *, is_absence: bool) -> Aftermath:
+    """Return what follows from the end of a call. Unless a user has cancelled it, its message may return."""
+    message = unrun.message
+    if is_absence:
+        held = {name: branch(own, 0, 1, FAILED_HERE) for name, own in tickets.held.items()}
+        return Aftermath(
+            tickets.replace(held).pass_on(message, (), reason=reason_of(message)), [], False
+        )
+    if unrun.failure.type == BY_USER.type:
+        return after_cancellation(tickets, message, call)
+    is_reported = call.status is CallStatus.FAILED and not message.canvas
+    reports = _reports(unrun.destination, message, call, tickets.scatters) if is_reported else []
+    return after_failure(tickets, message, call, reports)
 
 
 def timed_out(
@@ -141,43 +161,48 @@ def timed_out(
         message=f"no value for {' and '.join(missing) or 'another argument'} within {duration(join.timeout)}",
         details={"argument": argument, "missing": missing, "by": join.by, "value": value.field},
     )
-    unrun = UnrunCall(message=message, destination=destination, failure=failure)
-    finished, _ = outcome(unrun, at, has_joined=False)
-    is_reported = finished.call.failure and finished.call.failure.input is not None
-    if not (is_reported and any(p.network == destination.network for p in destination.error_plugs)):
-        letter = structs.replace(
-            message, argument=argument, reason=f"{failure.type}: {failure.message}",
-            origin=destination.queue, again=False,
-        )  # fmt: skip
-        finished.outgoing += (Outgoing(queue=dead_queue(destination.queue), message=letter),)
-    return finished
+    message = structs.replace(message, argument=argument)
+    return outcome(UnrunCall(message=message, destination=destination, failure=failure), at)[0]
+
+
+def _is_reported(destination: Destination, failure: Failure) -> bool:
+    """Return whether an error plug of the same network takes a value, within its failure."""
+    has_plug = any(plug.network == destination.network for plug in destination.error_plugs)
+    return has_plug and failure.input is not None
+
+
+def _dead_letter(destination: Destination, message: Message, failure: Failure) -> Outgoing:
+    reason = f"{failure.type}: {failure.message}"
+    letter = structs.replace(message, reason=reason, origin=destination.queue, again=False)
+    return Outgoing(queue=dead_queue(destination.queue), message=letter)
 
 
 def _reports(
-    destination: Destination,
-    message: Message,
-    failure: Failure,
-    gathers: tuple[Gather, ...],
-    at: datetime,
+    destination: Destination, message: Message, call: Call, scatters: tuple[Gather, ...]
 ) -> list[Outgoing]:
+    at = call.finished_at
+    assert at is not None
     # The dead letter can be sent again and fail again, and each report needs a separate ID.
-    number, report = int(at.timestamp() * 1e6), Value(json.encode(failure))
+    number, report = int(at.timestamp() * 1e6), Value(json.encode(call.failure))
     return [
-        over_plug(plug, child_message(plug, message, number, report, gathers), at)
+        over_plug(plug, child_message(plug, message, number, report, scatters), at)
         for plug in destination.error_plugs
     ]
 
 
-def _arrival(destination: Destination, message: Message, scatter: Gather) -> Arrival:
-    absence = substitute(message)
-    slot = Slot(
-        socket=f"{destination.network}.{destination.socket}",
-        key=gather_key(message, scatter),
-        argument=str(scatter.index),
-        message=absence,
-    )
-    call = _call(destination, absence, CallStatus.WAITING)
-    return Arrival(slot=slot, call=call, mode="gather", total=max(1, scatter.total))
+def _arrival(destination: Destination, sent: Outgoing) -> Arrival | None:
+    """Return the arrival of an absence for the collector that consumes the same queue; else None."""
+    absence = sent.message
+    if sent.queue != destination.queue or absence.content_type != ABSENT:
+        return None
+    tickets = Tickets.of(destination.collectors, sent.queue, absence.gathers)
+    for collector in tickets.awaiting():
+        if collector.queue == sent.queue:
+            socket = f"{destination.network}.{destination.socket}"
+            slot = Slot(socket=socket, key="", argument="", message=absence)
+            call = _call(destination, absence, CallStatus.WAITING)
+            return collected(collector, tickets.held[collector.name], slot, call)
+    return None
 
 
 def _call(destination: Destination, message: Message, status: CallStatus) -> Call:

@@ -51,7 +51,7 @@ class CallState(StrEnum):
 _S = CallState
 TRANSITIONS: dict[CallState, set[CallState]] = {
     _S.RECEIVED: {_S.WAITING, _S.JOINING, _S.LOOKING_UP, _S.STORING, _S.ENDED},
-    _S.JOINING: {_S.WAITING, _S.STORING, _S.RELEASED},
+    _S.JOINING: {_S.WAITING, _S.STORING, _S.ENDED, _S.RELEASED},
     _S.LOOKING_UP: {_S.WAITING, _S.RELEASED},
     _S.STORING: {_S.RELEASED},
     _S.WAITING: {_S.READY, _S.SUSPECT, _S.STORING, _S.ENDED, _S.RELEASED},
@@ -88,7 +88,9 @@ class ActiveCall(Struct):
     fetched: Sequence[bytes] | Failure | None = None
     """Set when executors can read the large values of its input: the JSON of its parts, if a schema needs it."""
     gathers: tuple[Gather, ...] | None = None
-    """The scatters that its outputs belong to, if a gather ended some."""
+    """The tickets of its values, if it has completed a join or gather."""
+    forwarded: Sequence[Outgoing] | None = None
+    """If it has completed one, but does not run the function itself: the inputs and absences that it sends."""
     joined: tuple[Message, ...] = ()
     """Other messages whose senders wait for the reply: duplicates, and those combined by a join."""
     members: Sequence[ActiveCall] = ()

@@ -30,8 +30,9 @@ from flowctl.model.calls.canvas import (
     read_pointer,
 )
 from flowctl.model.calls.commits import Finished
-from flowctl.model.calls.messages import Failure, Message, run_attributes
+from flowctl.model.calls.messages import Failure, Gather, Message, run_attributes
 from flowctl.model.calls.values import Value
+from flowctl.model.networks.collectors import NO_COLLECTORS
 from flowctl.model.networks.flow import Argument
 from flowctl.model.networks.naming import socket_queue
 from flowctl.model.networks.nodes import ProcessorType
@@ -70,12 +71,18 @@ def _finish(
     return _step(finished, message)
 
 
-def reject(route: CallRoute, message: Message, failure: Failure, at: datetime) -> Finished:
+def reject(
+    route: CallRoute,
+    message: Message,
+    failure: Failure,
+    at: datetime,
+    joined: tuple[Gather, ...] | None = None,
+) -> Finished:
     """Return what is committed for a delivery that is given up without running."""
     if message.canvas:
         finished = _step(routing.reject(_alone(route), message, failure, at), message)
     else:
-        finished = _track_keyed(routing.reject(route, message, failure, at), message)
+        finished = _track_keyed(routing.reject(route, message, failure, at, joined), message)
     finished.traceparent = message.traceparent
     return finished
 
@@ -127,7 +134,7 @@ def _fail_canvas(route: CallRoute, message: Message, at: datetime) -> Finished:
 
 
 def _alone(route: CallRoute) -> CallRoute:
-    return replace(route, outbound=()) if route.outbound else route
+    return replace(route, outbound=(), collectors=NO_COLLECTORS) if route.outbound else route
 
 
 def _step(finished: Finished, message: Message) -> Finished:

@@ -3,18 +3,21 @@
 A plug on an argument fills that argument; a plug with `gather` fills one position of a list; if a
 socket waits for all its plugs, each of them fills a separate position. Arguments that were sent
 together and are complete are joined with each other only. In a join by a field, a value without
-an argument fills the one that no plug fills. The values are stored in the state
+an argument fills the one that no plug fills. Values with a ticket for the join are
+collected like those of a gather, and paired afterwards. The values are stored in the state
 database; the transaction that completes a join decides which call runs.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
 import msgspec
+from msgspec import structs
 
 from agentd.worker.call.active_call import ActiveCall
-from agentd.worker.call.routing import waiting_record
+from agentd.worker.call.forwarding import calls_of_fork, gathered_argument
+from agentd.worker.call.routing import CallRoute, waiting_record
 from flowctl.errors import Malformed
 from flowctl.model.calls.canvas import BOUND
 from flowctl.model.calls.inputs import ARGUMENTS
@@ -22,32 +25,35 @@ from flowctl.model.calls.joining import (
     Arrival,
     Slot,
     answered_argument,
+    collected,
     field_key,
     join_field,
     needs,
     takes,
+    tickets_of_values,
 )
-from flowctl.model.calls.messages import Gather, Message
-from flowctl.model.calls.plug_messages import ABSENT, find_scatter, gather_key
+from flowctl.model.calls.messages import Message
+from flowctl.model.calls.tickets import ABSENT, Tickets, late_ticket
 from flowctl.model.calls.values import JSON, Value
+from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Argument, JoinMode
 
 
-def is_join(item: ActiveCall) -> bool:
-    """Return whether the call only contributes a value to a join."""
+def is_join(item: ActiveCall, arguments_of: Callable[[ActiveCall], Sequence[Argument]]) -> bool:
+    """Return whether the call only contributes a value to a join; `arguments_of` returns those of its task."""
+    message = item.message
+    if message.content_type == ABSENT:
+        return _own_ticket(item, arguments_of(item)) is not None
     if item.route.socket.spec.join.field:
-        # An absence has no field, and complete arguments need no join.
-        return item.message.content_type not in (ABSENT, ARGUMENTS, BOUND)
+        return message.content_type not in (ARGUMENTS, BOUND)  # complete arguments need no join
     if item.route.inbound is None:
-        return bool(item.message.argument)
-    if _gathers(item) and item.message.content_type == ABSENT:
-        return _find(item) is not None  # else it is for a gather further on
+        return bool(message.argument)
     return bool(_argument(item) or _gathers(item))
 
 
 def is_gathered(item: ActiveCall) -> bool:
     """Return whether the call has the values of a complete gather as input."""
-    return item.gathers is not None
+    return item.gathers is not None and bool(_gathers(item))
 
 
 def _argument(item: ActiveCall) -> str:
@@ -69,8 +75,10 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
         Malformed: the call does not belong to what the plug gathers, there is no such argument, or
             the value lacks the field by which it is joined.
     """
+    if found := _own_ticket(item, arguments):
+        return _collected_arrival(item, *found, arguments)
     if gathers := _gathers(item):
-        return _gather_arrival(item, gathers)
+        raise Malformed(f"the message does not descend from {gathers}, which this plug gathers")
     argument, message = _argument(item), item.message
     rule, needed = item.route.socket.spec.join, item.route.waits or needs(arguments)
     if rule.field and not argument:
@@ -83,13 +91,17 @@ def arrival(item: ActiveCall, arguments: Sequence[Argument]) -> Arrival:
     if rule.field and not is_whole:
         field = join_field(rule.field, message, argument)
         key = field_key(field)
-    elif item.route.processor.spec.typed and item.route.inbound is None and not item.route.waits:
+    elif item.route.processor.spec.typed and not (
+        item.route.inbound or message.plug or item.route.waits
+    ):
         _check_complete(needed, together or (argument,))
+    is_latest = rule.mode is JoinMode.LATEST and not is_whole
     return Arrival(
         slot=_slot(item, key, argument),
         field=field,
         call=waiting_record(item.route, message, received_at=item.received_at),
-        mode="latest" if rule.mode is JoinMode.LATEST and not is_whole else "zip",
+        mode="latest" if is_latest else "zip",
+        absences=tuple(item.route.tickets(message).pass_on(message, ())) if is_latest else (),
         needs=tuple(dict.fromkeys(needed + together)) if is_whole else needed,
         takes=() if item.route.waits else takes(arguments),
     )
@@ -113,17 +125,39 @@ def _check_complete(needed: Sequence[str], given: Sequence[str]) -> None:
         raise Malformed(f'missing argument "{missing[0]}"')
 
 
-def complete(item: ActiveCall, slots: Sequence[Slot]) -> None:
-    """Set the input of the call to the values of its completed join."""
-    waits, gathers = item.route.waits, _gathers(item)
-    present = [slot for slot in slots if slot.message.content_type != ABSENT]
-    values = [
-        (slot.argument, slot.message) for slot in present if not waits or slot.argument in waits
-    ]
+def complete(item: ActiveCall, arrived: Arrival, slots: Sequence[Slot]) -> None:
+    """Set the input and the tickets of a call to those of the values of its completed join, or set `forwarded`."""
+    route = item.route
+    tickets = tickets_of_values(route.collectors, route.socket.name, route.queue, slots)
+    if arrived.mode == "latest":
+        tickets = _of_last_value(item, tickets)
+    item.gathers = tickets.entries()
     item.joined += tuple(_awaited_messages(item, slots))
-    item.named = not (waits or gathers)
-    if gathers:
-        item.gathers = _outer(item)
+    values = [slot for slot in slots if slot.message.content_type != ABSENT]
+    if arrived.is_fork:
+        item.forwarded = calls_of_fork(route, item.message, arrived, slots)
+        order = {name: place for place, name in enumerate(arrived.needs)}
+        values.sort(key=lambda slot: order.get(slot.argument, len(order)))
+    elif _gathers(item) and arrived.needs:
+        item.forwarded = gathered_argument(route, item.message, tickets, values)
+    if item.forwarded is None:
+        _set_input(item, values)
+
+
+def _of_last_value(item: ActiveCall, tickets: Tickets) -> Tickets:
+    """Return the tickets of a call of `latest`: its other values have returned theirs."""
+    names = tickets.collectors.by_name
+    late = {name: late_ticket(names[name], item.message.id) for name in tickets.held}
+    own = item.route.tickets(item.message)
+    return own.replace(late | own.held)
+
+
+def _set_input(item: ActiveCall, slots: Sequence[Slot]) -> None:
+    waits = item.route.waits
+    values = [
+        (slot.argument, slot.message) for slot in slots if not waits or slot.argument in waits
+    ]
+    item.named = not (waits or _gathers(item))
     if any(value.content_type != JSON for _, value in values):
         item.parts = tuple((name, value.content_type, len(value.body)) for name, value in values)
         body = b"".join(value.body for _, value in values)
@@ -144,16 +178,48 @@ def _awaited_messages(item: ActiveCall, slots: Sequence[Slot]) -> Iterator[Messa
             yield message
 
 
-def _gather_arrival(item: ActiveCall, socket: str) -> Arrival:
-    found = _find(item)
-    if found is None:
-        raise Malformed(f"the message does not descend from {socket}, which this plug gathers")
-    return Arrival(
-        slot=_slot(item, gather_key(item.message, found), str(found.index)),
-        call=waiting_record(item.route, item.message, received_at=item.received_at),
-        mode="gather",
-        total=max(1, found.total),
-    )
+def _own_ticket(
+    item: ActiveCall, arguments: Sequence[Argument]
+) -> tuple[Collector, Tickets] | None:
+    """Return the gather or join that waits for the message, if any does, and all tickets of the message."""
+    route = item.route
+    if not (item.message.gathers and route.own_collectors):
+        return None
+    if route.inbound and _gathers(item):
+        name = route.inbound.name
+    elif (route.inbound is None or _argument(item)) and _has_all_plugs(route, arguments):
+        name = route.socket.id
+    else:
+        return None
+    tickets = route.tickets(item.message)
+    return (route.collectors.by_name[name], tickets) if name in tickets.held else None
+
+
+def _has_all_plugs(route: CallRoute, arguments: Sequence[Argument]) -> bool:
+    """Return whether a function has required arguments, and plugs fill all of them."""
+    needed = needs(arguments)
+    return bool(route.waits) or (bool(needed) and route.plugged.issuperset(needed))
+
+
+def _collected_arrival(
+    item: ActiveCall, collector: Collector, tickets: Tickets, arguments: Sequence[Argument]
+) -> Arrival:
+    """Return the arrival of a value with a ticket; a gather has `needs` only if its list is joined."""
+    route, message = item.route, item.message
+    argument = _argument(item) if route.inbound or message.content_type != ABSENT else ""
+    needed = route.waits or needs(arguments)
+    if argument:
+        _check_names(item, [argument], arguments)
+    if collector.generator and (not argument or needed == (argument,) == tuple(route.plugged)):
+        needed = ()
+    elif collector.generator:
+        needed = needed or (argument,)
+    ticket = tickets.held[collector.name]
+    if ticket not in message.gathers:
+        message = structs.replace(message, gathers=tickets.entries())
+    slot = structs.replace(_slot(item, "", argument), message=message)
+    call = waiting_record(route, message, received_at=item.received_at)
+    return structs.replace(collected(collector, ticket, slot, call), needs=needed)
 
 
 def _slot(item: ActiveCall, key: str, argument: str) -> Slot:
@@ -164,14 +230,3 @@ def _slot(item: ActiveCall, key: str, argument: str) -> Slot:
         argument=argument,
         message=item.message,
     )
-
-
-def _find(item: ActiveCall) -> Gather | None:
-    """Return the scatter that the inbound plug gathers."""
-    return find_scatter(item.message, _gathers(item), item.route.generator)
-
-
-def _outer(item: ActiveCall) -> tuple[Gather, ...]:
-    found = _find(item)
-    gathers = item.message.gathers
-    return gathers[: gathers.index(found)] if found else gathers

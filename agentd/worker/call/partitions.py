@@ -43,7 +43,8 @@ def held_call_of(call: ActiveCall, arguments: Sequence[Argument]) -> HeldCall:
 def _may_be_superseded(call: ActiveCall, partition: str, path: str) -> bool:
     """Return whether debounce applies. A repeat would supersede later values; a canvas or gather needs each call."""
     message = call.message
-    is_needed = message.canvas or (message.gathers and call.route.gathering)
+    collectors = call.route.tickets(message, call.gathers).awaiting()
+    is_needed = message.canvas or any(collector.generator for collector in collectors)
     is_repeat = message.attempt > 1 or message.replays
     return bool(partition or not path) and not (is_repeat or is_needed)
 

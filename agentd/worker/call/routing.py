@@ -29,17 +29,13 @@ from flowctl.errors import TooLarge
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.commits import Finished
+from flowctl.model.calls.failed_tickets import after_cancellation, after_failure, noticed_failure
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
-from flowctl.model.calls.plug_messages import (
-    ABSENT,
-    SKIPPED,
-    absences,
-    child_message,
-    failure_document,
-    over_plug,
-    substitute,
-)
+from flowctl.model.calls.plug_messages import SKIPPED, child_message, failure_document, over_plug
+from flowctl.model.calls.scatters import Scatter, send_once
+from flowctl.model.calls.tickets import ABSENT, Tickets, reason_of
 from flowctl.model.calls.values import NULL, Value, check_size
+from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, PlugKind, Processor, Socket
 from flowctl.model.networks.naming import dead_queue, named_target, target_place
 from flowctl.model.networks.nodes import UNMATCHED, ProcessorType
@@ -74,7 +70,7 @@ class CallEnd(msgspec.Struct):
     """Full names of the exception's class and its bases; empty if unknown."""
     printed: str = ""
     gathers: tuple[Gather, ...] | None = None
-    """The scatters that the outputs still belong to; None: those of the message."""
+    """The tickets of the values of its join or gather; None: those of the message."""
     retry_after: float = 0.0
     """Seconds before the next attempt, as requested by the exception."""
     sends: Sends = ()
@@ -106,14 +102,12 @@ class CallRoute:
     """The queue the delivery came from; retries go back there."""
     outbound: tuple[Plug, ...] = ()
     """The plugs of this socket, for results and errors."""
-    gathering: frozenset[str] = frozenset()
-    """Names of the plugs that lead to a gather: they must be told about missing values."""
+    collectors: Collectors = NO_COLLECTORS
+    """The gathers and joins of the network."""
     inbound: Plug | None = None
     """The plug whose queue it is; None for direct calls."""
     waits: tuple[str, ...] = ()
     """The plugs that must all have delivered before a call runs, in order."""
-    generator: str = ""
-    """The ID of the socket whose values the inbound plug gathers."""
     extras: Mapping[str, Any] = field(default_factory=dict)
     """Additional fields of each CALL frame, by the type of the processor."""
     queues: Mapping[str, str] = field(default_factory=dict)
@@ -132,6 +126,20 @@ class CallRoute:
         plugs = self.outbound if self.processor.spec.track == "all" else ()
         ends = {p.queue: target_place(p.network, p.spec) for p in plugs if p.spec.delay}
         return {queue: name for queue, (network, name) in ends.items() if network == self.network}
+
+    def tickets(self, message: Message, joined: tuple[Gather, ...] | None = None) -> Tickets:
+        """Return the tickets of a call; `joined` are those of its values if it has completed a join or gather."""
+        if joined is not None:
+            return Tickets.of(self.collectors, self.socket.queue, joined)
+        tickets = Tickets.of(self.collectors, self.queue, message.gathers)
+        is_whole_input = not (self.inbound or message.argument or message.content_type == ABSENT)
+        # A dead letter of a join that returns with another input does not pass the join again.
+        return tickets.without(self.own_collectors) if is_whole_input else tickets
+
+    @cached_property
+    def own_collectors(self) -> list[str]:
+        """The gathers and the join at the socket."""
+        return [it.name for it in self.collectors.by_name.values() if it.socket == self.socket.name]
 
     @cached_property
     def plug_names(self) -> list[str]:
@@ -193,24 +201,46 @@ def _add_sends(finished: Finished, route: CallRoute, message: Message, outcome: 
     finished.call = msgspec.structs.replace(finished.call, outputs=outputs)
 
 
-def reject(route: CallRoute, message: Message, failure: Failure, at: datetime) -> Finished:
-    """Return what is committed for a delivery that is given up without running."""
-    outcome = CallEnd(started_at=at, finished_at=at, duration=0.0, failure=failure)
+def reject(
+    route: CallRoute,
+    message: Message,
+    failure: Failure,
+    at: datetime,
+    joined: tuple[Gather, ...] | None = None,
+) -> Finished:
+    """Return what is committed for a delivery that is given up without running; see `CallRoute.tickets`."""
+    outcome = CallEnd(started_at=at, finished_at=at, duration=0.0, failure=failure, gathers=joined)
     return _route_failure(route, message, outcome, at)
 
 
 def skip(route: CallRoute, message: Message, at: datetime) -> Finished:
-    """Return what is committed for a message that announces a missing value."""
-    call = _call(route, message, CallStatus.CANCELLED, at, None)
-    outgoing = tuple(_absent(route, message, message.gathers, set()))
-    call = msgspec.structs.replace(call, outputs=len(outgoing), failure=SKIPPED)
-    return Finished(call=call, outgoing=outgoing)
+    """Return what is committed for an absence that no gather or join of its socket collects."""
+    if failure := noticed_failure(message):
+        finished = reject(route, message, failure, at)
+        # Only a retry of the missing value can repair it.
+        finished.outgoing = tuple(sent for sent in finished.outgoing if not sent.message.reason)
+        return finished
+    tickets = route.tickets(message).without(route.own_collectors)
+    return forward(route, message, tickets.pass_on(message, (), reason=reason_of(message)), at)
+
+
+def forward(
+    route: CallRoute, message: Message, outgoing: Sequence[Outgoing], at: datetime
+) -> Finished:
+    """Return what is committed for a call that only sends absences, or the inputs of other calls of its socket."""
+    if any(sent.message.content_type != ABSENT for sent in outgoing):
+        call = _call(route, message, CallStatus.JOINED, at, None, outputs=len(outgoing))
+    else:
+        call = _call(route, message, CallStatus.CANCELLED, at, None, outputs=len(outgoing))
+        call = msgspec.structs.replace(call, failure=SKIPPED)
+    return Finished(call=call, outgoing=tuple(outgoing))
 
 
 def _route_success(
     route: CallRoute, message: Message, outcome: CallEnd, received_at: datetime
 ) -> Finished:
-    sent = _outputs(route, message, outcome) if route.outbound and not outcome.is_stream else []
+    has_outputs = (route.outbound or message.gathers) and not outcome.is_stream
+    sent = _outputs(route, message, outcome) if has_outputs else []
     call = _call(route, message, CallStatus.FINISHED, received_at, outcome, outputs=len(sent))
     return Finished(
         call=call,
@@ -237,12 +267,24 @@ def _outputs(route: CallRoute, message: Message, outcome: CallEnd) -> list[Outgo
     outputs = outcome.outputs
     if outputs is None:
         outputs = [CallOutput(outcome.result.body, outcome.result.content_type)]
-    sent = _send(route, message, outputs, outcome)
-    used = {item.message.plug for item in sent}
-    gathers = _inherited_gathers(message, outcome)
-    if outcome.scatter and not outputs:
-        gathers = (*gathers, Gather(route.socket.name, message.id, 0, 0, route.socket.id))
-    return sent + _absent(route, message, gathers, used)
+    plugs = _plugs_for(route, outcome)
+    if not route.collectors.by_name:
+        scatters = message.gathers if outcome.gathers is None else outcome.gathers
+        by_output = _send(route, message, plugs, outputs, outcome, scatters)
+        return [sent for some in by_output for sent in some]
+    tickets = route.tickets(message, outcome.gathers)
+    by_output = _send(route, message, plugs, outputs, outcome, tickets.scatters)
+    if not outcome.scatter:
+        return send_once(tickets, message, [sent for some in by_output for sent in some])
+    chosen = [plug for plug in plugs if accepts(plug, CallOutput(b""), outcome.routes)]
+    is_directed = any(output.plug for output in outputs)
+    scatter = Scatter(tickets, message, route.socket.id, chosen, is_directed=is_directed)
+    found = [
+        sent
+        for index, some in enumerate(by_output)
+        for sent in scatter.value(index, len(outputs), some)
+    ]
+    return found + (scatter.surplus() if outputs else scatter.end(0))
 
 
 def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:
@@ -258,19 +300,25 @@ def _plugs_for(route: CallRoute, outcome: CallEnd) -> list[Plug]:
 
 
 def _send(
-    route: CallRoute, message: Message, outputs: list[CallOutput], outcome: CallEnd
-) -> list[Outgoing]:
-    sent: list[Outgoing] = []
+    route: CallRoute,
+    message: Message,
+    plugs: Sequence[Plug],
+    outputs: list[CallOutput],
+    outcome: CallEnd,
+    scatters: tuple[Gather, ...],
+) -> list[list[Outgoing]]:
+    """Return the messages for each output, without tickets."""
+    sent: list[list[Outgoing]] = [[] for _ in outputs]
     source = route.socket
-    for plug in _plugs_for(route, outcome):
-        mine = [output for output in outputs if accepts(plug, output, outcome.routes)]
-        for index, output in enumerate(mine):
-            gathers = _inherited_gathers(message, outcome)
-            if outcome.scatter:
-                place = Gather(source.name, message.id, index, len(mine), source.id)
-                gathers = (*gathers, place)
-            child = child_message(plug, message, index, output, gathers)
-            sent.append(over_plug(plug, child, outcome.finished_at))
+    has_positions = outcome.scatter and not route.collectors.gathers_of(source.id)
+    for plug in plugs:
+        mine = [n for n, output in enumerate(outputs) if accepts(plug, output, outcome.routes)]
+        for index, number in enumerate(mine):
+            gathers = scatters
+            if has_positions:
+                gathers += (Gather(source.name, message.id, index, len(mine), source.id),)
+            child = child_message(plug, message, index, outputs[number], gathers)
+            sent[number].append(over_plug(plug, child, outcome.finished_at))
     return sent
 
 
@@ -285,18 +333,13 @@ def accepts(plug: Plug, output: CallOutput, routes: list[str] | None) -> bool:
     return routes is None or not names.isdisjoint(routes)
 
 
-def _inherited_gathers(message: Message, outcome: CallEnd) -> tuple[Gather, ...]:
-    return message.gathers if outcome.gathers is None else outcome.gathers
-
-
-def _absent(
-    route: CallRoute, message: Message, gathers: tuple[Gather, ...], used: set[str]
-) -> list[Outgoing]:
-    """Tell the gathers downstream that no value comes from here, so that they can complete."""
-    plugs = (
-        plug for plug in route.outbound if plug.name in route.gathering and plug.name not in used
-    )
-    return absences(plugs, message, gathers) if gathers else []
+def _unfinished_tickets(route: CallRoute, message: Message, outcome: CallEnd) -> Tickets:
+    """Return the tickets of a call without a result; a stream has passed on parts of them."""
+    tickets = route.tickets(message, outcome.gathers)
+    if not outcome.is_stream:
+        return tickets
+    plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.RESULT]
+    return Scatter(tickets, message, route.socket.id, plugs).unfinished()
 
 
 def _route_retry(
@@ -321,33 +364,48 @@ def _route_failure(
     failure = outcome.failure
     assert failure is not None
     failure = failure_document(failure, message, route.socket.name, route.worker)
-    gathers = _inherited_gathers(message, outcome)
+    tickets = _unfinished_tickets(route, message, outcome)
     plugs = [plug for plug in route.outbound if plug.spec.kind is PlugKind.ERROR]
     # Plugs of other networks report failures, but do not take the messages from the dead letters.
     is_dead = all(plug.network != route.network for plug in plugs)
     is_dead |= failure.type == EXPIRED.type  # as after a `ttl`
     # Such a call can be retried and fail again, and each report needs a separate ID.
-    number = int(outcome.finished_at.timestamp() * 1e6) if is_dead else 0
+    number = int(outcome.finished_at.timestamp() * 1e6) if is_dead or tickets.held else 0
     document = Value(msgspec.json.encode(failure))
-    sent = [
+    reports = [
         over_plug(
-            plug, child_message(plug, message, number, document, gathers), outcome.finished_at
+            plug,
+            child_message(plug, message, number, document, tickets.scatters),
+            outcome.finished_at,
         )
         for plug in plugs
     ]
-    sent += _absent(route, message, gathers, set())
-    call = _call(route, message, CallStatus.FAILED, received_at, outcome, outputs=len(sent))
-    call = msgspec.structs.replace(call, failure=failure)
-    if is_dead:
-        sent.append(_dead(dead_queue(route.socket.queue), route.queue, message, failure))
+    call = _call(route, message, CallStatus.FAILED, received_at, outcome)
+    after = after_failure(tickets, message, call, reports)
+    call = msgspec.structs.replace(call, failure=failure, outputs=after.outputs)
+    sent = after.outgoing
+    if is_dead or after.is_awaited:
+        letter = _with_joined_tickets(route, message, outcome.gathers)
+        sent.append(_dead(dead_queue(route.socket.queue), route.queue, letter, failure))
     event = call_event(call, "failed", _summary(failure), outcome.finished_at)
     return Finished(
         call=call,
         outgoing=tuple(sent),
-        sent=_delayed_calls(route, sent),
+        sent=(*_delayed_calls(route, sent), *after.records),
         events=(event,),
         record=route.processor.spec.track != "none",
     )
+
+
+def _with_joined_tickets(
+    route: CallRoute, message: Message, joined: tuple[Gather, ...] | None
+) -> Message:
+    """Return the last value of a join with the tickets of all, for a retry with another input."""
+    if joined is None:
+        return message
+    held = Tickets.of(route.collectors, route.queue, message.gathers).held
+    own = (held[name] for name in route.own_collectors if name in held)
+    return msgspec.structs.replace(message, gathers=(*joined, *own))
 
 
 def _route_cancellation(
@@ -355,17 +413,13 @@ def _route_cancellation(
 ) -> Finished:
     """Close a cancelled call: nothing is sent to error plugs or dead letters."""
     assert outcome.failure is not None
-    if route.inbound and route.inbound.spec.gather and outcome.gathers is None:
-        # The value has not entered its gather, which would wait for it.
-        is_value = message.content_type != ABSENT
-        sent = [Outgoing(queue=route.queue, message=substitute(message))] if is_value else []
-    else:
-        sent = _absent(route, message, _inherited_gathers(message, outcome), set())
-    call = _call(route, message, CallStatus.CANCELLED, received_at, outcome, outputs=len(sent))
+    call = _call(route, message, CallStatus.CANCELLED, received_at, outcome)
+    after = after_cancellation(_unfinished_tickets(route, message, outcome), message, call)
     failure = failure_document(outcome.failure, message, route.socket.name, route.worker)
     return Finished(
-        call=msgspec.structs.replace(call, failure=failure),
-        outgoing=tuple(sent),
+        call=msgspec.structs.replace(call, failure=failure, outputs=after.outputs),
+        outgoing=tuple(after.outgoing),
+        sent=tuple(after.records),
         events=(call_event(call, "cancelled", failure.message, outcome.finished_at),),
         record=route.processor.spec.track != "none",
     )
@@ -377,6 +431,7 @@ def _route_rejection(
     """Close a call that a person rejected as a cancelled one; its result is for the plugs with `on: reject`."""
     finished = _route_cancellation(route, message, outcome, received_at)
     finished.outgoing = tuple(_outputs(route, message, outcome))
+    finished.sent = ()
     finished.call = msgspec.structs.replace(finished.call, outputs=len(finished.outgoing))
     return finished
 

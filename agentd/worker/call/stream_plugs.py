@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from itertools import count
 
 from agentd.worker.call.routing import CallOutput, CallRoute, accepts
 from flowctl.model.calls.messages import UNKNOWN_TOTAL, Gather, Message, Outgoing
-from flowctl.model.calls.plug_messages import ABSENT, absences, child_message, over_plug
+from flowctl.model.calls.plug_messages import child_message, over_plug
+from flowctl.model.calls.scatters import Scatter
+from flowctl.model.calls.tickets import Tickets
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Plug, PlugKind
 
@@ -17,8 +18,14 @@ class StreamPlugs:
     """The result plugs of a stream as of an assignment: a stream may outlast many changes."""
 
     def __init__(
-        self, assignment: Assignment, route: CallRoute, message: Message, now: datetime
+        self,
+        assignment: Assignment,
+        route: CallRoute,
+        message: Message,
+        joined: tuple[Gather, ...] | None,
+        now: datetime,
     ) -> None:
+        """For `joined`, see `CallRoute.tickets`."""
         self._now = now
         names = [socket.name for socket in assignment.sockets if socket.id == route.socket.id]
         plugs = [p for p in assignment.outbound if p.spec.source in names] if names else None
@@ -27,43 +34,38 @@ class StreamPlugs:
             for plug in (route.outbound if plugs is None else plugs)
             if plug.spec.kind is PlugKind.RESULT
         ]
-        self.gathered = assignment.gathered_streams & {plug.name for plug in self.plugs}
-        """Those that lead to a gather of the stream: they get a message for every position."""
-        self._assignment, self._socket, self._message = assignment, route.socket, message
+        self._unpaced = assignment.unpaced
+        self._socket, self._message = route.socket, message
+        queue = route.queue if joined is None else route.socket.queue
+        entries = route.tickets(message, joined).entries()
+        self._tickets = Tickets.of(assignment.collectors, queue, entries)
+        self._scatter = Scatter(self._tickets, message, route.socket.id, self.plugs)
+        self._is_gathered = bool(assignment.collectors.gathers_of(route.socket.id))
 
     def paced_queues(self) -> list[str]:
         """Return the queues whose length the stream waits for."""
-        return [plug.queue for plug in self.plugs if plug.name not in self._assignment.unpaced]
+        return [plug.queue for plug in self.plugs if plug.name not in self._unpaced]
 
-    def messages(
-        self, values: Sequence[CallOutput], start: int, outer: tuple[Gather, ...]
-    ) -> list[Outgoing]:
-        """Return the messages for values from a position on; `outer` are the scatters of the call."""
+    def messages(self, values: Sequence[CallOutput], start: int) -> list[Outgoing]:
+        """Return the messages for values from a position on."""
         sent = []
-        for plug in self.plugs:
-            for position, value in zip(count(start), values):
-                if accepts(plug, value, None):
-                    sent.append(self._send(plug, position, UNKNOWN_TOTAL, value, outer))
-                elif plug.name in self.gathered:
-                    sent.append(self._send(plug, position, UNKNOWN_TOTAL, _NO_VALUE, outer))
+        for position, value in enumerate(values, start):
+            own = [
+                self._send(plug, position, value)
+                for plug in self.plugs
+                if accepts(plug, value, None)
+            ]
+            sent += self._scatter.value(position, UNKNOWN_TOTAL, own)
         return sent
 
-    def end(self, total: int, used: set[str], outer: tuple[Gather, ...]) -> list[Outgoing]:
-        """Return the messages by which gathers learn the number of values: an empty last position."""
-        own, any_ = self.gathered, self._assignment.gathering
-        ends = [
-            self._send(p, total, total + 1, _NO_VALUE, outer) for p in self.plugs if p.name in own
-        ]
-        unused = [plug for plug in self.plugs if plug.name in any_ - own - used]
-        return ends + absences(unused, self._message, outer)
+    def end(self, total: int) -> list[Outgoing]:
+        """Return the messages by which gathers and joins learn the number of values."""
+        return self._scatter.end(total)
 
-    def _send(
-        self, plug: Plug, position: int, total: int, value: CallOutput, outer: tuple[Gather, ...]
-    ) -> Outgoing:
-        place = Gather(self._socket.name, self._message.id, position, total, self._socket.id)
-        # Number 0 is that of the absence which a failed call sends.
-        child = child_message(plug, self._message, position + 1, value, (*outer, place))
+    def _send(self, plug: Plug, position: int, value: CallOutput) -> Outgoing:
+        message, socket, scatters = self._message, self._socket, self._tickets.scatters
+        if not self._is_gathered:
+            scatters += (Gather(socket.name, message.id, position, UNKNOWN_TOTAL, socket.id),)
+        # Releases up to 0.5.0 used number 0 for the absence of a failed call.
+        child = child_message(plug, message, position + 1, value, scatters)
         return over_plug(plug, child, self._now)
-
-
-_NO_VALUE = CallOutput(b"null", ABSENT)

@@ -9,8 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from itertools import takewhile
 
-from agentd.worker.call.routing import CallOutput, accepts
-from agentd.worker.call.stream_plugs import StreamPlugs
+from agentd.worker.call.routing import CallOutput
 from flowctl.portable.references import MARK, ids_in
 
 CREDITS = 4
@@ -31,8 +30,6 @@ class Stream:
         """How many values earlier attempts have passed on; None until that is read."""
         self.sent = 0
         """The number of messages for all values up to `position`."""
-        self.used: set[str] = set()
-        """The plugs that got a value."""
         self.has_ended = False
         self.is_announced = False
         """Whether the committer knows that there are values."""
@@ -78,12 +75,9 @@ class Stream:
             return values
         return list(takewhile(lambda item: waiting.isdisjoint(ids_in(item[0].body)), values))
 
-    def remove(self, count: int, plugs: StreamPlugs) -> None:
-        """Remove the first values, which have left over these plugs."""
-        for value, _ in self.values[:count]:
-            names = {plug.name for plug in plugs.plugs if accepts(plug, value, None)}
-            self.sent += len(names | plugs.gathered)
-            self.used.update(names)
+    def remove(self, count: int, messages: int) -> None:
+        """Remove the first values, for which so many messages have left."""
+        self.sent += messages
         del self.values[:count]
         self.position += count
 

@@ -15,11 +15,13 @@ from agentd.worker.call.canvas_steps import finish_call, reject
 from agentd.worker.call.celery_outcomes import add_entries, must_run_again
 from agentd.worker.call.django_entries import django_entries
 from agentd.worker.call.partitions import add_place
-from agentd.worker.call.routing import EXPIRED, CallEnd, skip
+from agentd.worker.call.routing import EXPIRED, CallEnd, forward, skip
 from agentd.worker.call.streams import Stream
+from flowctl.errors import TooLarge
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import TakenCall
 from flowctl.model.calls.messages import Failure, Outgoing
+from flowctl.model.calls.values import check_size
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.states import CallStatus
 from flowctl.portable.references import full_size
@@ -59,13 +61,25 @@ def unrun_commits(
 ) -> list[Commit]:
     """Return what to record and send for deliveries that are skipped or refused."""
     return [
-        *(_commit(item, skip(item.route, item.message, at)) for item in absent),
+        *(_commit(item, _skipped(item, at)) for item in absent),
         *(_refusal(item, why, at) for item, why in refused),
     ]
 
 
+def _skipped(item: ActiveCall, at: datetime) -> Finished:
+    if item.forwarded is None:
+        return skip(item.route, item.message, at)
+    try:
+        for outgoing in item.forwarded:
+            check_size(outgoing.message)
+    except TooLarge as error:
+        failure = Failure(type="TooLarge", message=f"{error}: {error.remedy}")
+        return reject(item.route, item.message, failure, at, item.gathers)
+    return forward(item.route, item.message, item.forwarded, at)
+
+
 def _refusal(item: ActiveCall, failure: Failure, at: datetime) -> Commit:
-    finished = reject(item.route, item.message, failure, at)
+    finished = reject(item.route, item.message, failure, at, item.gathers)
     if failure.type != EXPIRED.type:  # such as an input that the schema of this version refuses
         finished.call = structs.replace(finished.call, version=item.version)
     add_entries(item, finished, None)

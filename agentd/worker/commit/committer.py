@@ -350,17 +350,16 @@ class Committer:
             if slots is None:
                 stored.append(item)
             else:
-                ready.append((item, slots))
+                complete(item, arrival, slots)
+                ready.append(item)
         reach("worker.joined")
         if stored:
             self._held.end(stored)
             self._acknowledge(OutputBatch(stored, []))
         if continuations:  # after the acknowledgement: they may have to wait for room in its queue
             self._outputs.publish(OutputBatch([], continuations))
-        for item, slots in ready:
-            complete(item, slots)
-        self._run_unless_fatal([item for item, _ in ready if not _is_doubted(item)])
-        self._look_up([item for item, _ in ready if _is_doubted(item)])
+        self._run_unless_fatal([item for item in ready if not _is_doubted(item)])
+        self._look_up([item for item in ready if _is_doubted(item)])
 
     def _hold(self, holds: list[tuple[ActiveCall, HeldCall]]) -> None:
         record_keyed_tags(self._control, (item for item, _ in holds))

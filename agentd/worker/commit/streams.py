@@ -19,7 +19,8 @@ from agentd.worker.commit.batches import Commit
 from flowctl.errors import FlowError
 from flowctl.model.calls.calls import Answer, Call, Event
 from flowctl.model.calls.commits import Yielded
-from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.tickets import at_stream_end
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.ids import CallId
 from flowctl.model.states import CallStatus
@@ -71,7 +72,7 @@ class _Taken(NamedTuple):
         """Return the commit of those that follow the first `left` of the call."""
         call, start = self.call, max(left, self.stream.position)
         fresh = [value for value, _ in self.values[start - self.stream.position :]]
-        outgoing = self.plugs.messages(fresh, start, _scatters(call))
+        outgoing = self.plugs.messages(fresh, start)
         is_recorded = call.route.processor.spec.track == "all"
         return Yielded(call.message.id, start, fresh, outgoing, is_recorded)
 
@@ -99,7 +100,10 @@ def commit_values(
     done = CommittedValues([], [message.as_repeat() for message in repeats], [])
     for (call, stream, values, plugs), yielded in zip(taken, batch, strict=True):
         stream.left, call.is_recorded = left[call.message.id], True
-        stream.remove(len(values), plugs)
+        repeated = [value for value, _ in values[: yielded.start - stream.position]]
+        stream.remove(
+            len(values), len(plugs.messages(repeated, stream.position)) + len(yielded.outgoing)
+        )
         done.calls.append(call)
         done.outgoing.extend(yielded.outgoing)
         if portions := sum(ends_portion for _, ends_portion in values):
@@ -114,7 +118,10 @@ def _take(calls: Sequence[ActiveCall], assignment: Assignment, now: datetime) ->
         call.stream.is_announced = False  # first: a later value is announced again
         if values := call.stream.stored_values():
             yield _Taken(
-                call, call.stream, values, StreamPlugs(assignment, call.route, call.message, now)
+                call,
+                call.stream,
+                values,
+                StreamPlugs(assignment, call.route, call.message, call.gathers, now),
             )
 
 
@@ -139,20 +146,17 @@ def end_stream(control: Control, assignment: Assignment, commit: Commit) -> None
     call, finished, stream = commit.item, commit.finished, commit.item.stream
     if stream is None or stream.has_ended:
         return
+    if stream.left is None:
+        stream.left = control.store.traffic.streams.lengths([call.message.id])[call.message.id]
+    total = max(stream.left, stream.position)
+    finished.outgoing = tuple(at_stream_end(sent, total) for sent in finished.outgoing)
     if finished.call.status is CallStatus.FINISHED:
-        if stream.left is None:
-            stream.left = control.store.traffic.streams.lengths([call.message.id])[call.message.id]
-        plugs = StreamPlugs(assignment, call.route, call.message, control.clock.now())
-        total = max(stream.left, stream.position)
-        ends = plugs.end(total, stream.used, _scatters(call))
+        now = control.clock.now()
+        ends = StreamPlugs(assignment, call.route, call.message, call.gathers, now).end(total)
         finished.outgoing += tuple(ends)
         stream.sent += len(ends)  # a run is complete when each output has its call
     finished.is_reported, stream.has_ended = call.is_recorded, True
     finished.call = structs.replace(finished.call, outputs=finished.call.outputs + stream.sent)
-
-
-def _scatters(call: ActiveCall) -> tuple[Gather, ...]:
-    return call.message.gathers if call.gathers is None else call.gathers
 
 
 class QueueWatch:

@@ -35,8 +35,8 @@ from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.held_calls import HeldCall
 from flowctl.model.calls.joining import Arrival
 from flowctl.model.calls.messages import Failure
-from flowctl.model.calls.plug_messages import ABSENT
 from flowctl.model.calls.tags import TagRow, paths_checksum
+from flowctl.model.calls.tickets import ABSENT
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.networks.flow import Argument, Task
 from flowctl.model.networks.limits import Rate
@@ -108,7 +108,7 @@ def refuse_expired(call: ActiveCall, admission: Admission) -> Decision | None:
 
 def join_value(call: ActiveCall, admission: Admission) -> Decision | None:
     """Store a value for a join, or refuse it if it does not fit the task."""
-    if not is_join(call):
+    if not is_join(call, admission.arguments):
         return None
     if refuse_expired(call, admission):
         return EXPIRED
@@ -385,6 +385,8 @@ class Admission:
         # In any other state it was cancelled or returned meanwhile.
         if call.state is CallState.COUNTING:
             call.move(_READY)
+        elif call.state is CallState.JOINING and call.forwarded is not None:
+            decisions.add(call, Action.SKIP)
         elif call.state is CallState.JOINING and (held := hold_for_partition(call, self)):
             decisions.add(call, held)
         elif call.state in (CallState.JOINING, CallState.LOOKING_UP):

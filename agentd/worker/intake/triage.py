@@ -153,13 +153,12 @@ class Triage:
             socket=socket,
             queue=queue,
             outbound=outbound,
-            gathering=assignment.gathering,
+            collectors=assignment.collectors,
             inbound=inbound,
             waits=_waits(assignment, socket),
             plugged=frozenset(
                 plug.spec.argument for plug in assignment.inbound if plug.spec.target == socket.name
             ),
-            generator=assignment.generators.get(inbound.spec.gather, "") if inbound else "",
             extras=call_extras(assignment.processor.spec, socket, outbound),
             queues=assignment.queues,
             priority=(priority := socket.default_priority(inbound)),

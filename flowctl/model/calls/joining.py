@@ -5,15 +5,17 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from datetime import datetime
 
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from flowctl.errors import Malformed
 from flowctl.model.calls.calls import Call
 from flowctl.model.calls.field_paths import text_at
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.tickets import Tickets, unite
 from flowctl.model.calls.values import Value
 from flowctl.model.ids import derived_id
-from flowctl.model.networks.flow import Argument, Plug, Socket
+from flowctl.model.networks.collectors import Collector, Collectors
+from flowctl.model.networks.flow import Argument, OnFailure, Plug, Socket
 
 JOINED_BY, JOINED_WITH = "joined by", "joined with"
 """Events on a value that names the call of another run which used it, and on that call naming the value."""
@@ -90,7 +92,7 @@ class Slot(Struct, frozen=True, kw_only=True):
     socket: str
     """`network.processor.socket`."""
     key: str
-    """Key that combined values have in common: empty, a run, a `field_key`, or the call that scattered."""
+    """Key that combined values have in common: empty, a run, a `field_key`, or the call that scattered or forked."""
     argument: str
     """A parameter's name, or the index in a gather."""
     message: Message
@@ -111,6 +113,45 @@ class Arrival(Struct, frozen=True, kw_only=True):
     """gather: the number of values."""
     field: str = ""
     """The text by which it is joined, if that is a field."""
+    ticket: Gather | None = None
+    """gather: the ticket that the value returns."""
+    may_have_failed: bool = False
+    """gather: it has `on_failure: fail`."""
+    absences: tuple[Outgoing, ...] = ()
+    """latest: what is sent if the value starts no call."""
+
+    @property
+    def is_fork(self) -> bool:
+        """Whether it is collected like a value of a gather, but for the join of a fork."""
+        return self.ticket is not None and not self.ticket.socket
+
+
+def collected(collector: Collector, ticket: Gather, slot: Slot, call: Call) -> Arrival:
+    """Return the arrival of a value with a ticket; the slot has the argument that it fills in a join."""
+    if collector.generator:
+        key = f"{ticket.collector}:{ticket.call_id}"
+        slot = structs.replace(slot, key=key, argument=str(ticket.index))
+    else:
+        slot = structs.replace(slot, key=ticket.call_id)
+    return Arrival(
+        slot=slot,
+        call=call,
+        mode="gather",
+        total=max(1, ticket.total),
+        ticket=ticket,
+        may_have_failed=collector.on_failure is OnFailure.FAIL,
+    )
+
+
+def tickets_of_values(
+    collectors: Collectors, socket: str, queue: str, slots: Sequence[Slot]
+) -> Tickets:
+    """Return the tickets of a call at a socket, given the values of its join or gather and the queue of the last."""
+    own = [it for it in collectors.by_name.values() if it.socket == socket]
+    gather = next((it for it in own if it.generator and it.queue == queue), None)
+    ended = [gather.name] if gather else [it.name for it in own]
+    every = [Tickets.of(collectors, queue, slot.message.gathers).without(ended) for slot in slots]
+    return unite(every, gather.generator_id if gather else "")
 
 
 class WaitingValues(Struct, frozen=True, kw_only=True):

@@ -70,15 +70,24 @@ UNKNOWN_TOTAL = 2**62
 """The `total` of the values of a stream: an absence after the last one has the real number."""
 
 
+Branch = tuple[int, int, str]
+"""Which part of how many a message has of a ticket, and a mark: of a generator, of a failure, or none for a fork."""
+
+
 class Gather(Struct, frozen=True, array_like=True):
-    """One level of a scatter: output `index` of the `total` that `call_id` sent from `socket`."""
+    """Output `index` of the `total` that `call_id` sent from `socket`: a ticket (see `tickets`), or only a position."""
 
     socket: str
+    """Empty in the ticket of a join."""
     call_id: str
     index: int
     total: int
     generator: str = ""
-    """The ID of the socket, which a renaming keeps; empty in messages of earlier releases."""
+    """The ID of the socket, which a renaming keeps, or that of the join; empty in messages of early releases."""
+    collector: str = ""
+    """The gather or join that waits for it; empty if there is none, or a worker of 0.5.0 has passed it on."""
+    branches: tuple[Branch, ...] = ()
+    """How the ticket was divided further."""
 
 
 class RunAttributes(Struct, frozen=True, kw_only=True):

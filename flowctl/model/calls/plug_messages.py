@@ -1,8 +1,7 @@
-"""The messages that calls send over plugs, and those that announce a missing value to gathers."""
+"""The messages that calls send over plugs."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from contextlib import suppress
 from datetime import datetime
 
@@ -13,16 +12,13 @@ from flowctl.errors import Malformed
 from flowctl.model.calls.due_times import seconds_left
 from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing
 from flowctl.model.calls.values import JSON, MAX_RECORDED_INPUT, Value
-from flowctl.model.ids import CallId, child_call_id
+from flowctl.model.ids import child_call_id
 from flowctl.model.networks.flow import Plug
 from flowctl.model.networks.naming import leaves_network
 
-ABSENT = "application/x-flowctl-absent"
-"""Content type of a message that announces that a position of a gather stays empty."""
 SKIPPED = Failure(
     type="skipped", message="no value for this position; the gather completes without it"
 )
-_ABSENCE = Value(b"null", ABSENT)
 
 
 def child_message(
@@ -53,52 +49,6 @@ def over_plug(plug: Plug, message: Message, now: datetime) -> Outgoing:
             delay = seconds_left(plug.spec.delay, message, now)
             return Outgoing(queue=plug.queue, message=message, delay=delay)
     return Outgoing(queue=plug.queue, message=message)
-
-
-def absences(
-    plugs: Iterable[Plug], message: Message, gathers: tuple[Gather, ...]
-) -> list[Outgoing]:
-    """Return the messages that let the gathers behind these plugs complete without a value of this call."""
-    if not gathers:
-        return []
-    return [
-        Outgoing(queue=plug.queue, message=child_message(plug, message, 0, _ABSENCE, gathers))
-        for plug in plugs
-    ]
-
-
-def substitute_id(call_id: CallId) -> CallId:
-    """Return the ID of the `substitute` of a message."""
-    return child_call_id(call_id, ABSENT, 0)
-
-
-def substitute(message: Message) -> Message:
-    """Return the absence that takes the position of a value which ended before it entered its gather."""
-    return message.child(
-        substitute_id(message.id),
-        _ABSENCE,
-        plug=message.plug,
-        hops=message.hops,
-        gathers=message.gathers,
-    )
-
-
-def find_scatter(message: Message, socket: str, generator: str) -> Gather | None:
-    """Return the scatter of a socket that a message belongs to; `generator` is the ID of the socket.
-
-    Messages of earlier releases do not contain that ID. After a renaming, their scatter is recognised only
-    if there is no other.
-    """
-    for gather in reversed(message.gathers):
-        if gather.socket == socket or (generator and gather.generator == generator):
-            return gather
-    older = [gather for gather in message.gathers if not gather.generator]
-    return older[0] if generator and len(older) == 1 else None
-
-
-def gather_key(message: Message, scatter: Gather) -> str:
-    """Return the key under which the values of a scatter wait."""
-    return f"{message.plug}:{scatter.call_id}"
 
 
 def failure_document(failure: Failure, message: Message, socket: str, worker: str) -> Failure:

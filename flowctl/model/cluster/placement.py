@@ -6,6 +6,7 @@ from msgspec import Struct, structs
 
 from flowctl.model.cluster.fleet import Agent, Deployment, Worker
 from flowctl.model.cluster.rollouts import CanarySide
+from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors
 from flowctl.model.networks.flow import Plug, Processor, Socket
 from flowctl.model.networks.secret import Secret
 
@@ -23,14 +24,10 @@ class Assignment(Struct, frozen=True, kw_only=True):
     """Plugs whose source is one of the sockets."""
     targets: tuple[Socket, ...]
     """The targets of the outbound plugs."""
-    gathering: frozenset[str] = frozenset()
-    """Names of the outbound plugs on the way to a gather."""
-    gathered_streams: frozenset[str] = frozenset()
-    """Those of them that leave a stream, and are on the way to a gather of that stream."""
+    collectors: Collectors = NO_COLLECTORS
+    """The gathers and joins of the network."""
     unpaced: frozenset[str] = frozenset()
     """Names of the plugs of streams that must not wait for their queues: these may wait for the stream."""
-    generators: dict[str, str] = {}
-    """The IDs of the sockets whose values the inbound plugs gather, by name."""
     queues: dict[str, str] = {}
     """The queues of all sockets of the network, by name: functions may send to them."""
     priorities: dict[str, tuple[str, ...]] = {}

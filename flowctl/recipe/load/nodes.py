@@ -14,7 +14,6 @@ from flowctl.model.networks.flow import (
     Source,
     SourceKind,
 )
-from flowctl.model.networks.gather_paths import waiting_cycle
 from flowctl.model.networks.nodes import (
     CANVASES,
     REJECTING,
@@ -24,6 +23,7 @@ from flowctl.model.networks.nodes import (
     InlineKind,
     ProcessorType,
 )
+from flowctl.model.networks.waiting_cycles import waiting_cycle
 from flowctl.recipe.load.canvases import check_canvases
 from flowctl.recipe.load.webhooks import check_webhook
 from flowctl.recipe.syntax.diagnostics import Notes

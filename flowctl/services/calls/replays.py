@@ -18,13 +18,14 @@ from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_queries import CallFilter
 from flowctl.model.calls.calls import Call, Event
 from flowctl.model.calls.inputs import ARGUMENTS
-from flowctl.model.calls.messages import Failure, Gather, Message, Outgoing, Payload, SendOptions
+from flowctl.model.calls.messages import Failure, Message, Outgoing, Payload, SendOptions
 from flowctl.model.calls.replay_plans import repeat_id
+from flowctl.model.calls.tickets import late_ticket
 from flowctl.model.calls.values import Value
 from flowctl.model.cluster.access import Right
 from flowctl.model.ids import CallId, RunId, alone, new_id
+from flowctl.model.networks.collectors import Collector
 from flowctl.model.networks.flow import Socket
-from flowctl.model.networks.gather_paths import enclosing_scatters
 from flowctl.model.networks.naming import dead_queue
 from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.services import waiting
@@ -200,7 +201,7 @@ def replay(control: Control, name: str, edited: Payload | None = None) -> Repeat
     )
     call_id = message.id
     control.store.tags.copy({call_id: old.run_id}, socket.network, socket.name)
-    _send(control, socket, in_single_scatters(message, scatters(control, socket)))
+    _send(control, socket, as_late(message, collectors_around(control, socket)))
     note(control, "replayed", [(old, f"as {call_id}")])
     return Repeat(old=old, id=call_id, run_id=message.run_id)
 
@@ -259,12 +260,12 @@ def _retry(
                 _return_edited(control, socket, call, letters[call.id], edited)
         yield from (Repeat(old=call, id=call.id, run_id=call.run_id) for call in held)
         rest = [call for call in reversed(some) if call.id not in letters]
-        around = scatters(control, socket) if rest else ()
+        around = collectors_around(control, socket) if rest else ()
         for call in rest:
             value, due = _input_of(control, call, edited), schedules.due_of(control, call)
             message = new_message(control, call, value, due, run_id=call.run_id, once=once)
             message = structs.replace(message, parent=call.parent, plug=call.plug)
-            _send(control, socket, in_single_scatters(message, around))
+            _send(control, socket, as_late(message, around))
             note(control, "sent again", [(call, f"as {message.id}")])
             yield Repeat(old=call, id=message.id, run_id=call.run_id)
 
@@ -408,21 +409,15 @@ def _return_edited(
     control.broker.remove(dead_queue(socket.queue), call.id)
 
 
-def scatters(control: Control, socket: Socket) -> tuple[Socket, ...]:
-    """Return the sockets that scatter around a socket, outermost first."""
-    flows = control.store.flows
-    names = enclosing_scatters([plug.spec for plug in flows.plugs(socket.network)], socket.name)
-    known = {other.name: other for other in flows.sockets(socket.network)} if names else {}
-    return tuple(known[name] for name in names)
+def collectors_around(control: Control, socket: Socket) -> list[Collector]:
+    """Return the gathers and joins whose generator or fork lies before a socket, outermost first."""
+    collectors = control.store.traffic.unrun_calls.collectors(socket.network)
+    return collectors.around(socket.name, socket.queue)
 
 
-def in_single_scatters(message: Message, around: Sequence[Socket]) -> Message:
-    """Return a message as the only one of each scatter that it would be part of.
-
-    The list that the others are in was passed on long ago, or waits for them under their own ids.
-    """
-    alone = tuple(Gather(socket.name, message.id, 0, 1, socket.id) for socket in around)
-    return structs.replace(message, gathers=alone)
+def as_late(message: Message, around: Sequence[Collector]) -> Message:
+    """Return a repeat that ends at the gathers and joins around it: their other values are not repeated."""
+    return structs.replace(message, gathers=tuple(late_ticket(own, message.id) for own in around))
 
 
 def new_message(

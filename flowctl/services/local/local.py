@@ -23,6 +23,7 @@ from msgspec.structs import replace
 
 from flowctl.errors import FlowError, Refused, TimedOut
 from flowctl.model.calls.messages import Message, Outgoing, Payload, SendOptions
+from flowctl.model.calls.tickets import issue
 from flowctl.model.ids import CallId, RunId, new_id
 from flowctl.model.local_run import Ending, LocalRunOrder, SocketInputs, read, write
 from flowctl.model.networks.flow import NetworkSpec
@@ -110,7 +111,7 @@ def _begin(
     found = []
     for feed in feeds:
         socket = sockets.find(control, f"{spec.name}/{feed.socket}")
-        around = replays.scatters(control, socket) if is_trial else ()
+        around = replays.collectors_around(control, socket) if is_trial else []
         schedule = socket.spec.schedule
         due = due_text(schedule, control.clock.now()) if schedule else ""
         options = SendOptions(run_id=run_id, due=due)
@@ -122,7 +123,8 @@ def _begin(
                 sent_at=control.clock.now(),
                 argument=payload.argument,
             )
-            message = replays.in_single_scatters(message, around)
+            alone = tuple(issue(own, message.id) for own in around if own.generator)
+            message = replace(message, gathers=alone)
             found.append(Outgoing(queue=socket.queue, message=message))
     return tuple(found)
 

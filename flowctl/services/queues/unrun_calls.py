@@ -21,7 +21,6 @@ from flowctl.model.calls.calls import Answer
 from flowctl.model.calls.joining import required_inputs
 from flowctl.model.calls.messages import BROKER_REASONS, PURGED, REMOVED, Failure, Message, Outgoing
 from flowctl.model.networks.flow import PlugKind, Socket, Track
-from flowctl.model.networks.gather_paths import gathering_plugs
 from flowctl.model.networks.naming import DEAD, TRASH, dead_queue, parked_queue, with_queue
 from flowctl.planning.unrun_calls import Destination, UnrunCall, timed_out
 from flowctl.services.control import Control
@@ -185,7 +184,7 @@ class _Destinations:
         self._tracks = {
             processor.name: processor.spec.track for processor in flows.processors(network)
         }
-        self._gathering = gathering_plugs([plug.spec for plug in self.plugs])
+        self._collectors = control.store.traffic.unrun_calls.collectors(network)
         self._known: dict[str, Destination] = {}
 
     def of(self, queue: str) -> Destination:
@@ -197,7 +196,6 @@ class _Destinations:
     def _find(self, queue: str) -> Destination:
         inbound = next((plug for plug in with_queue(self.plugs) if plug.queue == queue), None)
         name = inbound.spec.target if inbound else self._named_socket(queue)
-        gather = inbound.spec.gather if inbound else ""
         outbound = [plug for plug in self.plugs if plug.spec.source == name]
         outbound_links = [plug for plug in self._links if plug.spec.source == name]
         return Destination(
@@ -208,9 +206,7 @@ class _Destinations:
             error_plugs=[
                 plug for plug in (*outbound, *outbound_links) if plug.spec.kind is PlugKind.ERROR
             ],
-            gathering_plugs=[plug for plug in outbound if plug.name in self._gathering],
-            gather=gather,
-            generator=self.sockets[gather].id if gather in self.sockets else "",
+            collectors=self._collectors,
         )
 
     def _named_socket(self, queue: str) -> str:

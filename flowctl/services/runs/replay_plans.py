@@ -275,12 +275,14 @@ def _send(
 ) -> list[Repeat]:
     """Send calls as new runs, without those whose records have expired since the plan."""
     inputs = control.store.traffic.calls.inputs([call.id for call in calls])
-    around, messages = replays.scatters(control, socket), {}
+    around, messages = replays.collectors_around(control, socket), {}
+    gathers = [own for own in around if own.generator]
     due = schedules.due_times(control, calls)
     for call in calls:
         if value := inputs.get(call.id):
             message = replays.new_message(control, call, value, due.get(call.id, ""), once=True)
-            messages[call.id] = replays.in_single_scatters(message, around)
+            has_partners = call.id in planned.join_values
+            messages[call.id] = replays.as_late(message, gathers if has_partners else around)
     sent = [(call, CallId(messages[call.id].id)) for call in calls if call.id in messages]
     # First, since no later plan sends a call again that has run.
     control.store.tags.copy({new: call.run_id for call, new in sent}, socket.network, socket.name)
@@ -297,7 +299,10 @@ def _send_join_values(control: Control, planned: ReplayPlan, firsts: Iterable[Me
         return
     inputs = control.store.traffic.calls.inputs([value.recorded_in for _, value in values])
     sockets = {value.plug.queue: value.socket for _, value in values}
-    around = {queue: replays.scatters(control, socket) for queue, socket in sockets.items()}
+    around = {
+        queue: [own for own in replays.collectors_around(control, socket) if own.generator]
+        for queue, socket in sockets.items()
+    }
     outgoing = []
     for first, (recorded_in, _, plug) in values:
         given = inputs.get(recorded_in)
@@ -310,7 +315,7 @@ def _send_join_values(control: Control, planned: ReplayPlan, firsts: Iterable[Me
             )  # fmt: skip
             # No call has sent it, so none counts it among its outputs.
             message = replace(message, parent="", keyed=True)
-            message = replays.in_single_scatters(message, around[plug.queue])
+            message = replays.as_late(message, around[plug.queue])
             outgoing.append(Outgoing(queue=plug.queue, message=message))
     queues.ensure(control, sorted(sockets))
     control.broker.publish(outgoing)

@@ -13,15 +13,20 @@ from typing import Any
 from peewee import SQL
 
 from flowctl.errors import Refused
+from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.call_events import BY_USER
 from flowctl.model.calls.call_queries import Cancelled
 from flowctl.model.calls.calls import Event
+from flowctl.model.calls.failed_tickets import after_cancellation
 from flowctl.model.calls.joining import FIELD_KEY
+from flowctl.model.calls.messages import Outgoing
+from flowctl.model.calls.tickets import Tickets
 from flowctl.model.ids import CallId, RunId, alone, in_network, not_spared, spared
 from flowctl.model.states import ACTIVE, TERMINAL, CallStatus
 from flowctl.planning.canvas_transaction import CanvasChanges
 from flowctl.state.calls.canvas import close_patterns, forget_canvases, patterns_of
-from flowctl.state.calls.join_values import take
+from flowctl.state.calls.gathers import forget_progress
+from flowctl.state.calls.join_values import load_values, take
 from flowctl.state.calls.joins import lock_places
 from flowctl.state.calls.outbox import put
 from flowctl.state.calls.waits import Waits
@@ -29,15 +34,15 @@ from flowctl.state.db.bulk_sql import chunks, insert_new, look_up
 from flowctl.state.db.canvas_tables import CanvasRow
 from flowctl.state.db.database import Database, Repository, reading, writing
 from flowctl.state.db.fields import micros
-from flowctl.state.db.rows import bump_revision, delete, exactly, select, update, write_events
+from flowctl.state.db.rows import bump_revision, delete, select, update, write_events
 from flowctl.state.db.tables import NetworkRow
 from flowctl.state.db.traffic_tables import (
     IS_UNRUN,
     CallRow,
     DroppedRow,
-    GatheringRow,
     SlotRow,
 )
+from flowctl.state.networks.collectors import read_collectors
 
 _DROPPED = "SELECT id, at FROM dropped WHERE id = {0}"
 
@@ -91,10 +96,43 @@ class Cancels(Repository):
             return True  # the scheduler returns it to its queue
         # Other joins would pair the values behind it wrongly, or never complete.
         mine = SlotRow.call_id == call_id, SlotRow.key.startswith(FIELD_KEY)
-        if not (select(self.database, [SlotRow.seq], *mine) and self._let_go([call_id])):
+        if not (rows := select(self.database, [SlotRow.socket], *mine)):
+            return False
+        absences = self._absences(call_id, rows[0][0])
+        if not self._let_go([call_id]):
             return False
         self._close([CallRow.id == call_id], now)
+        if absences:
+            put(self.database, [(call_id, absence) for absence in absences])
+            update(self.database, CallRow, [CallRow.id == call_id], outputs=len(absences))
         return True
+
+    def _absences(self, call_id: CallId, queue: str) -> list[Outgoing]:
+        """Return the messages for the gathers and joins that wait for a value in a join by a field.
+
+        Raises:
+            Refused: there may be some, and this account cannot read the value.
+        """
+        from flowctl.state.accounts.accounts import Accounts  # only now: workers do not need them
+
+        network, _, socket = queue.partition(".")
+        collectors = read_collectors(self.database, network)
+        if not collectors.reach(queue):
+            return []
+        if (account := Accounts(self.database).current()) and account.hides_payloads:
+            raise Refused(
+                f"{account.name} may not read the value of call {call_id}, for which a gather or join may wait",
+                remedy=f"use `flowctl cancel --run {call_id}` to cancel its whole run",
+            )
+        found: list[Outgoing] = []
+        for _, slot in load_values(self.database, SlotRow.call_id == call_id):
+            call = call_of(
+                slot.message, network=network, socket=socket, status=CallStatus.CANCELLED,
+                worker="", agent="", outputs=0,
+            )  # fmt: skip
+            tickets = Tickets.of(collectors, queue, slot.message.gathers)
+            found += after_cancellation(tickets, slot.message, call).outgoing
+        return found
 
     @writing
     def cancel_canvas(self, canvas_id: CallId) -> bool:
@@ -170,7 +208,7 @@ class Cancels(Repository):
         held = [id_ for id_, *_ in self.database.rows(query)]
         take(self.database, held)
         for socket, key in places:
-            delete(self.database, GatheringRow, *exactly(GatheringRow, socket=socket, key=key))
+            forget_progress(self.database, socket, key)
         return len(held)
 
     def _lock_canvases(self, where: Any) -> list[CallId]:

@@ -8,23 +8,29 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from functools import cache, partial
 
 from flowctl.model.calls.call_columns import call_of
 from flowctl.model.calls.commits import Finished
 from flowctl.model.calls.held_calls import superseded_by
 from flowctl.model.calls.inputs import keep
-from flowctl.model.calls.messages import Message
+from flowctl.model.calls.joining import tickets_of_values
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.tickets import Tickets
+from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import SocketSpec
 from flowctl.model.states import CallStatus
 from flowctl.planning.partitions import debounce_end
 from flowctl.state.calls.commit import write_commit
 from flowctl.state.calls.held_calls import seq_in
+from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.places import make_ready, next_turns, set_numbers
 from flowctl.state.db.bulk_sql import Row, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros, moment
 from flowctl.state.db.rows import select
 from flowctl.state.db.traffic_tables import CallRow, HeldCallRow
+from flowctl.state.networks.collectors import read_collectors
 
 _WAITS = "reason = 'debounce' AND successor = '' AND socket = {0} AND partition = {1}"
 _SINCE = f"(SELECT since FROM held_call WHERE {_WAITS} ORDER BY seq"
@@ -100,14 +106,29 @@ def _record_superseded(database: Database, due: Sequence[int], now: int) -> list
     if not found:
         return []
     messages, outcomes = [], []
+    collectors_of = cache(partial(read_collectors, database))
     for place, since, successor, text in found:
         messages.append(message := HeldCallRow.message.python_value(text))
         network, _, socket = place.partition(".")
+        absences: list[Outgoing] = []
+        if message.gathers:  # a join may wait for it; the scheduler publishes these
+            absences = _tickets(database, collectors_of(network), place, message).pass_on(
+                message, ()
+            )
         call = call_of(
             message, network=network, socket=socket, status=CallStatus.SUPERSEDED, worker="", agent="",
-            received_at=moment(since), finished_at=moment(now), outputs=0, failure=superseded_by(successor),
+            received_at=moment(since), finished_at=moment(now), outputs=len(absences), failure=superseded_by(successor),
         )  # fmt: skip
-        outcomes.append(Finished(call=call, given=keep(message)))
+        outcomes.append(Finished(call=call, given=keep(message), outgoing=tuple(absences)))
     write_commit(database, outcomes)
     database.execute(f"DELETE {rows}")
     return messages
+
+
+def _tickets(database: Database, collectors: Collectors, queue: str, message: Message) -> Tickets:
+    """Return the tickets of a held call at the socket with this queue; it may have completed a join or gather."""
+    if slots := find_answered(database, [message.id]).get(message.id):
+        network, _, socket = queue.partition(".")
+        inbound = f"{network}.{message.plug}" if message.plug else queue
+        return tickets_of_values(collectors, socket, inbound, slots)
+    return Tickets.of(collectors, queue, message.gathers)

@@ -1,92 +1,340 @@
-"""Gathers: collects the values of one generator until every index has a value; works in batches.
+"""Collects the values of a gather, or of the join of one fork, until all parts of its tickets are there.
 
-Values that complete their gather within a batch never become rows. The number of earlier values is
-stored in a separate row, since counting them each time would be quadratic.
+It works in batches: values that complete their gather within a batch never become rows. Reading all values at each
+arrival would be quadratic, so rows of `gathering` count the complete parts of each divided ticket. A late value may
+count too, so the values themselves decide whether the gather is complete.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec import structs
 
-from flowctl.model.calls.joining import Arrival
-from flowctl.model.calls.messages import UNKNOWN_TOTAL
-from flowctl.model.calls.plug_messages import substitute_id
-from flowctl.model.ids import CallId
-from flowctl.state.calls.join_values import CLOSE, Held, load_values, write
-from flowctl.state.db.bulk_sql import delete_rows, insert_rows, look_up
+from flowctl.model.calls.calls import Event
+from flowctl.model.calls.failed_tickets import notice_id
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import OMITTED, UNKNOWN_TOTAL, Branch, Failure, Gather
+from flowctl.model.calls.plug_messages import SKIPPED
+from flowctl.model.calls.tickets import ABSENT, FAILED_HERE, is_late
+from flowctl.model.ids import CallId, derived_id
+from flowctl.model.states import CallStatus
+from flowctl.state.calls.call_rows import write_calls
+from flowctl.state.calls.join_values import CLOSE, Held, load_values, take, write
+from flowctl.state.db.bulk_sql import chunks, delete_rows, insert_rows, look_up
 from flowctl.state.db.database import Database
 from flowctl.state.db.fields import micros
-from flowctl.state.db.traffic_tables import SlotRow
+from flowctl.state.db.rows import delete, update, write_events
+from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 
 Place = tuple[str, str]
-"""Socket and key, which identify a gather."""
+"""Socket and key, which identify a gather or a row that counts."""
+Path = tuple[Branch, ...]
 
 _KEY = ("socket", "key")
 _FIRE = (
     "INSERT INTO firing (call_id, position, socket, key, argument, message, content_type)"
     " SELECT {}, CAST(argument AS BIGINT), socket, key, argument, message, content_type "
 )
-_RECORDED = "SELECT id FROM call WHERE id = {0}"
 _ARRIVED = "SELECT socket, key, arrived, total FROM gathering WHERE socket = {0} AND key = {1}"
+_CONTINUED = "continued"
+"""The event of a gather that was complete without the result of a failed call, whose retry is then late."""
+_HAS_CONTINUED = f"SELECT object FROM event WHERE object = {{0}} AND action = '{_CONTINUED}'"
+_LONGEST_PATH = 100
+_LATE = Failure(type=OMITTED, message="its gather or join has continued without it")
+
+
+class _Leaf(NamedTuple):
+    """A value or an absence, with the branches from the generator or fork to it."""
+
+    path: Path
+    held: Held
 
 
 def join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, list[Held]]:
     """Store new values and run the calls whose gather is complete; return the input of each, if any."""
-    places: dict[Place, list[Arrival]] = defaultdict(list)
-    for arrival in fresh.values():
-        places[arrival.slot.socket, arrival.slot.key].append(arrival)
-    rows = look_up(database, _ARRIVED, list(places))
-    before = {(socket, key): numbers for socket, key, *numbers in rows}
-    counts, totals = {}, {}
-    fired: dict[CallId, list[Held]] = {call: [] for call in fresh}
-    moved: set[str] = set()
-    for place, some in places.items():
-        last, (count, total) = some[-1], before.get(place, (0, 0))
-        # Of a stream, only the last position has the total, and other values may arrive after it.
-        totals[place] = total = min(total or UNKNOWN_TOTAL, *(arrival.total for arrival in some))
-        counts[place] = count + len(some)
-        stored = _stored_values(database, place) if count and total <= counts[place] else []
-        used = _complete([*stored, *((arrival.call.id, arrival.slot) for arrival in some)], total)
-        fired[last.call.id] = used
-        if stored and len(used) == len(stored) + len(some):
-            _move(database, place, last.call.id)
-            moved.update(call for call, _ in stored)
-    spent = {call for values in fired.values() for call, _ in values} - moved
-    write(database, fresh, fired, spent, moved)
-    open_ = [
-        (*place, counts[place], totals[place])
-        for place, some in places.items()
-        if not fired[some[-1].call.id]
-    ]
-    delete_rows(database, "gathering", _KEY, list(before))
-    insert_rows(database, "gathering", (*_KEY, "arrived", "total"), open_)
-    return fired
+    batch = _Batch(database, fresh)
+    for some in batch.places.values():
+        if some[0].call.id not in batch.late:
+            batch.add(some)
+    batch.write()
+    return batch.fired
 
 
-def separate_late(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, Arrival]:
-    """Give each value a separate list if its gather has continued without it, and it was restored or retried."""
-    originals = {substitute_id(id_): id_ for id_ in fresh}
-    found = dict(fresh)
-    for (other,) in look_up(database, _RECORDED, [(id_,) for id_ in originals]):
-        late = fresh[originals[other]]
-        slot = structs.replace(late.slot, key=f"{late.slot.key}/{late.call.id}", argument="0")
-        found[late.call.id] = structs.replace(late, slot=slot, total=1)
+class _Batch:
+    """The changes that some values cause."""
+
+    def __init__(self, database: Database, fresh: Mapping[CallId, Arrival]) -> None:
+        self._database, self._fresh = database, fresh
+        self.places: dict[Place, list[Arrival]] = defaultdict(list)
+        for arrival in fresh.values():
+            self.places[arrival.slot.socket, arrival.slot.key].append(arrival)
+        self._counts = _Counts(database, fresh.values())
+        self.late = _late_arrivals(database, self.places, self._counts)
+        self.fired: dict[CallId, list[Held]] = {call: [] for call in fresh}
+        self._moved: set[str] = set()
+        self._older = _older_values(database, fresh.values())
+
+    def add(self, arrivals: Sequence[Arrival]) -> None:
+        """Count the values of one gather, and run it if it is complete."""
+        first, counts = arrivals[0], self._counts
+        leaves = [_leaf(arrival, arrival.call.id, arrival.slot) for arrival in arrivals]
+        stored = _adopt(self._database, first, self._older)
+        for leaf in (*stored, *leaves):
+            counts.add(first, leaf.path)
+        if not counts.is_full(first):
+            return
+        if counts.has_begun(first):
+            stored = _stored_leaves(self._database, first)
+        if used := _complete([*stored, *leaves]):
+            self._fire(arrivals, stored, used)
+
+    def _fire(self, arrivals: Sequence[Arrival], stored: list[_Leaf], used: list[_Leaf]) -> None:
+        database, calls = self._database, {leaf.held[0] for leaf in used}
+        last = next((own for own in reversed(arrivals) if own.call.id in calls), arrivals[-1])
+        self.fired[last.call.id] = [leaf.held for leaf in used]
+        self._counts.forget(last)
+        values = [*(leaf.held for leaf in stored), *((own.call.id, own.slot) for own in arrivals)]
+        if late := {call: slot for call, slot in values if call not in calls}:
+            self.late |= late
+        if late or any(leaf.path[1:] for leaf in used):
+            self._counts.drop_below(last)
+        if any(mark == FAILED_HERE for leaf in used for _, _, mark in leaf.path):
+            _note_continuation(database, last)
+        if last.may_have_failed:
+            _supersede_notice(database, last)
+        is_one_each = all(leaf.path[0][0] == number for number, leaf in enumerate(used))
+        if stored and is_one_each and not (late or last.is_fork):
+            _move(database, (last.slot.socket, last.slot.key), last.call.id)
+            self._moved.update(leaf.held[0] for leaf in stored)
+
+    def write(self) -> None:
+        """Store the values, their records and the counts."""
+        spent = {call for values in self.fired.values() for call, _ in values} - self._moved
+        timely = {id_: arrival for id_, arrival in self._fresh.items() if id_ not in self.late}
+        write(self._database, timely, self.fired, spent, self._moved)
+        _end_late(self._database, self._fresh, self.late)
+        self._counts.write()
+
+
+def forget_progress(database: Database, socket: str, key: str) -> None:
+    """Delete all rows that count for a gather or join (`/` is followed by `0`)."""
+    is_below = (GatheringRow.key >= f"{key}/") & (GatheringRow.key < f"{key}0")
+    delete(
+        database, GatheringRow, GatheringRow.socket == socket, (GatheringRow.key == key) | is_below
+    )
+
+
+def _leaf(arrival: Arrival, call: str, slot: Slot) -> _Leaf:
+    """Return a value of the same gather as an arrival, with its path."""
+    own = arrival.ticket
+    for ticket in slot.message.gathers:
+        if own and (ticket.collector, ticket.call_id) == (own.collector, own.call_id):
+            return _Leaf(((ticket.index, max(1, ticket.total), ""), *ticket.branches), (call, slot))
+    # Earlier releases stored only the position, and of a stream the total with the last one.
+    totals = [it.total for it in slot.message.gathers if own and it.call_id == own.call_id]
+    return _Leaf(
+        ((int(slot.argument), max(1, min(totals, default=arrival.total)), ""),), (call, slot)
+    )
+
+
+def _stored_leaves(database: Database, arrival: Arrival) -> list[_Leaf]:
+    place = SlotRow.socket == arrival.slot.socket, SlotRow.key == arrival.slot.key
+    values = load_values(database, *place)
+    if (own := arrival.ticket) and arrival.is_fork:  # a join by run may have the same key
+        values = [
+            (call, slot)
+            for call, slot in values
+            if any(ticket.collector == own.collector for ticket in slot.message.gathers)
+        ]
+    return [_leaf(arrival, *value) for value in values]
+
+
+_Older = Mapping[tuple[str, str], list[tuple[Held, Gather]]]
+"""Values with their tickets, by the join and the fork."""
+
+
+def _older_values(database: Database, arrivals: Collection[Arrival]) -> _Older:
+    """Return the values of forks that a worker of 0.5.0 has stored for these joins, by arrival or by run."""
+    found: defaultdict[tuple[str, str], list[tuple[Held, Gather]]] = defaultdict(list)
+    keys: defaultdict[tuple[str, str], set[str]] = defaultdict(set)
+    for arrival in arrivals:
+        if arrival.ticket and arrival.is_fork:
+            keys[arrival.slot.socket, arrival.ticket.collector] |= {"", arrival.call.run_id}
+    for (socket, join_id), some in keys.items():
+        # Such a ticket ends with the ID of the join.
+        is_older = SlotRow.message.cast("TEXT").contains(f'"{join_id}"]')
+        where = SlotRow.socket == socket, SlotRow.key.in_(sorted(some)), is_older
+        for held in load_values(database, *where):
+            for ticket in held[1].message.gathers:
+                if ticket.generator == join_id:
+                    found[join_id, ticket.call_id].append((held, ticket))
     return found
 
 
-def _stored_values(database: Database, place: Place) -> list[Held]:
-    return load_values(database, SlotRow.socket == place[0], SlotRow.key == place[1])
+def _adopt(database: Database, arrival: Arrival, older: _Older) -> list[_Leaf]:
+    """Move the older values of a fork to its join."""
+    own, key, leaves = arrival.ticket, arrival.slot.key, []
+    for (call, slot), ticket in older.get((own.collector, own.call_id), ()) if own else ():
+        others = (entry for entry in slot.message.gathers if entry != ticket)
+        named = structs.replace(ticket, collector=ticket.generator)
+        message = structs.replace(slot.message, gathers=(*others, named))
+        update(database, SlotRow, [SlotRow.call_id == call], key=key, message=message)
+        leaves.append(_leaf(arrival, call, structs.replace(slot, key=key, message=message)))
+    return leaves
 
 
-def _complete(values: Sequence[Held], total: int) -> list[Held]:
-    """Return the first value of every index, in order; none while one is missing."""
-    found: dict[int, Held] = {}
-    for value in values:
-        found.setdefault(int(value[1].argument), value)
-    return [found[n] for n in range(total)] if all(n in found for n in range(total)) else []
+class _Counts:
+    """The rows of `gathering` that a batch changes: how many parts of a ticket are complete, and how many it has."""
+
+    def __init__(self, database: Database, arrivals: Collection[Arrival]) -> None:
+        self._database = database
+        places = {
+            self._place(arrival, path[:depth])
+            for arrival in arrivals
+            for path in [_leaf(arrival, "", arrival.slot).path]
+            for depth in range(len(path))
+        }
+        rows = look_up(database, _ARRIVED, sorted(places))
+        self._before = {(socket, key): (arrived, total) for socket, key, arrived, total in rows}
+        self._rows = dict(self._before)
+
+    @staticmethod
+    def _place(arrival: Arrival, path: Path = ()) -> Place:
+        """Return the row of a branch. Listings take a key without `/` for that of a gather."""
+        slot = arrival.slot
+        if not (path or arrival.is_fork):
+            return slot.socket, slot.key
+        name = ".".join(str(index) for index, _, _ in path)
+        return slot.socket, f"{slot.key}/{name if len(name) < _LONGEST_PATH else derived_id(name)}"
+
+    def has_begun(self, arrival: Arrival) -> bool:
+        """Return whether an earlier batch had a value for the same gather."""
+        return self._place(arrival) in self._before
+
+    def add(self, arrival: Arrival, path: Path) -> None:
+        """Count a value, and each branch that it completes."""
+        is_complete = True
+        for depth in reversed(range(len(path))):
+            if depth and not is_complete:
+                continue
+            place = self._place(arrival, path[:depth])
+            arrived, total = self._rows.get(place, (0, 0))
+            # Of a stream, only the last position has the total, and other values may arrive after it.
+            total = min(total or UNKNOWN_TOTAL, path[depth][1])
+            arrived += is_complete
+            self._rows[place] = arrived, total
+            is_complete = arrived >= total
+            if depth and is_complete:
+                del self._rows[place]
+
+    def is_full(self, arrival: Arrival) -> bool:
+        """Return whether a gather may be complete."""
+        arrived, total = self._rows[self._place(arrival)]
+        return arrived >= total
+
+    def forget(self, arrival: Arrival) -> None:
+        """Remove the row of a complete gather."""
+        del self._rows[self._place(arrival)]
+
+    def drop_below(self, arrival: Arrival) -> None:
+        """Remove the rows of its branches, which only late values leave incomplete."""
+        socket, prefix = arrival.slot.socket, f"{arrival.slot.key}/"
+        for place in [own for own in self._rows if own[0] == socket and own[1].startswith(prefix)]:
+            del self._rows[place]
+        forget_progress(self._database, socket, arrival.slot.key)
+
+    def write(self) -> None:
+        """Store the changes."""
+        delete_rows(self._database, "gathering", _KEY, list(self._before))
+        rows = [(*place, *numbers) for place, numbers in self._rows.items()]
+        insert_rows(self._database, "gathering", (*_KEY, "arrived", "total"), rows)
+
+
+def _late_arrivals(
+    database: Database, places: Mapping[Place, Sequence[Arrival]], counts: _Counts
+) -> dict[str, Slot]:
+    """Return the values, by their calls, whose gather has continued without them or never expected them."""
+    new = {
+        _event_object(some[0]): some for some in places.values() if not counts.has_begun(some[0])
+    }
+    ended = {name for (name,) in look_up(database, _HAS_CONTINUED, [(name,) for name in new])}
+    return {
+        arrival.call.id: arrival.slot
+        for name, some in new.items()
+        if name in ended or (some[0].ticket and is_late(some[0].ticket))
+        for arrival in some
+    }
+
+
+def _event_object(arrival: Arrival) -> str:
+    return derived_id(
+        _CONTINUED, arrival.ticket.collector if arrival.ticket else "", arrival.slot.key
+    )
+
+
+def _complete(leaves: Sequence[_Leaf]) -> list[_Leaf]:
+    """Return the values that are not late, in the order of their paths; none while a branch is missing."""
+    used: list[_Leaf] = []
+    pending = [(0, leaves)]
+    while pending:
+        depth, some = pending.pop()
+        deeper = [leaf for leaf in some if len(leaf.path) > depth]
+        failed = [leaf for leaf in deeper if leaf.path[depth][2] == FAILED_HERE]
+        if len(deeper) < len(some) and not failed:
+            # There are several only if a worker of 0.5.0 has not divided the ticket.
+            used += sorted(some, key=lambda leaf: leaf.path)
+            continue
+        branches: defaultdict[int, list[_Leaf]] = defaultdict(list)
+        for leaf in failed or some:
+            branches[leaf.path[depth][0]].append(leaf)
+        total = min(leaf.path[depth][1] for leaf in failed or some)
+        if len(branches) < total or any(index not in branches for index in range(total)):
+            return []
+        pending += [(depth + 1, branches[index]) for index in reversed(range(total))]
+    return used
+
+
+def _end_late(
+    database: Database, fresh: Mapping[CallId, Arrival], late: Mapping[str, Slot]
+) -> None:
+    """Record that values are not used, and delete those that were stored."""
+    if not late:
+        return
+    write_calls(database, [fresh[CallId(id_)].call for id_ in late if id_ in fresh])
+    take(database, sorted(late))
+    absent = {id_ for id_, slot in late.items() if slot.message.content_type == ABSENT}
+    for failure, ids in ((SKIPPED, absent), (_LATE, late.keys() - absent)):
+        for some in chunks(sorted(ids)):
+            update(
+                database, CallRow, [CallRow.id.in_(some)],
+                status=CallStatus.CANCELLED, finished_at=database.clock.now(), failure=failure,
+                error=f"{failure.type}: {failure.message}",
+            )  # fmt: skip
+
+
+def _note_continuation(database: Database, arrival: Arrival) -> None:
+    call = arrival.call
+    event = Event(
+        id=0, at=database.clock.now(), kind="gather", object=_event_object(arrival), action=_CONTINUED,
+        note=f"{call.socket} has continued without the result of a failed call",
+        network=call.network, run_id=call.run_id,
+    )  # fmt: skip
+    write_events(database, [event])
+
+
+def _supersede_notice(database: Database, arrival: Arrival) -> None:
+    """End the failure of a gather whose missing values were retried."""
+    assert arrival.ticket is not None
+    call = arrival.call
+    failure = Failure(type="superseded", message=f"call {call.id} has all values", call_id=call.id)
+    update(
+        database, CallRow, [CallRow.id == notice_id(arrival.ticket.collector, arrival.ticket)],
+        status=CallStatus.SUPERSEDED, finished_at=database.clock.now(), agent=call.agent,
+        failure=failure, error=f"{failure.type}: {failure.message}",
+    )  # fmt: skip
 
 
 def _move(database: Database, place: Place, call: CallId) -> None:

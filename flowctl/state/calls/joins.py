@@ -37,11 +37,11 @@ from flowctl.model.states import TERMINAL, CallStatus
 from flowctl.state.calls import gathers
 from flowctl.state.calls.join_runs import write_across_runs
 from flowctl.state.calls.join_values import Held, find_answered, slot_of, take
-from flowctl.state.calls.outbox import load_unsent
+from flowctl.state.calls.outbox import load_unsent, put
 from flowctl.state.db.bulk_sql import look_up
 from flowctl.state.db.database import Database, Repository, idempotent_writing, reading, snapshot
 from flowctl.state.db.fields import moment
-from flowctl.state.db.rows import exactly, load
+from flowctl.state.db.rows import exactly, load, update
 from flowctl.state.db.traffic_tables import CallRow, GatheringRow, SlotRow
 
 Place = tuple[str, str]
@@ -50,6 +50,8 @@ Queues = dict[Place, dict[str, deque[Held]]]
 """Waiting values by join and argument, oldest first."""
 
 _ALL = 2**31
+_IS_VALUE = SlotRow.argument != ""
+"""The absences in the join of a fork fill no argument."""
 _BETWEEN = (
     "SELECT socket, key FROM slot"
     " WHERE socket = {0} AND key = {1} AND argument > {2} AND argument < {3} LIMIT 1"
@@ -81,16 +83,13 @@ class Joins(Repository):
         gathered = {id_: arrival for id_, arrival in fresh.items() if arrival.mode == "gather"}
         others = {id_: arrival for id_, arrival in fresh.items() if id_ not in gathered}
         fired = _join(self.database, others) if others else {}
-        fired |= (
-            gathers.join(self.database, gathers.separate_late(self.database, gathered))
-            if gathered
-            else {}
-        )
+        if gathered:
+            fired |= gathers.join(self.database, gathered)
         return known | {id_: [slot for _, slot in used] or None for id_, used in fired.items()}
 
     def continuations(self, arrivals: Iterable[Arrival]) -> list[Outgoing]:
-        """Return the messages in the outbox by which these values, which have arrived, continue other runs."""
-        owners = [arrival.call.id for arrival in arrivals if arrival.field]
+        """Return the messages in the outbox that these values, which have arrived, send to other runs or as absences."""
+        owners = [arrival.call.id for arrival in arrivals if arrival.field or arrival.absences]
         return self._unsent(owners) if owners else []
 
     @reading
@@ -115,7 +114,7 @@ class Joins(Repository):
         # As a subquery, the call is found by its ID: the planner cannot start with all calls.
         since = CallRow.select(fn.COALESCE(CallRow.received_at, CallRow.at))
         query = SlotRow.select(SlotRow.call_id, since.where(CallRow.id == SlotRow.call_id))
-        query = query.where(SlotRow.socket == socket, _no_gather()).order_by(SlotRow.seq)
+        query = query.where(SlotRow.socket == socket, _no_gather(), _IS_VALUE).order_by(SlotRow.seq)
         return [(call, moment(int(at or 0))) for call, at in self.database.rows(query.limit(limit))]
 
     def piles(
@@ -137,7 +136,7 @@ class Joins(Repository):
         query = (
             SlotRow.select(*join, fn.COUNT("*"), since, field)
             .join(CallRow, on=(CallRow.id == SlotRow.call_id))
-            .where(*where, _no_gather())
+            .where(*where, _no_gather(), _IS_VALUE)
             .group_by(*join)
             .order_by(since)
         )
@@ -161,7 +160,7 @@ class Joins(Repository):
         where = [*_inside(SlotRow, network, ""), SlotRow.socket.not_in(sorted(without))]
         if runs:
             where.append(fn.SUBSTR(SlotRow.key, 1, 1) != FIELD_KEY)  # saves reading their calls
-            call = call.where(SlotRow.key == CallRow.run_id, _is_in_run(runs))
+            call = call.where(_is_of_one_run(SlotRow, CallRow), _is_in_run(runs))
         query = SlotRow.select(SlotRow.socket, fn.COUNT(fn.DISTINCT(join)), fn.MIN(call))
         query = query.where(*where, fn.EXISTS(call.where(CallRow.at <= before)))
         return [
@@ -175,7 +174,8 @@ class Joins(Repository):
         query = GatheringRow.select(
             GatheringRow.socket, GatheringRow.key, GatheringRow.arrived, GatheringRow.total
         )
-        rows = self.database.rows(query.where(*_inside(GatheringRow, network, socket)).limit(limit))
+        where = [*_inside(GatheringRow, network, socket), ~GatheringRow.key.contains("/")]
+        rows = self.database.rows(query.where(*where).limit(limit))
         return [found for row in rows if (found := self._load_gathering(*row)) is not None]
 
     def _load_gathering(self, socket: str, key: str, arrived: int, total: int) -> Gathering | None:
@@ -218,7 +218,7 @@ def _is_in_run(state: str) -> Any:
         return fn.EXISTS(run.columns(SQL("1")).where(status == CallStatus.FAILED.value))
     # Whatever waits elsewhere, as for a decision or for an answer, may continue.
     slot = SlotRow.alias("value")
-    in_run = slot.select(SQL("1")).where(slot.call_id == other.id, slot.key == other.run_id)
+    in_run = slot.select(SQL("1")).where(slot.call_id == other.id, _is_of_one_run(slot, other))
     is_value = (status == CallStatus.WAITING.value) & fn.EXISTS(in_run)
     is_open = ~(status.in_([ended.value for ended in TERMINAL]) | is_value)
     # A queued call has no record, but its parent counts it. Without a first call, some are not recorded.
@@ -230,6 +230,12 @@ def _is_in_run(state: str) -> Any:
     )
     is_output = CallRow.parent != ""  # a sender's other arguments may be queued
     return is_output & fn.EXISTS(run.columns(other.run_id).group_by(other.run_id).having(has_ended))
+
+
+def _is_of_one_run(slot: Any, call: Any) -> Any:
+    """Return the condition that a value waits in a join by run, or in that of a fork."""
+    counts = (GatheringRow.socket == slot.socket) & (GatheringRow.key == slot.key.concat("/"))
+    return (slot.key == call.run_id) | fn.EXISTS(GatheringRow.select(SQL("1")).where(counts))
 
 
 def _no_gather() -> Any:
@@ -256,7 +262,12 @@ def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]
     due, fields = set(calls), {(socket, key): field for socket, key, _, field in rows}
     most = Counter((socket, key) for socket, key, *_ in rows)
     waiting: Queues = {place: defaultdict(deque) for place in most}
-    limits = [(*place, name, most[place]) for place in most for name in _arguments(database, place)]
+    limits = [
+        (*place, name, most[place])
+        for place in most
+        for name in _arguments(database, place)
+        if name
+    ]
     for call, slot in _first(database, limits):
         waiting[slot.socket, slot.key][slot.argument].append((call, slot))
     taken: dict[str, ExpiredValue] = {}
@@ -266,6 +277,9 @@ def take_expired(database: Database, calls: Sequence[str]) -> list[ExpiredValue]
             for call, slot in (queues[name].popleft() for name in sorted(present)):
                 taken[call] = ExpiredValue(slot=slot, field=fields[place], present=present)
     take(database, sorted(taken))
+    for socket, key in waiting:
+        if key and not key.startswith(FIELD_KEY) and not _arguments(database, (socket, key)):
+            gathers.forget_progress(database, socket, key)
     unused = set(look_up(database, _WAITING, [(call,) for call in taken]))
     return [value for call, value in taken.items() if (call,) in unused]
 
@@ -276,6 +290,10 @@ def _join(database: Database, fresh: Mapping[CallId, Arrival]) -> dict[CallId, l
     spent: set[str] = set()
     fired = {call: _complete(arrival, waiting, spent) for call, arrival in fresh.items()}
     write_across_runs(database, fresh, fired, spent)
+    for call, arrival in fresh.items():
+        if arrival.absences and not fired[call]:
+            put(database, [(call, absence) for absence in arrival.absences])
+            update(database, CallRow, [CallRow.id == call], outputs=len(arrival.absences))
     return {call: fired[call] for call in fresh}
 
 

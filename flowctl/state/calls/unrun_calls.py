@@ -16,10 +16,12 @@ from flowctl.model.calls.commits import Committed, Finished
 from flowctl.model.calls.joining import ExpiredValue
 from flowctl.model.calls.messages import Message, Outgoing
 from flowctl.model.ids import CallId
+from flowctl.model.networks.collectors import Collectors
 from flowctl.model.networks.flow import Plug
 from flowctl.planning.unrun_calls import UnrunCall, outcome
 from flowctl.state.calls.call_owners import leased_ids
 from flowctl.state.calls.commit import write_commit
+from flowctl.state.calls.join_values import find_answered
 from flowctl.state.calls.joins import Joins, take_expired
 from flowctl.state.calls.outbox import put
 from flowctl.state.db.bulk_sql import look_up
@@ -27,6 +29,7 @@ from flowctl.state.db.database import Repository, reading, writing
 from flowctl.state.db.rows import load, select
 from flowctl.state.db.traffic_tables import CallRow
 from flowctl.state.networks import network_links
+from flowctl.state.networks.collectors import read_collectors
 
 _RECORDED = "SELECT id FROM call WHERE id = {0}"
 _FIRED = "SELECT call_id FROM firing WHERE call_id = {0} AND position = 0"
@@ -48,17 +51,25 @@ class UnrunCalls(Repository):
         """Return the plugs of other networks that begin in this one, as its workers use them."""
         return network_links.from_network(self.database, network)
 
+    @reading
+    def collectors(self, network: str) -> Collectors:
+        """Return the gathers and joins of a network."""
+        return read_collectors(self.database, network)
+
     @writing
     def end_unrun(self, calls: Sequence[UnrunCall]) -> Consequences:
         """Record these ends, except those of calls that have ended or run: their messages are duplicates."""
         by_id = {unrun.message.id: unrun for unrun in calls}
         ended, earlier = self._sort(by_id)
-        joined = {id_ for (id_,) in look_up(self.database, _FIRED, [(id_,) for id_ in ended])}
+        joined = find_answered(
+            self.database,
+            [id_ for (id_,) in look_up(self.database, _FIRED, [(id_,) for id_ in ended])],
+        )
         now = self.database.clock.now()
-        outcomes = [outcome(by_id[id_], now, has_joined=id_ in joined) for id_ in ended]
+        outcomes = [outcome(by_id[id_], now, joined.get(id_) or ()) for id_ in ended]
         batch = [finished for finished, _ in outcomes]
         # Only the reason changes: what follows from the end was sent with the earlier one.
-        renewed = [_alone(outcome(by_id[id_], now, has_joined=False)[0]) for id_ in earlier]
+        renewed = [_alone(outcome(by_id[id_], now)[0]) for id_ in earlier]
         committed = write_commit(self.database, [*batch, *renewed])
         outgoing = _outgoing(batch, committed)
         arrivals = [arrival for _, arrival in outcomes if arrival]
@@ -113,7 +124,7 @@ def _outgoing(batch: Sequence[Finished], committed: Committed) -> list[Outgoing]
 
 
 def _alone(finished: Finished) -> Finished:
-    return structs.replace(finished, outgoing=(), pointer="")
+    return structs.replace(finished, outgoing=(), sent=(), pointer="")
 
 
 def _answer(finished: Finished) -> Answer:

@@ -12,9 +12,9 @@ from flowctl.model.cluster.fleet import Deployment
 from flowctl.model.cluster.placement import Assignment
 from flowctl.model.cluster.rollouts import CanarySide, Rollout, with_code_of
 from flowctl.model.networks.flow import Plug, Processor, Socket, SourceKind
-from flowctl.model.networks.gather_paths import gathering_plugs, waiting_cycle
 from flowctl.model.networks.naming import leaves_network, target_place
 from flowctl.model.networks.secret import Secret
+from flowctl.model.networks.waiting_cycles import waiting_cycle
 from flowctl.model.states import Desired
 from flowctl.state.db.database import Database
 from flowctl.state.db.rows import load, select
@@ -28,6 +28,7 @@ from flowctl.state.db.tables import (
     WorkerRow,
 )
 from flowctl.state.networks import flow_queries, network_links
+from flowctl.state.networks.collectors import read_collectors
 from flowctl.state.networks.queue_traits import priorities
 
 
@@ -55,9 +56,8 @@ def _of_network(
     near = PlugRow.source.in_(mine) | PlugRow.target.in_(mine)
     plugs = flow_queries.plugs(database, PlugRow.network == network, near)
     others = network_links.from_network(database, network)
-    gathered = _gathering_plugs(database, network)
-    gathered_streams, unpaced = _stream_plugs(database, network, sockets)
-    generators = _generators(database, network, plugs)
+    collectors = read_collectors(database, network)
+    unpaced = _unpaced_plugs(database, network, sockets)
     targets = _targets(database, network, [plug for plug in plugs if plug.spec.source in mine])
     shares, to_kill = _shares(database, network, names), _pids_to_kill(database, network)
     known, canaries = _sides(database, processors)
@@ -69,7 +69,6 @@ def _of_network(
         own = {socket.name for socket in sockets if socket.processor == deployment.processor}
         outbound = tuple(plug for plug in (*plugs, *others) if plug.spec.source in own)
         inbound = tuple(plug for plug in plugs if plug.spec.target in own)
-        gathers = {plug.spec.gather for plug in inbound}
         ends = {target_place(network, plug.spec) for plug in outbound}
         consumed = {all_queues[name] for name in own} | {plug.queue for plug in inbound}
         made.append(
@@ -79,15 +78,11 @@ def _of_network(
                 sockets=tuple(socket for socket in sockets if socket.name in own),
                 inbound=inbound,
                 outbound=outbound,
-                gathering=frozenset(
-                    plug.name for plug in outbound if plug.name in gathered and plug in plugs
-                ),
-                gathered_streams=gathered_streams,
+                collectors=collectors,
                 unpaced=unpaced,
                 targets=tuple(
                     socket for socket in targets if (socket.network, socket.name) in ends
                 ),
-                generators={name: id_ for name, id_ in generators.items() if name in gathers},
                 queues=all_queues,
                 priorities={queue: divided[queue] for queue in consumed & divided.keys()},
                 secrets=secrets.get(deployment.processor, ()),
@@ -130,15 +125,6 @@ def _targets(database: Database, network: str, plugs: Sequence[Plug]) -> list[So
     return found + (flow_queries.sockets(database, SocketRow.queue.in_(others)) if others else [])
 
 
-def _generators(database: Database, network: str, plugs: Sequence[Plug]) -> dict[str, str]:
-    """Return the IDs of the sockets that plugs gather, by name; most networks have none."""
-    names = sorted({plug.spec.gather for plug in plugs} - {""})
-    if not names:
-        return {}
-    where = SocketRow.network == network, SocketRow.name.in_(names)
-    return dict(select(database, [SocketRow.name, SocketRow.id], *where))
-
-
 def _secrets(
     database: Database, network: str, processors: Sequence[Processor]
 ) -> dict[str, tuple[Secret, ...]]:
@@ -153,33 +139,15 @@ def _secrets(
     return {name: tuple(item for item in found if item.name in used[name]) for name in used}
 
 
-def _gathering_plugs(database: Database, network: str) -> frozenset[str]:
-    """Return the names of the plugs that lead to a gather; most networks have none."""
-    spec = PlugRow.spec.cast("TEXT")
-    gathers = spec.contains('"gather":"') & ~spec.contains('"gather":""')
-    some = PlugRow.select(PlugRow.name).where(PlugRow.network == network, gathers).limit(1)
-    if not database.rows(some):
-        return frozenset()
-    every = flow_queries.plugs(database, PlugRow.network == network)
-    return gathering_plugs([plug.spec for plug in every])
-
-
-def _stream_plugs(
-    database: Database, network: str, sockets: Sequence[Socket]
-) -> tuple[frozenset[str], frozenset[str]]:
-    """Return `gathered_streams` and `unpaced` for the streams among these sockets."""
+def _unpaced_plugs(database: Database, network: str, sockets: Sequence[Socket]) -> frozenset[str]:
+    """Return `unpaced` for the streams among these sockets."""
     if not (mine := {socket.name for socket in sockets if socket.spec.stream}):
-        return frozenset(), frozenset()
+        return frozenset()
     every = flow_queries.sockets(database, SocketRow.network == network)
     streams = {socket.name for socket in every if socket.spec.stream}
     plugs = flow_queries.plugs(database, PlugRow.network == network)
     specs, own = [plug.spec for plug in plugs], [plug for plug in plugs if plug.spec.source in mine]
-    return (
-        frozenset(
-            plug.name for plug in own if plug.name in gathering_plugs(specs, plug.spec.source)
-        ),
-        frozenset(plug.name for plug in own if waiting_cycle(specs, plug.spec, streams)),
-    )
+    return frozenset(plug.name for plug in own if waiting_cycle(specs, plug.spec, streams))
 
 
 def _running_commits(

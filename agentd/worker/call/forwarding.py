@@ -1,0 +1,108 @@
+"""Completed joins and gathers whose last call does not run the function, but sends other calls. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+import msgspec
+
+from agentd.worker.call.routing import CallRoute
+from flowctl.model.calls.failed_tickets import notice_value
+from flowctl.model.calls.inputs import ARGUMENTS
+from flowctl.model.calls.joining import Arrival, Slot
+from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.pairing import Pairing, pair
+from flowctl.model.calls.tickets import (
+    ABSENT,
+    Reason,
+    Tickets,
+    branch,
+    position_of,
+    reason_of,
+    unite,
+)
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import child_call_id
+from flowctl.planning.canvas import as_json
+
+
+def gathered_argument(
+    route: CallRoute, sender: Message, tickets: Tickets, values: Sequence[Slot]
+) -> list[Outgoing]:
+    """Return the message that brings the list of a gather to the join of its socket."""
+    assert route.inbound is not None
+    message = sender.child(
+        child_call_id(sender.id, "gathered", 0),
+        _list(values),
+        plug=route.inbound.name,
+        argument=route.inbound.spec.argument,
+        hops=sender.hops,
+        gathers=tickets.scatters,
+    )
+    sent = Outgoing(queue=route.socket.queue, message=message)
+    return tickets.pass_on(sender, [sent]) + tickets.return_surplus(sender)
+
+
+def calls_of_fork(
+    route: CallRoute, sender: Message, arrived: Arrival, slots: Sequence[Slot]
+) -> list[Outgoing] | None:
+    """Return the inputs and absences that follow from the values of a fork; None if they are one call."""
+    tickets = {
+        id(slot): Tickets.of(route.collectors, route.queue, slot.message.gathers) for slot in slots
+    }
+    own = [tickets[id(slot)].held.get(route.socket.id) for slot in slots]
+    positions = [position_of(ticket) if ticket else () for ticket in own]
+    pairings = pair(list(zip(positions, slots, strict=True)), arrived.needs)
+    absences = [slot for slot in slots if slot.message.content_type == ABSENT]
+    has_failure = any(reason_of(slot.message) is Reason.FAILURE for slot in absences)
+    if len(pairings) == 1 and pairings[0].runs and not has_failure:
+        return None
+    tickets = {key: held.without(route.own_collectors) for key, held in tickets.items()}
+    sent: list[Outgoing] = []
+    for number, (pairing, held) in enumerate(
+        zip(pairings, _shares(pairings, tickets), strict=True)
+    ):
+        inputs = _inputs(route, sender, pairing, number, held.scatters)
+        sent += held.pass_on(sender, inputs, str(number)) + held.return_surplus(sender, str(number))
+    for slot in absences:
+        sent += tickets[id(slot)].pass_on(sender, (), slot.message.id, reason_of(slot.message))
+    return sent
+
+
+def _shares(pairings: Sequence[Pairing], tickets: dict[int, Tickets]) -> Iterable[Tickets]:
+    """Yield the tickets of each pairing; those of a value that several use are divided among them."""
+    uses = Counter(id(slot) for pairing in pairings for slot in pairing.values)
+    given: Counter[int] = Counter()
+    for pairing in pairings:
+        parts = []
+        for key in map(id, pairing.values):
+            held = tickets[key].held.items()
+            parts.append(
+                tickets[key].replace({n: branch(own, given[key], uses[key]) for n, own in held})
+            )
+            given[key] += 1
+        yield unite(parts)
+
+
+def _inputs(
+    route: CallRoute, sender: Message, pairing: Pairing, number: int, scatters: tuple[Gather, ...]
+) -> list[Outgoing]:
+    """Return the message that runs the function with some values, or fails; none if they are skipped."""
+    if pairing.problem:
+        value = notice_value(pairing.problem)
+    elif not pairing.runs:
+        return []
+    elif route.waits:
+        by_plug = {slot.argument: slot for slot in pairing.values}
+        value = _list([by_plug[name] for name in route.waits])
+    else:
+        named = {slot.argument: msgspec.Raw(as_json(slot.message)) for slot in pairing.values}
+        value = Value(msgspec.json.encode(named), ARGUMENTS)
+    call_id = child_call_id(sender.id, "paired", number)
+    message = sender.child(call_id, value, hops=sender.hops, gathers=scatters)
+    return [Outgoing(queue=route.socket.queue, message=message)]
+
+
+def _list(values: Sequence[Slot]) -> Value:
+    return Value(b"[" + b",".join(as_json(slot.message) for slot in values) + b"]")

@@ -1,0 +1,191 @@
+"""What becomes of the tickets of a call that fails or is cancelled: `on_failure` decides. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import msgspec
+from msgspec import structs
+
+from flowctl import decoding
+from flowctl.model.calls.call_columns import call_of
+from flowctl.model.calls.calls import Call
+from flowctl.model.calls.messages import INCOMPLETE, OMITTED, Failure, Gather, Message, Outgoing
+from flowctl.model.calls.tickets import (
+    ABSENT,
+    FAILED_HERE,
+    Reason,
+    Tickets,
+    branch,
+    late_ticket,
+)
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import CallId, child_call_id, descendant_id
+from flowctl.model.networks.collectors import Collector
+from flowctl.model.networks.flow import OnFailure
+from flowctl.model.states import CallStatus
+
+
+class Aftermath(NamedTuple):
+    """What a call that has no result sends."""
+
+    outgoing: list[Outgoing]
+    records: list[Call]
+    """For `Finished.sent`: of the notices in `outgoing`, and of the values that are omitted."""
+    is_awaited: bool
+    """Whether a gather or join waits for its retry."""
+
+    @property
+    def outputs(self) -> int:
+        """The number of calls that result from it."""
+        return len({sent.message.id for sent in self.outgoing} | {call.id for call in self.records})
+
+
+def after_failure(
+    tickets: Tickets, message: Message, call: Call, reports: Sequence[Outgoing] = ()
+) -> Aftermath:
+    """Return what follows from a call that a user can retry; `reports` are the messages for its error plugs."""
+    return _Decision(tickets, message, call, reports, is_final=False).aftermath()
+
+
+def after_cancellation(tickets: Tickets, message: Message, call: Call) -> Aftermath:
+    """Return what follows from a call that will never run."""
+    return _Decision(tickets, message, call, (), is_final=True).aftermath()
+
+
+def notice_id(gather: str, ticket: Gather) -> CallId:
+    """Return the ID of the call by which a gather fails; all its values have the same."""
+    return CallId(descendant_id(ticket.call_id, INCOMPLETE, gather, ticket.call_id))
+
+
+def notice_value(text: str) -> Value:
+    """Return the body of a message that lets a gather or join fail; workers of 0.5.0 skip it as an absence."""
+    return Value(msgspec.json.encode(Failure(type=INCOMPLETE, message=text)), ABSENT)
+
+
+def noticed_failure(message: Message) -> Failure | None:
+    """Return the failure in a message of `notice_value`; None for any other."""
+    if message.content_type != ABSENT or not message.body.startswith(b"{"):
+        return None
+    try:
+        return decoding.decode(message.body, Failure)
+    except msgspec.DecodeError:
+        return None
+
+
+class _Decision:
+    def __init__(
+        self, tickets: Tickets, message: Message, call: Call, reports: Sequence[Outgoing], *, is_final: bool
+    ) -> None:  # fmt: skip
+        self._tickets, self._message, self._call = tickets, message, call
+        self._reports, self._is_final = reports, is_final
+        self._collectors = collectors = tickets.collectors
+        self._handled = {name for report in reports for name in collectors.reach(report.queue)}
+        awaiting = tickets.awaiting()
+        self._gathers = [own.name for own in awaiting if own.generator]
+        self._open = [own for own in awaiting if own.name not in self._handled]
+
+    def aftermath(self) -> Aftermath:
+        concerned = self._concerned()
+        waiting = self._waiting(concerned)
+        given = {
+            name: branch(ticket, 0, 1, FAILED_HERE)
+            for name, ticket in self._tickets.held.items()
+            if name not in waiting
+        }
+        omitting = [own for own in concerned if own.name not in waiting]
+        absences = [
+            self._tickets.absence(self._message, own, "", self._reason(own))
+            for own in self._open
+            if own in omitting or (own.name not in waiting and not own.generator)
+        ]
+        outgoing = self._tickets.replace(given).pass_on(self._message, [*self._reports, *absences])
+        outgoing += self._tickets.without(waiting).return_surplus(self._message)
+        records = [self._omission(own) for own in omitting]
+        for gather in concerned:
+            if gather.name in waiting and (self._is_final or gather.on_failure is OnFailure.FAIL):
+                outgoing.append(notice := self._notice(gather))
+                records.append(self._record(notice.message, gather, CallStatus.QUEUED))
+        return Aftermath(outgoing, records, bool(waiting))
+
+    def _concerned(self) -> list[Collector]:
+        """Return the innermost gathers, unless an error plug leads to them."""
+        if not any(own.generator for own in self._open):
+            return []
+        nearest = self._collectors.nearest(self._call.socket, self._gathers)
+        # A value in the queue of a gather is past all other plugs.
+        own_socket = [
+            own for own in self._open if own.generator and own.socket == self._call.socket
+        ]
+        return own_socket or [own for own in self._open if own.name in nearest]
+
+    def _waiting(self, concerned: Sequence[Collector]) -> set[str]:
+        """Return the collectors whose tickets the call keeps."""
+        waiting = {own.name for own in concerned if self._waits(own)}
+        if not self._is_final:
+            waiting |= {
+                join.name
+                for join in self._open
+                if not join.generator and self._behind(join).isdisjoint(self._gathers)
+                and self._behind(join).isdisjoint(self._handled)
+            }  # fmt: skip
+        # The values that one of them holds back have tickets for those behind it.
+        while further := self._linked(waiting) - waiting:
+            waiting |= further
+        return waiting
+
+    def _linked(self, names: set[str]) -> set[str]:
+        """Return the open collectors before or behind these."""
+        return {
+            own.name
+            for own in self._open
+            for other in self._open
+            if other.name in names
+            and (own.name in self._behind(other) or other.name in self._behind(own))
+        }
+
+    def _behind(self, collector: Collector) -> set[str]:
+        return set(self._collectors.reach(collector.queue)) - {collector.name}
+
+    def _waits(self, gather: Collector) -> bool:
+        if gather.on_failure is None:  # a stream that failed has not yielded all its values
+            return self._tickets.held[gather.name].call_id == self._message.id
+        return gather.on_failure is not OnFailure.OMIT
+
+    def _reason(self, collector: Collector) -> Reason:
+        """Return the reason of an absence. A join passes it on, and one that gets a substitute must not skip it."""
+        substituted = self._behind(collector) & self._handled
+        return Reason.NO_VALUE if substituted.difference(self._gathers) else Reason.FAILURE
+
+    def _omission(self, gather: Collector) -> Call:
+        """Return the record that makes the run partial."""
+        call_id = child_call_id(self._message.id, f"{OMITTED} {gather.name}", 0)
+        message = self._message.child(call_id, Value(b"", ABSENT), plug=gather.name)
+        failure = Failure(type=OMITTED, message=f"the gather omits a value: {self._cause()}")
+        record = self._record(message, gather, CallStatus.CANCELLED)
+        return structs.replace(
+            record, failure=failure, finished_at=self._call.finished_at, worker=self._call.worker, agent=self._call.agent
+        )  # fmt: skip
+
+    def _notice(self, gather: Collector) -> Outgoing:
+        call_id = notice_id(gather.name, self._tickets.held[gather.name])
+        behind = [own for own in self._tickets.awaiting() if own.name in self._behind(gather)]
+        message = self._message.child(
+            call_id,
+            notice_value(f"a value is missing: {self._cause()}"),
+            plug=gather.name,
+            hops=self._message.hops,
+            gathers=tuple(late_ticket(own, call_id) for own in behind),
+        )
+        return Outgoing(queue=gather.queue, message=message)
+
+    def _cause(self) -> str:
+        outcome = "failed" if self._call.status is CallStatus.FAILED else "was cancelled"
+        return f"call {self._call.id} of {self._call.socket} {outcome}"
+
+    def _record(self, message: Message, gather: Collector, status: CallStatus) -> Call:
+        return call_of(
+            message, network=self._call.network, socket=gather.socket, status=status,
+            worker="", agent="", outputs=0,
+        )  # fmt: skip

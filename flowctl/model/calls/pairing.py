@@ -1,0 +1,78 @@
+"""Combines the values that descend from one fork into the calls of their join. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from flowctl.model.calls.joining import Slot
+from flowctl.model.calls.tickets import ABSENT, Reason, reason_of
+
+Position = tuple[int, ...]
+
+
+class Pairing(NamedTuple):
+    """The values of one position, and what the join does with them."""
+
+    values: list[Slot]
+    runs: bool = True
+    problem: str = ""
+    """Why it fails instead of running; empty if it is skipped."""
+
+
+def pair(placed: Sequence[tuple[Position, Slot]], needs: Sequence[str]) -> list[Pairing]:
+    """Return the calls for the values and absences of a complete join, which are in the order of their tickets."""
+    values: defaultdict[Position, list[Slot]] = defaultdict(list)
+    absences = {reason: _Positions() for reason in Reason}
+    for position, slot in placed:
+        if slot.message.content_type == ABSENT:
+            absences[reason_of(slot.message)].add(position)
+        else:
+            values[position].append(slot)
+    outer = {prefix for position in values for prefix in _prefixes(position)[:-1]}
+    found: list[Pairing] = []
+    for position in sorted(values.keys() - outer):
+        own = [slot for prefix in _prefixes(position) for slot in values.get(prefix, ())]
+        missing = [name for name in needs if all(slot.argument != name for slot in own)]
+        is_ended = bool(missing) and absences[Reason.NO_VALUE].touch(position)
+        if is_ended or absences[Reason.FAILURE].touch(position):
+            found.append(Pairing(own, runs=False))
+        elif missing:
+            place = f" at position {'.'.join(map(str, position))}" if position else ""
+            found.append(Pairing(own, False, f"no value for {' and '.join(missing)}{place}"))
+        else:
+            found += _calls(own)
+    return found
+
+
+def _calls(values: list[Slot]) -> Iterator[Pairing]:
+    """Pair several values of one argument with the single or equally many of the others."""
+    by_argument: defaultdict[str, list[Slot]] = defaultdict(list)
+    for slot in values:
+        by_argument[slot.argument].append(slot)
+    count = max(map(len, by_argument.values()))
+    if any(len(some) not in (1, count) for some in by_argument.values()):
+        numbers = " and ".join(f"{len(some)} for {name}" for name, some in by_argument.items())
+        yield Pairing(values, False, f"values cannot be paired: {numbers}")
+        return
+    for index in range(count):
+        yield Pairing([some[index % len(some)] for some in by_argument.values()])
+
+
+def _prefixes(position: Position) -> list[Position]:
+    return [position[:length] for length in range(len(position) + 1)]
+
+
+class _Positions:
+    def __init__(self) -> None:
+        self._exact: set[Position] = set()
+        self._around: set[Position] = set()
+
+    def add(self, position: Position) -> None:
+        self._exact.add(position)
+        self._around.update(_prefixes(position))
+
+    def touch(self, position: Position) -> bool:
+        """Return whether one of them is this position, or is around or inside it."""
+        return position in self._around or not self._exact.isdisjoint(_prefixes(position))

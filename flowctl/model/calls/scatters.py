@@ -1,0 +1,70 @@
+"""Issues the tickets of generators and forks, for the messages of a call that has succeeded. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from flowctl.model.calls.messages import Message, Outgoing
+from flowctl.model.calls.tickets import Reason, Tickets, generator_mark
+from flowctl.model.networks.flow import Plug
+
+
+def send_once(tickets: Tickets, sender: Message, sent: Sequence[Outgoing]) -> list[Outgoing]:
+    """Return the messages of a call that is no generator with their tickets, and its absences."""
+    joins = tickets.collectors.forked_joins([outgoing.queue for outgoing in sent])
+    return tickets.forked(joins, sender.id).pass_on(sender, sent) + tickets.return_surplus(sender)
+
+
+class Scatter:
+    """The tickets for the values of one call of a generator."""
+
+    def __init__(
+        self,
+        tickets: Tickets,
+        sender: Message,
+        socket_id: str,
+        plugs: Sequence[Plug],
+        *,
+        is_directed: bool = False,
+    ) -> None:
+        """`plugs` are those that it may use; if it `is_directed`, single values have chosen among them."""
+        collectors = tickets.collectors
+        self._given, self._sender, self._socket_id = tickets, sender, socket_id
+        self._mark = "" if is_directed else generator_mark(socket_id)
+        # The whole call is the fork of a join that gets one of its lists, or different values over different plugs.
+        gathers = collectors.gathers_of(socket_id)
+        behind = {name for gather in gathers for name in collectors.reach(gather.queue)}
+        joins = collectors.forked_joins([plug.queue for plug in plugs])
+        whole = [join for join in joins if is_directed or join.name in behind]
+        self._tickets = tickets.forked(whole, sender.id)
+
+    def value(self, index: int, total: int, sent: Sequence[Outgoing]) -> list[Outgoing]:
+        """Return the messages for one value with their tickets, and its absences."""
+        if not self._tickets.collectors.by_name:
+            return list(sent)
+        tickets = self._at(index, total)
+        joins = tickets.collectors.forked_joins([outgoing.queue for outgoing in sent])
+        tickets = tickets.forked(joins, f"{self._sender.id}.{index}")
+        return tickets.pass_on(self._sender, sent, str(index))
+
+    def end(self, count: int) -> list[Outgoing]:
+        """Return the absences of a generator without values, or of a stream: their position tells their number."""
+        if count:
+            absences = self._at(count, count + 1).pass_on(self._sender, (), "end", Reason.SURPLUS)
+        else:
+            tickets = self._tickets.at_position(self._sender.id, self._socket_id, 0, 1, "")
+            absences = tickets.pass_on(self._sender, (), "end")
+        return absences + self.surplus()
+
+    def surplus(self) -> list[Outgoing]:
+        """Return the absences for the tickets that its values do not need."""
+        return self._given.return_surplus(self._sender)
+
+    def unfinished(self) -> Tickets:
+        """Return the tickets that a stream still holds when it fails."""
+        tickets = self._tickets.at_last_position(self._sender.id, self._socket_id)
+        tickets.surplus = self._given.surplus
+        return tickets
+
+    def _at(self, index: int, total: int) -> Tickets:
+        return self._tickets.at_position(self._sender.id, self._socket_id, index, total, self._mark)

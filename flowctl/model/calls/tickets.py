@@ -1,0 +1,304 @@
+"""Tickets: how gathers and joins learn that nothing more can reach them. Pure.
+
+A generator issues a ticket for each position and gather, and a fork one for its join. Each message holds the
+tickets of the collectors that it can reach. A call divides each ticket among its messages that lead to the collector;
+if none does, it returns the ticket in an *absence*. A collector is complete when it has all parts of its tickets.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from enum import Enum
+
+from msgspec import structs
+
+from flowctl.model.calls.messages import Gather, Message, Outgoing
+from flowctl.model.calls.values import Value
+from flowctl.model.ids import child_call_id
+from flowctl.model.networks.collectors import Collector, Collectors
+
+ABSENT = "application/x-flowctl-absent"
+"""Content type of an absence: a message that carries tickets instead of a value."""
+FAILED_HERE = "!"
+"""The mark of the branch at which a call failed. Values of its retry take other branches, and are late."""
+_LATE = -1
+"""The `total` of a ticket whose collector expects nothing more."""
+_LAST = -1
+"""The position behind the values of a stream, until `at_stream_end` sets their number."""
+
+
+class Reason(bytes, Enum):
+    """The body of an absence: why there is no value."""
+
+    NO_VALUE = b"null"
+    FAILURE = b'"failure"'
+    SURPLUS = (
+        b'"surplus"'  # the end of a stream, or a ticket of a value that was joined with another
+    )
+
+
+def reason_of(absence: Value) -> Reason:
+    """Return the reason of an absence."""
+    return next((reason for reason in Reason if reason == absence.body), Reason.NO_VALUE)
+
+
+def is_late(ticket: Gather) -> bool:
+    """Return whether the collector of a ticket expects no value for it."""
+    return ticket.total == _LATE
+
+
+def late_ticket(collector: Collector, call_id: str) -> Gather:
+    """Return the ticket of a call that is repeated apart from its generator or fork."""
+    return issue(collector, call_id, 0, _LATE)
+
+
+def issue(collector: Collector, call_id: str, index: int = 0, total: int = 1) -> Gather:
+    """Return a new ticket."""
+    origin = collector.generator_id or collector.name
+    return Gather(collector.generator, call_id, index, total, origin, collector.name)
+
+
+def generator_mark(socket_id: str) -> str:
+    """Return the mark of the branches that are positions of a generator."""
+    return socket_id[-8:]
+
+
+def position_of(ticket: Gather) -> tuple[int, ...]:
+    """Return the positions in the generators that a message has passed since its ticket was issued."""
+    return tuple(index for index, _, mark in ticket.branches if mark not in ("", FAILED_HERE))
+
+
+def branch(ticket: Gather, index: int, total: int, mark: str = "") -> Gather:
+    """Return one of the parts of a ticket."""
+    if is_late(ticket) or (total == 1 and not mark):
+        return ticket
+    if not (ticket.socket or ticket.branches or mark) and ticket.total == 1:
+        # Workers of 0.5.0 drop `branches`, and keep the first division of a join's ticket here.
+        return structs.replace(ticket, index=index, total=total)
+    return structs.replace(ticket, branches=(*ticket.branches, (index, total, mark)))
+
+
+def at_stream_end(outgoing: Outgoing, count: int) -> Outgoing:
+    """Return a message of a stream that failed, at the position behind its `count` values."""
+    tickets = []
+    for ticket in outgoing.message.gathers:
+        branches = tuple(
+            (count, count + 1, step[2]) if step[0] == _LAST else step for step in ticket.branches
+        )
+        own = {"index": count, "total": count + 1} if ticket.index == _LAST else {}
+        tickets.append(structs.replace(ticket, branches=branches, **own))
+    return structs.replace(
+        outgoing, message=structs.replace(outgoing.message, gathers=tuple(tickets))
+    )
+
+
+class Tickets:
+    """The tickets that a call holds."""
+
+    def __init__(
+        self,
+        collectors: Collectors,
+        held: dict[str, Gather],
+        scatters: tuple[Gather, ...] = (),
+        surplus: Sequence[tuple[str, Gather]] = (),
+    ) -> None:
+        self.collectors = collectors
+        self.held = held
+        """By the name of their collector."""
+        self.scatters = scatters
+        """The positions in generators that nothing gathers, for a gather that is added while they run."""
+        self.surplus = surplus
+        """Further tickets for the same collectors, from the other values of a join."""
+
+    @classmethod
+    def of(cls, collectors: Collectors, queue: str, entries: Sequence[Gather]) -> Tickets:
+        """Return the tickets among the `gathers` of a message in a queue, or of a complete join."""
+        held: dict[str, Gather] = {}
+        surplus, others = [], []
+        for entry in entries:
+            name = entry.collector if entry.socket else entry.generator
+            if name not in collectors.by_name:
+                others += [entry] if entry.socket else []
+            elif name in held:
+                surplus.append((name, entry))
+            else:
+                held[name] = entry if entry.collector else structs.replace(entry, collector=name)
+        # Those of 0.5.0, and of gathers that were added or renamed, name only their generator.
+        adopted = []
+        for name in collectors.reach(queue) if others else ():
+            if name not in held and (entry := _find_scatter(others, collectors.by_name[name])):
+                held[name] = structs.replace(entry, collector=entry.collector or name)
+                adopted.append(entry)
+        scatters = tuple(entry for entry in others if entry not in adopted)
+        return cls(collectors, held, scatters, surplus)
+
+    def entries(self) -> tuple[Gather, ...]:
+        """Return the value for `gathers`; outer collectors are first, as workers of 0.5.0 expect."""
+        names = reversed(self.collectors.by_name)
+        held = (self.held[name] for name in names if name in self.held)
+        return (*self.scatters, *held, *(ticket for _, ticket in self.surplus))
+
+    def awaiting(self) -> list[Collector]:
+        """Return the collectors that wait for these tickets, the nearest first."""
+        return [
+            collector
+            for name, collector in self.collectors.by_name.items()
+            if name in self.held and not is_late(self.held[name])
+        ]
+
+    def replace(self, held: dict[str, Gather]) -> Tickets:
+        """Return other tickets in the same scatters."""
+        return Tickets(self.collectors, held, self.scatters)
+
+    def without(self, names: Iterable[str]) -> Tickets:
+        """Return these tickets except for some collectors."""
+        gone = set(names)
+        held = {name: ticket for name, ticket in self.held.items() if name not in gone}
+        surplus = [(name, ticket) for name, ticket in self.surplus if name not in gone]
+        return Tickets(self.collectors, held, self.scatters, surplus)
+
+    def forked(self, joins: Iterable[Collector], fork: str) -> Tickets:
+        """Return these tickets and one for each join, unless an earlier fork has issued it."""
+        return self.replace({join.name: issue(join, fork) for join in joins} | self.held)
+
+    def at_position(
+        self, call_id: str, socket_id: str, index: int, total: int, mark: str
+    ) -> Tickets:
+        """Return the tickets for one value of a generator: a part of each, and one for each of its gathers."""
+        held = {name: branch(ticket, index, total, mark) for name, ticket in self.held.items()}
+        for gather in self.collectors.gathers_of(socket_id):
+            held[gather.name] = issue(gather, call_id, index, total)
+        return self.replace(held)
+
+    def at_last_position(self, call_id: str, socket_id: str) -> Tickets:
+        """Return the tickets of a stream that failed; see `at_stream_end`."""
+        return self.at_position(call_id, socket_id, _LAST, 0, generator_mark(socket_id))
+
+    def pass_on(
+        self,
+        sender: Message,
+        sent: Sequence[Outgoing],
+        label: str = "",
+        reason: Reason = Reason.NO_VALUE,
+    ) -> list[Outgoing]:
+        """Return messages with their parts of the tickets, and the absences for all others.
+
+        `label` distinguishes the IDs of the absences of one call.
+        """
+        messages = list(sent)
+        parts: list[list[Gather]] = [[] for _ in messages]
+        for name, collector in self.collectors.by_name.items():
+            if (ticket := self.held.get(name)) is None:
+                continue
+            leading = [
+                n for n, own in enumerate(messages) if name in self.collectors.reach(own.queue)
+            ]
+            if not (leading or is_late(ticket)):
+                leading = [len(messages)]
+                messages.append(self.absence(sender, collector, label, reason))
+                parts.append([])
+            for index, number in enumerate(leading):
+                parts[number].insert(0, branch(ticket, index, len(leading)))
+        return list(map(_with_tickets, messages, parts))
+
+    def return_surplus(self, sender: Message, label: str = "") -> list[Outgoing]:
+        """Return the absences for the tickets that no message of the call needs."""
+        return [
+            _with_tickets(
+                self.absence(sender, self.collectors.by_name[name], f"{label}+{n}", Reason.SURPLUS),
+                [ticket],
+            )
+            for n, (name, ticket) in enumerate(self.surplus)
+            if not is_late(ticket)
+        ]
+
+    def absence(
+        self, sender: Message, collector: Collector, label: str, reason: Reason
+    ) -> Outgoing:
+        """Return an absence for a collector, without tickets. It skips all steps in between."""
+        message = sender.child(
+            child_call_id(sender.id, f"{ABSENT} {collector.name} {reason.name} {label}", 0),
+            Value(reason.value, ABSENT),
+            plug=collector.name if collector.generator else "",
+            hops=sender.hops,
+            gathers=self.scatters,
+        )
+        return Outgoing(queue=collector.queue, message=message)
+
+
+def _with_tickets(outgoing: Outgoing, tickets: Sequence[Gather]) -> Outgoing:
+    if not tickets:
+        return outgoing
+    message = structs.replace(outgoing.message, gathers=(*outgoing.message.gathers, *tickets))
+    return Outgoing(queue=outgoing.queue, message=message, delay=outgoing.delay)
+
+
+def _find_scatter(entries: Sequence[Gather], gather: Collector) -> Gather | None:
+    """Return the innermost position in the generator of a gather.
+
+    Messages of early releases lack its ID. After a renaming, their position is recognised only if there is no other.
+    """
+    if not gather.generator:
+        return None
+    for entry in reversed(entries):
+        if entry.socket == gather.generator or entry.generator == gather.generator_id:
+            return entry
+    older = [entry for entry in entries if not entry.generator]
+    return older[0] if len(older) == 1 else None
+
+
+def unite(every: Sequence[Tickets], ended_generator: str = "") -> Tickets:
+    """Return the tickets of a call that has these as its values; a gather names the ID of its generator.
+
+    The parts of a ticket become whole again. Of the others, the call continues the one with the deepest position.
+    """
+    by_name: defaultdict[str, list[Gather]] = defaultdict(list)
+    mark = generator_mark(ended_generator)
+    scatters = every[0].scatters
+    for tickets in every:
+        for name, ticket in (*tickets.held.items(), *tickets.surplus):
+            by_name[name].append(_without_position(ticket, mark) if mark else ticket)
+        if ended_generator and tickets.scatters != scatters:
+            scatters = tuple(entry for entry in scatters if entry in tickets.scatters)
+    held, surplus = {}, []
+    for name, parts in by_name.items():
+        held[name], *others = sorted(_merge(parts), key=_preference)
+        surplus += [(name, ticket) for ticket in others]
+    return Tickets(every[0].collectors, held, scatters, surplus)
+
+
+def _preference(ticket: Gather) -> tuple[object, ...]:
+    return is_late(ticket), -len(position_of(ticket)), ticket.index, ticket.branches
+
+
+def _without_position(ticket: Gather, mark: str) -> Gather:
+    """Return a ticket whose branches since the generator with this mark are no positions."""
+    marks = [own for _, _, own in ticket.branches]
+    if mark not in marks:
+        return ticket
+    start = len(marks) - 1 - marks[::-1].index(mark)
+    plain = ((index, total, "") for index, total, _ in ticket.branches[start:])
+    return structs.replace(ticket, branches=(*ticket.branches[:start], *plain))
+
+
+def _merge(parts: Sequence[Gather]) -> list[Gather]:
+    """Replace all parts of a branch by that branch, from the deepest on. Positions stay apart."""
+    if len(parts) == 1:
+        return list(parts)
+    levels: defaultdict[int, dict[tuple[object, ...], Gather]] = defaultdict(dict)
+    for part in parts:
+        place = (part.call_id, part.index, *(index for index, _, _ in part.branches))
+        levels[len(part.branches)][place] = part
+    left: list[Gather] = []
+    for depth in range(max(levels), 0, -1):
+        siblings: defaultdict[tuple[object, ...], list[Gather]] = defaultdict(list)
+        for place, part in levels[depth].items():
+            siblings[place[:-1]].append(part)
+        for place, some in siblings.items():
+            is_whole = len(some) >= min(part.branches[-1][1] for part in some)
+            if is_whole and some[0].branches[-1][2] in ("", FAILED_HERE):
+                levels[depth - 1][place] = structs.replace(some[0], branches=some[0].branches[:-1])
+            elif place not in levels[depth - 1]:
+                left += some
+    return [*levels[0].values(), *left]

@@ -1,0 +1,199 @@
+"""The gathers and joins of a network that wait for everything which descends from one call, and the ways to them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec import Struct
+
+from flowctl.model.networks.flow import OnFailure, Plug, PlugKind, SocketSpec
+from flowctl.model.networks.naming import links_networks
+
+Reach = Mapping[str, frozenset[str]]
+"""The collectors that a message can reach, each with the arguments that it can fill there."""
+_NOTHING: Reach = {}
+
+
+class Collector(Struct, frozen=True, kw_only=True):
+    """A gather, or a join that combines the values of one fork."""
+
+    name: str
+    """The name of the plug of a gather; the ID of the socket of a join."""
+    socket: str
+    queue: str
+    """The queue that receives its absences: that of the plug of a gather, or of the socket of a join."""
+    generator: str = ""
+    """The socket whose values it gathers; empty for a join."""
+    generator_id: str = ""
+    on_failure: OnFailure | None = None
+    arguments: frozenset[str] = frozenset()
+    """The arguments of a join that have plugs."""
+
+
+class Way(Struct, frozen=True):
+    """A plug, or the way from the start of a canvas to its end, which has no queue."""
+
+    source: str
+    target: str
+    queue: str = ""
+
+
+class Collectors(Struct, frozen=True):
+    """The collectors of a network; most networks have none."""
+
+    by_name: dict[str, Collector] = {}
+    """Each is before those that its outputs can reach."""
+    by_queue: dict[str, dict[str, frozenset[str]]] = {}
+    """The `Reach` of the messages in the queues of plugs and sockets."""
+    ways: dict[str, tuple[Way, ...]] = {}
+    """By their source."""
+
+    def reach(self, queue: str) -> Reach:
+        """Return what a message in a queue can reach."""
+        return self.by_queue.get(queue, _NOTHING)
+
+    def gathers_of(self, generator_id: str) -> list[Collector]:
+        """Return the gathers of a socket."""
+        return [own for own in self.by_name.values() if own.generator_id == generator_id]
+
+    def forked_joins(self, queues: Sequence[str]) -> list[Collector]:
+        """Return the joins for which messages to these queues are a fork: only together they fill all arguments."""
+        found: defaultdict[str, list[frozenset[str]]] = defaultdict(list)
+        for queue in queues if len(queues) > 1 else ():
+            for name, arguments in self.reach(queue).items():
+                if arguments:
+                    found[name].append(arguments)
+        return [
+            self.by_name[name]
+            for name, filled in found.items()
+            if frozenset().union(*filled) == self.by_name[name].arguments and len(set(filled)) > 1
+        ]
+
+    def nearest(self, socket: str, gathers: Collection[str]) -> set[str]:
+        """Return those of some gathers that the outputs of a socket can reach without passing another of them."""
+        closed = {self.by_name[name].queue: name for name in gathers}
+        passed = _below(self.ways, socket, closed)
+        queues = (way.queue for source in passed for way in self.ways.get(source, ()))
+        return {closed[queue] for queue in queues if queue in closed}
+
+    def around(self, socket: str, queue: str) -> list[Collector]:
+        """Return the collectors whose generator or fork lies before a socket with this queue; the outermost first."""
+        started: set[str] = set()
+        for source, ways in self.ways.items():
+            if source != socket and socket in _below(self.ways, source):
+                started |= {join.name for join in self.forked_joins([way.queue for way in ways])}
+                started |= {own.name for own in self.by_name.values() if own.generator == source}
+        found = [own for own in self.by_name.values() if own.name in started]
+        return [
+            own for own in reversed(found) if own.name in self.reach(queue) and own.queue != queue
+        ]
+
+
+NO_COLLECTORS = Collectors()
+
+
+def find_collectors(
+    plugs: Sequence[Plug],
+    sockets: Mapping[str, tuple[str, SocketSpec]],
+    canvases: Iterable[Way] = (),
+) -> Collectors:
+    """Return the collectors among the plugs of a network; `sockets` has the ID and the spec of each by its name."""
+    plugs = [
+        plug
+        for plug in plugs
+        if plug.spec.kind is not PlugKind.REQUEST and not links_networks(plug.spec)
+    ]
+    ends = [*_gathers(plugs, sockets), *_joins(plugs, sockets)]
+    if not ends:
+        return NO_COLLECTORS
+    outgoing: defaultdict[str, list[Way]] = defaultdict(list)
+    incoming: defaultdict[str, list[Way]] = defaultdict(list)
+    for way in (*map(_way, plugs), *canvases):
+        outgoing[way.source].append(way)
+        incoming[way.target].append(way)
+    by_queue: defaultdict[str, dict[str, frozenset[str]]] = defaultdict(dict)
+    for collector, inlets in ends:
+        by_queue[collector.queue].setdefault(collector.name, frozenset())
+        for plug, argument in inlets:
+            for queue in _queues_before(plug, incoming, collector):
+                known = by_queue[queue].get(collector.name, frozenset())
+                by_queue[queue][collector.name] = known | {argument} - {""}
+    ways = {source: tuple(some) for source, some in outgoing.items()}
+    # The sort is stable: a gather into an argument stays before the join of the same socket.
+    ordered = sorted((own for own, _ in ends), key=lambda own: -len(_below(ways, own.socket)))
+    return Collectors({own.name: own for own in ordered}, dict(by_queue), ways)
+
+
+_End = tuple[Collector, list[tuple[Plug, str]]]
+"""A collector with the plugs into it, each with the argument that it fills in a join."""
+
+
+def _way(plug: Plug) -> Way:
+    return Way(plug.spec.source, plug.spec.target, plug.queue)
+
+
+def _gathers(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]]) -> list[_End]:
+    found: list[_End] = []
+    for plug in plugs:
+        if (generator := plug.spec.gather) in sockets:
+            collector = Collector(
+                name=plug.name,
+                socket=plug.spec.target,
+                queue=plug.queue,
+                generator=generator,
+                generator_id=sockets[generator][0],
+                on_failure=plug.spec.on_failure,
+            )
+            found.append((collector, [(plug, "")]))
+    return found
+
+
+def _joins(plugs: Sequence[Plug], sockets: Mapping[str, tuple[str, SocketSpec]]) -> list[_End]:
+    inlets: defaultdict[str, list[tuple[Plug, str]]] = defaultdict(list)
+    for plug in plugs:
+        _, spec = sockets.get(plug.spec.target, ("", None))
+        if spec and spec.join.follows_forks and (spec.wait_all or plug.spec.argument):
+            argument = plug.name if spec.wait_all else plug.spec.argument
+            inlets[plug.spec.target].append((plug, argument))
+    found: list[_End] = []
+    for socket, some in inlets.items():
+        arguments = frozenset(argument for _, argument in some)
+        if len(arguments) > 1:
+            queue = f"{some[0][0].network}.{socket}"
+            join = Collector(
+                name=sockets[socket][0], socket=socket, queue=queue, arguments=arguments
+            )
+            found.append((join, some))
+    return found
+
+
+def _queues_before(
+    plug: Plug, incoming: Mapping[str, Sequence[Way]], collector: Collector
+) -> set[str]:
+    """Return the queues from which messages reach a plug without passing the generator or the join again."""
+    queues = {plug.queue}
+    seen = {collector.generator or collector.socket}
+    waiting = [plug.spec.source]
+    while waiting:
+        if (socket := waiting.pop()) in seen:
+            continue
+        seen.add(socket)
+        queues.add(f"{plug.network}.{socket}")
+        for way in incoming.get(socket, ()):
+            queues.add(way.queue)
+            waiting.append(way.source)
+    return queues - {""}
+
+
+def _below(
+    ways: Mapping[str, Sequence[Way]], socket: str, closed: Collection[str] = ()
+) -> set[str]:
+    """Return a socket and all that its outputs can reach without passing the `closed` queues."""
+    found = {socket}
+    waiting = [socket]
+    while waiting:
+        new = {way.target for way in ways.get(waiting.pop(), ()) if way.queue not in closed} - found
+        found |= new
+        waiting += new
+    return found

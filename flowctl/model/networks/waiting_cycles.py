@@ -1,0 +1,37 @@
+"""Paths over plugs from streams back to their processors."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+
+from flowctl.model.networks.flow import PlugSpec
+
+
+def waiting_cycle(
+    plugs: Sequence[PlugSpec], start: PlugSpec, streams: Collection[str] = ()
+) -> bool:
+    """Return whether the target of a plug can wait for the processor of its source, which would be a deadlock.
+
+    A processor waits for the targets of its plugs with a `max_length`, and of those of the sockets `streams`.
+
+    >>> plugs = [PlugSpec(source="a.read", target="b.split"), PlugSpec(source="b.split", target="a.save")]
+    >>> waiting_cycle(plugs, plugs[0], {"a.read"}), waiting_cycle(plugs, plugs[0], {"a.read", "b.split"})
+    (False, True)
+    """
+    waits = [
+        PlugSpec(source=plug.source.partition(".")[0], target=plug.target.partition(".")[0])
+        for plug in plugs
+        if plug.queue.max_length or plug.source in streams
+    ]
+    return start.source.partition(".")[0] in _below(waits, start.target.partition(".")[0])
+
+
+def _below(plugs: Sequence[PlugSpec], socket: str) -> set[str]:
+    """Return a socket and all sockets that its values can reach."""
+    found, waiting = {socket}, [socket]
+    while waiting:
+        here = waiting.pop()
+        new = {plug.target for plug in plugs if plug.source == here} - found
+        found |= new
+        waiting += new
+    return found

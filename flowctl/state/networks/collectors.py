@@ -1,0 +1,37 @@
+"""Reads the gathers and joins of a network."""
+
+from __future__ import annotations
+
+from flowctl.model.calls.canvas import COMPLETE, START
+from flowctl.model.networks.collectors import NO_COLLECTORS, Collectors, Way, find_collectors
+from flowctl.state.db.database import Database
+from flowctl.state.db.rows import select
+from flowctl.state.db.tables import PlugRow, ProcessorRow, SocketRow
+from flowctl.state.networks import flow_queries
+
+
+def read_collectors(database: Database, network: str) -> Collectors:
+    """Return the collectors of a network."""
+    if not _may_have_collectors(database, network):
+        return NO_COLLECTORS
+    plugs = flow_queries.plugs(database, PlugRow.network == network)
+    fields = (SocketRow.name, SocketRow.id, SocketRow.spec)
+    rows = select(database, fields, SocketRow.network == network)
+    sockets = {name: (id_, spec) for name, id_, spec in rows}
+    started = [name.partition(".")[0] for name in sockets if name.endswith(f".{START}")]
+    where = ProcessorRow.network == network, ProcessorRow.name.in_(started)
+    specs = select(database, [ProcessorRow.spec], *where) if started else []
+    canvases = [
+        Way(f"{spec.name}.{START}", f"{spec.name}.{COMPLETE}") for (spec,) in specs if spec.canvas
+    ]
+    return find_collectors(plugs, sockets, canvases)
+
+
+def _may_have_collectors(database: Database, network: str) -> bool:
+    """Return whether a plug gathers or has an argument, or a socket waits for all plugs, without decoding them."""
+    spec = PlugRow.spec.cast("TEXT")
+    is_joined = ~(spec.contains('"gather":""') & spec.contains('"argument":""'))
+    if select(database, [PlugRow.name], PlugRow.network == network, is_joined, limit=1):
+        return True
+    waits = SocketRow.spec.cast("TEXT").contains('"wait_all":true')
+    return bool(select(database, [SocketRow.name], SocketRow.network == network, waits, limit=1))

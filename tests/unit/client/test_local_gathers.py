@@ -1,0 +1,237 @@
+"""Gathers and joins give the result of docs/reference/flows.md, in any order of delivery."""
+
+from contextlib import contextmanager
+
+import pytest
+import yaml
+
+from flowctl import LocalFlow
+from flowctl.model.calls.call_queries import CallFilter
+from flowctl.services.calls import calls, replays
+
+CODE = """
+import os
+def same(x): return x
+def each(xs): yield from xs
+def price(x):
+    assert x != 2 or os.environ.get("REPAIRED")
+    return 10 * x
+def sort(n, routes):
+    routes["p.odd" if n % 2 else "p.even"] = True
+    return n
+def only_odd(n):
+    if n % 2: yield n
+def pair(a, b): return [a, b]
+def optional(a, b=None): return [a, b]
+def fallback(failure): return -failure["input"]
+"""
+SEEDS = [None, 1, 2]
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch):
+    monkeypatch.delenv("REPAIRED", raising=False)
+
+    @contextmanager
+    def started(sockets, plugs, seed=1):
+        processor = {"source": {"code": CODE}, "concurrency": 3, "sockets": sockets}
+        recipe = {"network": "n", "processors": {"p": processor}, "plugs": list(map(plug, plugs))}
+        (tmp_path / "n.yaml").write_text(yaml.safe_dump(recipe))
+        with LocalFlow(seed=seed) as flow:
+            flow.load(tmp_path / "n.yaml")
+            yield flow
+
+    return started
+
+
+def plug(text):
+    """Return the plug for a text such as `price all gather=p.each`."""
+    source, target, *keys = text.split()
+    return {"from": f"p.{source}", "to": f"p.{target}", **dict(key.split("=") for key in keys)}
+
+
+def repair(flow, monkeypatch):
+    monkeypatch.setenv("REPAIRED", "1")
+    control = flow._control
+    replays.retry(control, replays.failures(control, replays.Choice(type="AssertionError")))
+    flow.resume()
+
+
+def failure_types(flow):
+    found = calls.page(flow._control, CallFilter(limit=1000))[0]
+    return sorted({call.failure.type for call in found if call.failure} - {"skipped"})
+
+
+def waiting(flow):
+    tables = flow._control.store.dump()
+    return [name for name in ("slot", "gathering", "outbox") if tables[name]]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("stream", [False, True])
+def test_a_gather_gets_the_values_of_routes_that_meet_again(start, seed, stream):
+    sockets = {"each": {"stream": stream}, "sort": "sort"}
+    sockets |= dict.fromkeys(("odd", "even", "merge", "all"), "same")
+    plugs = ["each sort", "sort odd", "sort even", "odd merge", "even merge"]
+    with start(sockets, [*plugs, "merge all gather=p.each"], seed) as flow:
+        flow.send("p.each", [1, 2, 3, 4])
+        assert flow.results("p.all") == [[1, 2, 3, 4]]
+        assert waiting(flow) == []
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_position_contributes_all_values_of_its_branches_and_generators(start, seed):
+    sockets = {"each": "each", "inner": "each", "merge": "same", "all": "same"}
+    plugs = ["each inner", "each merge", "inner merge", "merge all gather=p.each"]
+    with start(sockets, plugs, seed) as flow:
+        flow.send("p.each", [[1, 3], [], [4]])
+        assert flow.results("p.all") == [[1, 3, [1, 3], [], 4, [4]]]
+        assert waiting(flow) == []
+
+
+@pytest.mark.parametrize("stream", [False, True])
+def test_nested_gathers_keep_empty_lists(start, stream):
+    sockets = {"each": "each", "inner": {"task": "each", "stream": stream}}
+    sockets |= {"only_odd": "only_odd", "row": "same", "all": "same"}
+    plugs = ["each inner", "inner only_odd", "only_odd row gather=p.inner", "row all gather=p.each"]
+    with start(sockets, plugs) as flow:
+        flow.send("p.each", [[1, 2, 3], [], [4]])
+        assert flow.results("p.all") == [[[1, 3], [], []]]
+        assert waiting(flow) == []
+
+
+@pytest.mark.parametrize(
+    ("on_failure", "before", "after", "failures"),
+    [
+        ("wait", [], [[10, 20, 30]], []),
+        ("fail", [], [[10, 20, 30]], ["superseded"]),
+        ("omit", [[10, 30]], [[10, 30]], ["omitted"]),
+    ],
+)
+def test_on_failure_decides_about_a_failed_value(
+    start, monkeypatch, on_failure, before, after, failures
+):
+    sockets = {"each": "each", "price": "price", "step": "same", "store": "same", "all": "same"}
+    plugs = ["each price", "price step", "step store"]
+    with start(sockets, [*plugs, f"step all gather=p.each on_failure={on_failure}"]) as flow:
+        flow.send("p.each", [1, 2, 3])
+        assert flow.results("p.all") == before
+        assert ("incomplete" in failure_types(flow)) == (on_failure == "fail")
+        repair(flow, monkeypatch)
+        assert flow.results("p.all") == after
+        assert sorted(flow.results("p.store")) == [10, 20, 30]
+        assert (failure_types(flow), waiting(flow)) == (failures, [])
+
+
+def test_a_gather_fails_once_for_several_failed_values(start):
+    sockets = {"each": "each", "price": "price", "all": "same", "alarm": "same"}
+    plugs = ["each price", "price all gather=p.each on_failure=fail", "all alarm on=error"]
+    with start(sockets, plugs) as flow:
+        run = flow.send("p.each", [2, 1, 2])
+        assert [failure["type"] for failure in flow.results("p.alarm")] == ["incomplete"]
+        assert flow._control.store.traffic.calls.run_count(run.id).is_quiet(1)
+        flow.failures()
+
+
+def test_a_substitute_from_an_error_plug_takes_the_position(start, monkeypatch):
+    sockets = {"each": "each", "price": "price", "fallback": "fallback"}
+    sockets |= {"merge": "same", "all": "same"}
+    plugs = ["each price", "price merge", "price fallback on=error", "fallback merge"]
+    with start(sockets, [*plugs, "merge all gather=p.each on_failure=wait"]) as flow:
+        flow.send("p.each", [1, 2, 3])
+        repair(flow, monkeypatch)
+        assert flow.results("p.all") == [[10, -2, 30]]
+        assert waiting(flow) == []
+
+
+def test_a_replayed_value_starts_no_second_gather(start):
+    sockets = {"each": "each", "price": "price", "all": "same"}
+    with start(sockets, ["each price", "price all gather=p.each"]) as flow:
+        flow.send("p.each", [1, 3])
+        first = calls.page(flow._control, CallFilter(socket="p.price"))[0][0]
+        replays.replay(flow._control, first.id)
+        flow.resume()
+        assert flow.results("p.all") == [[10, 30]]
+        assert (failure_types(flow), waiting(flow)) == (["omitted"], [])
+
+
+FORK = ["take price", "take right", "price pair argument=a", "right pair argument=b"]
+
+
+@pytest.mark.parametrize("join", [{}, {"join": {"by": "run"}}, {"wait": "all"}])
+@pytest.mark.parametrize("take", ["same", "each"])
+def test_a_join_pairs_the_values_of_one_fork_also_after_a_failure(start, monkeypatch, join, take):
+    sockets = {"take": take, "price": "price", "right": "same", "pair": join}
+    plugs = [text.partition(" argument")[0] for text in FORK] if "wait" in join else FORK
+    with start(sockets, plugs) as flow:
+        for value in [[1, 2, 3]] if take == "each" else [1, 2, 3]:
+            flow.send("p.take", value)
+        assert sorted(flow.results("p.pair")) == [[10, 1], [30, 3]]
+        repair(flow, monkeypatch)
+        assert sorted(flow.results("p.pair")) == [[10, 1], [20, 2], [30, 3]]
+        assert waiting(flow) == []
+
+
+@pytest.mark.parametrize("stream", [False, True])
+def test_a_join_without_a_partner_is_skipped_for_its_gather(start, stream):
+    sockets = {"take": {"task": "each", "stream": stream}, "price": "price"}
+    sockets |= {"right": "only_odd", "pair": "pair", "all": "same"}
+    with start(sockets, [*FORK, "pair all gather=p.take"]) as flow:
+        flow.send("p.take", [1, 4, 3])
+        assert (failure_types(flow), waiting(flow)) == ([], [])
+        flow.send("p.take", [2, 5])
+        assert flow.results("p.all") == [[[10, 1], [30, 3]], [[50, 5]]]
+        assert waiting(flow) == []
+        flow.failures()
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_single_value_is_paired_with_each_position(start, seed):
+    sockets = {"take": "same", "each": "each", "pair": "pair", "all": "same"}
+    plugs = ["take each", "take pair argument=a", "each pair argument=b", "pair all gather=p.each"]
+    with start(sockets, plugs, seed) as flow:
+        flow.send("p.take", [1, 2])
+        assert flow.results("p.all") == [[[[1, 2], 1], [[1, 2], 2]]]
+        assert waiting(flow) == []
+
+
+def test_a_join_waits_for_an_optional_argument_of_its_fork(start):
+    sockets = {"take": "same", "price": "price", "right": "only_odd", "pair": "optional"}
+    plugs = [*FORK[:3], "right pair argument=b delay=1h"]
+    with start(sockets, plugs) as flow:
+        flow.send("p.take", 1)
+        flow.send("p.take", 4)
+        flow.advance("1h")
+        assert flow.results("p.pair") == [[40, None], [10, 1]]
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_a_gathered_list_fills_an_argument(start, seed):
+    sockets = {"take": "same", "each": "each", "price": "price", "pair": "pair"}
+    plugs = ["take each", "each price", "take pair argument=a"]
+    with start(sockets, [*plugs, "price pair argument=b gather=p.each"], seed) as flow:
+        flow.send("p.take", [1, 3])
+        flow.send("p.take", [])
+        assert flow.results("p.pair") == [[[1, 3], [10, 30]], [[], []]]
+        assert waiting(flow) == []
+
+
+def test_debounce_applies_beside_a_gather_and_ends_a_join(start):
+    sockets = {"take": "each", "all": "same", "price": {"debounce": {"wait": "5s"}}}
+    sockets |= {"right": "same", "pair": "pair"}
+    with start(sockets, [*FORK, "take all gather=p.take"]) as flow:
+        flow.send("p.take", [1, 3, 4])
+        flow.advance("6s")
+        assert len(flow.results("p.pair")) == 1
+        assert waiting(flow) == []
+
+
+def test_a_cancelled_value_of_a_join_by_a_field_is_omitted(start):
+    sockets = {"each": "each", "pair": {"join": {"by": "."}}, "all": "same"}
+    with start(sockets, ["each pair argument=a", "pair all gather=p.each"]) as flow:
+        flow.send("p.each", [1, 2])
+        flow.send("p.pair", 1, argument="b")
+        (left,) = calls.page(flow._control, CallFilter(status=("waiting",), socket="p.pair"))[0]
+        flow._control.store.traffic.cancels.cancel(left.id)
+        flow.resume()
+        assert flow.results("p.all") == [[[1, 1]]]
